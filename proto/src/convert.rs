@@ -22,10 +22,12 @@ mod security_label;
 mod service;
 mod service_version;
 mod standalone;
+mod standby;
 mod task;
 mod task_origin;
 mod trusted_proxy;
 mod volume_backup;
+mod volume_snapshot;
 
 use std::time::Duration;
 

@@ -35,7 +35,7 @@ pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// Label of a service with the number of replicas in the file at the last deploy.
 pub const REPLICAS_LABEL: &str = "swarmd.stack.replicas";
 /// Label of a service with the number of the deploy that last changed it.
-pub const REVISION_LABEL: &str = "swarmd.stack.revision";
+pub const REVISION_LABEL: &str = swarm_types::meta::REVISION_LABEL;
 
 /// Specs of all objects of a stack.
 #[derive(Debug, Clone, Default)]

@@ -82,6 +82,12 @@ kinds! {
     NoBackupTarget = 71 "no-backup-target",
     /// The backups of the cluster itself are not made, or not copied to the place for backups.
     ClusterBackup = 72 "cluster-backup",
+    /// The pool of a node is almost full, or cannot be mounted.
+    VolumePool = 230 "volume-pool",
+    /// The standby copy of a volume is missing or late.
+    StandbyLate = 231 "standby-late",
+    /// Tasks have continued with the standby copy of a volume.
+    Failover = 232 "failover",
 }
 
 /// Identity of an alert: there is at most one of each kind for each object.

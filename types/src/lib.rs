@@ -33,10 +33,12 @@ pub mod schedule;
 pub mod security_label;
 pub mod service;
 pub mod service_version;
+pub mod standby;
 pub mod tmpfs;
 pub mod version;
 pub mod volume;
 pub mod volume_backup;
+pub mod volume_snapshot;
 
 pub mod task;
 pub mod task_origin;

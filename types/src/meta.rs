@@ -20,6 +20,8 @@ pub type Labels = BTreeMap<String, String>;
 
 /// Label of all objects of a stack, and of its containers; its value is the name of the stack. Same as Docker's.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// Label with the number of the deploy of a stack that has created a spec.
+pub const REVISION_LABEL: &str = "swarmd.stack.revision";
 
 /// Name and labels that the user gives to an object.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

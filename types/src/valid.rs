@@ -103,6 +103,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     certificate::certificates(spec)?;
     domain::domains(spec)?;
     crate::pre_deploy::check(spec)?;
+    crate::standby::failover_after(&spec.annotations.labels)?;
     endpoint::attachments(&spec.task, &spec.endpoint.ports)
 }
 

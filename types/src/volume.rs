@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::id::{NodeId, TaskId, VolumeId};
 use crate::meta::{Annotations, Meta};
 use crate::node::{Node, NodeState};
+use crate::standby::{Failover, Standby};
 use crate::time::Timestamp;
 use crate::volume_backup::{BackupPolicy, VolumeBackups};
+use crate::volume_snapshot::DeploySnapshot;
 
 /// A named volume as stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,6 +37,12 @@ pub struct Volume {
     pub moving: Option<VolumeMove>,
     /// Copies outside of the cluster.
     pub backups: VolumeBackups,
+    /// Lease and standby copy; present if [`VolumeSpec::standby`] is not 0.
+    pub standby: Option<Box<Standby>>,
+    /// Last failover from each node.
+    pub failovers: BTreeMap<NodeId, Failover>,
+    /// Snapshot from before the last deploy of its stack.
+    pub deploy_snapshot: Option<Box<DeploySnapshot>>,
 }
 
 /// Data of a volume on one node.
@@ -165,6 +173,10 @@ pub struct VolumeSpec {
     pub options: BTreeMap<String, String>,
     /// Schedule and method of its backups; none: no user has decided on them.
     pub backup: Option<BackupPolicy>,
+    /// True if the volume is to be on a file system with reflinks: in the node's pool, if its state folder has none.
+    pub snapshots: bool,
+    /// Number of standby copies on other nodes: 0 or 1.
+    pub standby: u32,
 }
 
 /// Name of the only driver.
@@ -177,6 +189,11 @@ impl VolumeSpec {
     /// True if every node sees the same data.
     pub fn is_shared(&self) -> bool {
         is_shared(&self.options)
+    }
+    /// True if nodes create the volume on a file system with reflinks. `by_default`: see
+    /// [`ClusterSpec::volume_pool`](crate::cluster::ClusterSpec::volume_pool).
+    pub fn needs_reflinks(&self, by_default: bool) -> bool {
+        self.options.is_empty() && (by_default || self.snapshots || self.standby > 0)
     }
 }
 
@@ -221,6 +238,17 @@ mod tests {
         assert_eq!(copy(0).last_used(Some(&node)), Some(Timestamp(30)));
         assert_eq!(copy(20).last_used(Some(&node)), Some(Timestamp(20)));
         assert_eq!(copy(0).last_used(None), Some(Timestamp(10)));
+    }
+
+    #[test]
+    fn only_data_of_nodes_needs_reflinks() {
+        let plain = VolumeSpec::default();
+        assert!(!plain.needs_reflinks(false) && plain.needs_reflinks(true));
+        assert!(VolumeSpec { standby: 1, ..plain.clone() }.needs_reflinks(false));
+        assert!(VolumeSpec { snapshots: true, ..plain.clone() }.needs_reflinks(false));
+        assert!(
+            !VolumeSpec { options: [("type".into(), "nfs".into())].into(), ..plain }.needs_reflinks(true)
+        );
     }
 
     #[test]

@@ -325,6 +325,12 @@ impl v1::control_server::Control for ControlApi {
     async fn use_volume(&self, r: Request<v1::UseVolumeRequest>) -> Answer<v1::UseVolumeResponse> {
         answer(volume::use_copy(&self.shared, r.into_inner()).await)
     }
+    async fn update_volume(&self, _: Request<v1::UpdateVolumeRequest>) -> Answer<v1::UpdateVolumeResponse> {
+        Err(Status::unimplemented("UpdateVolume"))
+    }
+    async fn extend_leases(&self, _: Request<v1::ExtendLeasesRequest>) -> Answer<v1::ExtendLeasesResponse> {
+        Err(Status::unimplemented("ExtendLeases"))
+    }
     async fn move_volume(&self, r: Request<v1::MoveVolumeRequest>) -> Answer<MoveStream> {
         let over = self.shared.leader.over();
         let progress = volume_move::start(&self.shared, r.into_inner()).await?;
@@ -357,6 +363,30 @@ impl v1::control_server::Control for ControlApi {
         let over = self.shared.leader.over();
         let progress = volume_backup::restore(&self.shared, r.into_inner()).await?;
         answer(Ok(while_leading(over, progress)))
+    }
+    async fn snapshot_volumes(
+        &self,
+        _: Request<v1::SnapshotVolumesRequest>,
+    ) -> Answer<v1::SnapshotVolumesResponse> {
+        Err(Status::unimplemented("SnapshotVolumes"))
+    }
+    async fn list_volume_snapshots(
+        &self,
+        _: Request<v1::ListVolumeSnapshotsRequest>,
+    ) -> Answer<v1::ListVolumeSnapshotsResponse> {
+        Err(Status::unimplemented("ListVolumeSnapshots"))
+    }
+    async fn remove_volume_snapshot(
+        &self,
+        _: Request<v1::RemoveVolumeSnapshotRequest>,
+    ) -> Answer<v1::RemoveVolumeSnapshotResponse> {
+        Err(Status::unimplemented("RemoveVolumeSnapshot"))
+    }
+    async fn roll_back_stack_data(
+        &self,
+        _: Request<v1::RollBackStackDataRequest>,
+    ) -> Answer<v1::RollBackStackDataResponse> {
+        Err(Status::unimplemented("RollBackStackData"))
     }
     async fn set_backup_target(
         &self,

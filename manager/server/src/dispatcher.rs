@@ -151,6 +151,13 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         Ok(Response::new(v1::HeartbeatResponse { period_ms: self.shared.heartbeat_period_ms() }))
     }
 
+    async fn renew_leases(
+        &self,
+        _: Request<v1::RenewLeasesRequest>,
+    ) -> Result<Response<v1::RenewLeasesResponse>, Status> {
+        Err(Status::unimplemented("RenewLeases"))
+    }
+
     async fn update_task_status(
         &self,
         request: Request<v1::UpdateTaskStatusRequest>,

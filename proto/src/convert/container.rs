@@ -148,6 +148,8 @@ impl From<&Mount> for v1::Mount {
                 options: v.options.clone(),
                 labels: v.labels.clone(),
                 generation: v.generation,
+                needs_reflinks: v.needs_reflinks,
+                needs_lease: v.needs_lease,
                 must_follow: v.follow == Follow::Require,
                 may_leave: v.follow == Follow::Prefer,
             }),
@@ -181,6 +183,8 @@ impl TryFrom<v1::Mount> for Mount {
                 options: v.options,
                 labels: v.labels,
                 generation: v.generation,
+                needs_reflinks: v.needs_reflinks,
+                needs_lease: v.needs_lease,
                 follow: match (v.must_follow, v.may_leave) {
                     (true, _) => Follow::Require,
                     (false, true) => Follow::Prefer,

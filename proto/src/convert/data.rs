@@ -6,6 +6,8 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
 use swarm_types::volume_backup::VolumeBackups;
 
+use super::standby::{failover_in, failover_out, standby_in, standby_out};
+use super::volume_snapshot::{deploy_in, deploy_out};
 use super::{Malformed, id, nested, required};
 use crate::v1;
 use crate::v1::volume_move::Step;
@@ -133,6 +135,8 @@ impl From<&VolumeSpec> for v1::VolumeSpec {
             driver: s.driver.clone(),
             options: s.options.clone(),
             backup: s.backup.as_ref().map(Into::into),
+            snapshots: s.snapshots,
+            standby: s.standby,
         }
     }
 }
@@ -145,6 +149,8 @@ impl TryFrom<v1::VolumeSpec> for VolumeSpec {
             driver: s.driver,
             options: s.options,
             backup: s.backup.map(TryInto::try_into).transpose()?,
+            snapshots: s.snapshots,
+            standby: s.standby,
         })
     }
 }
@@ -169,6 +175,9 @@ impl From<&Volume> for v1::Volume {
                 purpose: purpose_message(ways.purpose).into(),
             }),
             backups: (v.backups != VolumeBackups::default()).then(|| (&v.backups).into()),
+            standby: v.standby.as_deref().map(standby_out),
+            failovers: v.failovers.iter().map(failover_out).collect(),
+            deploy_snapshot: v.deploy_snapshot.as_deref().map(deploy_out),
         }
     }
 }
@@ -243,6 +252,9 @@ impl TryFrom<v1::Volume> for Volume {
             left_at: Timestamp(v.left_at_ms),
             moving: v.moving.as_ref().map(read_move).transpose()?,
             backups: v.backups.unwrap_or_default().into(),
+            standby: v.standby.map(standby_in).transpose()?.map(Box::new),
+            failovers: v.failovers.into_iter().map(failover_in).collect::<Result<_, _>>()?,
+            deploy_snapshot: v.deploy_snapshot.map(deploy_in).transpose()?.map(Box::new),
         })
     }
 }

@@ -872,6 +872,12 @@ pub struct VolumeSpec {
     /// Absent: none was given.
     #[prost(message, optional, tag = "70")]
     pub backup: ::core::option::Option<VolumeBackupPolicy>,
+    /// It is to be on a file system with reflinks: in the node's pool, if its state folder has none.
+    #[prost(bool, tag = "230")]
+    pub snapshots: bool,
+    /// Number of standby copies on other nodes: 0 or 1.
+    #[prost(uint32, tag = "231")]
+    pub standby: u32,
 }
 /// How a volume is saved.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -985,6 +991,12 @@ pub struct VolumeOptions {
     /// volume-follow=prefer; neither: not chosen
     #[prost(bool, tag = "8")]
     pub may_leave: bool,
+    /// The node creates the volume on a file system with reflinks. Not read from users.
+    #[prost(bool, tag = "230")]
+    pub needs_reflinks: bool,
+    /// The task runs only with a lease: see `Dispatcher.RenewLeases`. Not read from users.
+    #[prost(bool, tag = "231")]
+    pub needs_lease: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TmpfsOptions {
@@ -1237,6 +1249,9 @@ pub struct ClusterSpec {
     /// Managers need the unlock key after a restart. Absent in a change: as it is.
     #[prost(bool, optional, tag = "110")]
     pub autolock: ::core::option::Option<bool>,
+    /// All new volumes are on a file system with reflinks. Absent: off; in a change: as it is.
+    #[prost(bool, optional, tag = "230")]
+    pub volume_pool: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2568,6 +2583,14 @@ pub struct Volume {
     pub left_at_ms: u64,
     #[prost(message, optional, tag = "70")]
     pub backups: ::core::option::Option<VolumeBackups>,
+    /// Present if its spec has a standby copy.
+    #[prost(message, optional, tag = "230")]
+    pub standby: ::core::option::Option<VolumeStandby>,
+    /// The last one from each node.
+    #[prost(message, repeated, tag = "231")]
+    pub failovers: ::prost::alloc::vec::Vec<VolumeFailover>,
+    #[prost(message, optional, tag = "232")]
+    pub deploy_snapshot: ::core::option::Option<DeploySnapshot>,
 }
 /// What the managers know of the copies of a volume outside of the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2732,6 +2755,79 @@ pub mod object {
         #[prost(message, tag = "7")]
         Volume(super::Volume),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeStandby {
+    /// The only node whose tasks get leases for the volume; empty: none yet.
+    #[prost(string, tag = "1")]
+    pub holder_id: ::prost::alloc::string::String,
+    /// Upper bound of the failover time of every lease that may still be valid.
+    #[prost(uint64, tag = "2")]
+    pub longest_ms: u64,
+    /// End of the extension for a planned restart; 0: none.
+    #[prost(uint64, tag = "3")]
+    pub extended_until_ms: u64,
+    /// Tasks that may run without a lease. No copy is made until they have ended.
+    #[prost(string, repeated, tag = "4")]
+    pub unleased_task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The node that has the copy, or is to get it; empty: none fits.
+    #[prost(string, tag = "5")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Absent: none is complete.
+    #[prost(message, optional, tag = "6")]
+    pub copy: ::core::option::Option<StandbyCopy>,
+    /// Earlier snapshots do not become its copy.
+    #[prost(uint64, tag = "7")]
+    pub since_ms: u64,
+    /// Why the last copy has failed; empty: it has not.
+    #[prost(string, tag = "8")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StandbyCopy {
+    #[prost(string, tag = "1")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub taken_at_ms: u64,
+    /// No task has had the volume since.
+    #[prost(bool, tag = "3")]
+    pub current: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeFailover {
+    #[prost(string, tag = "1")]
+    pub from_node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub to_node_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+    /// Most time from the snapshot until the lost node fell silent.
+    #[prost(uint64, tag = "4")]
+    pub missing_ms: u64,
+    /// The volume of the lost node that has its newer data; empty: it had none. Absent: it has not returned.
+    #[prost(string, optional, tag = "5")]
+    pub kept_as: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Snapshot of a volume from before the last deploy that has replaced tasks of its stack.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeploySnapshot {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub taken_at_ms: u64,
+    #[prost(string, tag = "4")]
+    pub stack: ::prost::alloc::string::String,
+    /// Number of the deploy.
+    #[prost(uint64, tag = "5")]
+    pub revision: u64,
+    /// Why this volume has none; empty: it was taken.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+    /// While a rollback restores it: the snapshot that gets the replaced data.
+    #[prost(string, optional, tag = "7")]
+    pub restoring_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InfoRequest {}
@@ -3125,6 +3221,67 @@ pub struct NetworkDifference {
     pub what: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub how: ::prost::alloc::string::String,
+}
+/// The files of a volume at one time, on one node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeSnapshot {
+    /// The same for snapshots of several volumes that were taken together.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Name of the volume.
+    #[prost(string, tag = "2")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(enumeration = "SnapshotKind", tag = "3")]
+    pub kind: i32,
+    /// By the leader's clock.
+    #[prost(uint64, tag = "4")]
+    pub taken_at_ms: u64,
+    /// By the node's clock; 0: until the leader removes it.
+    #[prost(uint64, tag = "5")]
+    pub kept_until_ms: u64,
+    /// Disk usage of its files, shared blocks included.
+    #[prost(uint64, tag = "6")]
+    pub size_bytes: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SnapshotKind {
+    /// A user has requested it.
+    Requested = 0,
+    /// Taken before a deploy of the volume's stack.
+    Deploy = 1,
+    /// Has the data that a restore, a rollback or a failover has replaced.
+    Replaced = 2,
+    /// A standby copy, or the source of one.
+    Standby = 3,
+    /// A backup or a move reads it.
+    Base = 4,
+}
+impl SnapshotKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Requested => "SNAPSHOT_KIND_REQUESTED",
+            Self::Deploy => "SNAPSHOT_KIND_DEPLOY",
+            Self::Replaced => "SNAPSHOT_KIND_REPLACED",
+            Self::Standby => "SNAPSHOT_KIND_STANDBY",
+            Self::Base => "SNAPSHOT_KIND_BASE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SNAPSHOT_KIND_REQUESTED" => Some(Self::Requested),
+            "SNAPSHOT_KIND_DEPLOY" => Some(Self::Deploy),
+            "SNAPSHOT_KIND_REPLACED" => Some(Self::Replaced),
+            "SNAPSHOT_KIND_STANDBY" => Some(Self::Standby),
+            "SNAPSHOT_KIND_BASE" => Some(Self::Base),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod local_node_client {
@@ -5163,6 +5320,12 @@ pub struct VolumeBackupProgress {
     /// With DONE of a restore: the volume of the node that has the replaced data.
     #[prost(string, tag = "310")]
     pub replaced: ::prost::alloc::string::String,
+    /// With DONE of a restore, instead of `backup`: the snapshot that was restored.
+    #[prost(message, optional, tag = "230")]
+    pub snapshot: ::core::option::Option<VolumeSnapshot>,
+    /// With that, instead of `replaced`: the id of the snapshot that has the replaced data.
+    #[prost(string, tag = "231")]
+    pub replaced_snapshot_id: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `VolumeBackupProgress`.
 pub mod volume_backup_progress {
@@ -5272,6 +5435,9 @@ pub struct RestoreVolumeRequest {
     /// Reference of the node; empty: the one that has the volume, or any.
     #[prost(string, tag = "5")]
     pub node: ::prost::alloc::string::String,
+    /// `snapshot_id` and `until_ms` also choose among the snapshots on nodes.
+    #[prost(bool, tag = "230")]
+    pub snapshots: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetBackupTargetRequest {
@@ -5978,6 +6144,136 @@ pub struct DomainFinding {
     /// What was found, and what to do if it is not good.
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    /// As in VolumeSpec. Absent: as it is.
+    #[prost(bool, optional, tag = "2")]
+    pub snapshots: ::core::option::Option<bool>,
+    #[prost(uint32, optional, tag = "3")]
+    pub standby: ::core::option::Option<u32>,
+    /// Nothing is changed: only whether it could be, and what would come of it.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateVolumeResponse {
+    /// Consequences that users should know beforehand.
+    #[prost(string, repeated, tag = "1")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Name of the node that has the data on a file system without reflinks: a move, also to that node, puts it into a pool.
+    #[prost(string, tag = "2")]
+    pub needs_move_on: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendLeasesRequest {
+    /// From now; 0: the default.
+    #[prost(uint64, tag = "1")]
+    pub duration_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendLeasesResponse {
+    /// Names of the volumes whose tasks have the extension.
+    #[prost(string, repeated, tag = "1")]
+    pub extended: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Names of those whose node has not renewed its leases in time.
+    #[prost(string, repeated, tag = "2")]
+    pub not_extended: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotVolumesRequest {
+    /// References.
+    #[prost(string, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// 0: a day.
+    #[prost(uint64, tag = "2")]
+    pub keep_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SnapshotVolumesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<VolumeSnapshotEntry>,
+    /// The longest time for which containers were frozen.
+    #[prost(uint64, tag = "2")]
+    pub frozen_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeSnapshotEntry {
+    #[prost(message, optional, tag = "1")]
+    pub snapshot: ::core::option::Option<VolumeSnapshot>,
+    /// Name of the node that has it.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListVolumeSnapshotsRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListVolumeSnapshotsResponse {
+    /// The newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<VolumeSnapshotEntry>,
+    /// Nodes that may have more and do not answer, each with the reason.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveVolumeSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    /// Beginning of its id.
+    #[prost(string, tag = "2")]
+    pub snapshot_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveVolumeSnapshotResponse {
+    #[prost(string, tag = "1")]
+    pub snapshot_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RollBackStackDataRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// Number of the deploy that is undone. Refused if the snapshots are from before another one.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// As in ApplyRequest.
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<ClusterChange>,
+    /// Nothing is changed: only whether it could be, and how much was written since.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RollBackStackDataResponse {
+    #[prost(message, optional, tag = "1")]
+    pub applied: ::core::option::Option<ApplyResponse>,
+    #[prost(message, repeated, tag = "2")]
+    pub volumes: ::prost::alloc::vec::Vec<RolledBackVolume>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RolledBackVolume {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    /// Name of the node.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    /// Of the snapshot.
+    #[prost(uint64, tag = "3")]
+    pub taken_at_ms: u64,
+    /// With `dry_run`: written since the snapshot.
+    #[prost(uint64, tag = "4")]
+    pub changed_bytes: u64,
+    /// The snapshot that has the replaced data.
+    #[prost(string, tag = "5")]
+    pub replaced_snapshot_id: ::prost::alloc::string::String,
+    /// Why the volume keeps its data; empty: it is restored.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod control_client {
@@ -7116,6 +7412,156 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "RestoreVolume"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Turns snapshots or the standby copy of a volume on or off.
+        pub async fn update_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateVolumeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/UpdateVolume",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "UpdateVolume"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lengthens the leases of all tasks whose volumes have standby copies, for a planned restart of managers. Answers when the
+        /// nodes have them, or after some seconds.
+        pub async fn extend_leases(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendLeasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendLeasesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ExtendLeases",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ExtendLeases"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes snapshots of volumes, all at one time.
+        pub async fn snapshot_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SnapshotVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SnapshotVolumesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/SnapshotVolumes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "SnapshotVolumes"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_volume_snapshots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListVolumeSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVolumeSnapshotsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ListVolumeSnapshots",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ListVolumeSnapshots"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn remove_volume_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveVolumeSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveVolumeSnapshotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RemoveVolumeSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RemoveVolumeSnapshot"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Applies the changes that undo the last deploy of a stack, and restores the snapshots from before it. Once the changes are
+        /// applied, it goes on without the caller, also under the next leader.
+        pub async fn roll_back_stack_data(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RollBackStackDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollBackStackDataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RollBackStackData",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RollBackStackData"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Sets the place for backups of volumes, after a node has opened it.
         pub async fn set_backup_target(
             &mut self,
@@ -7990,6 +8436,54 @@ pub mod control_server {
             request: tonic::Request<super::RestoreVolumeRequest>,
         ) -> std::result::Result<
             tonic::Response<Self::RestoreVolumeStream>,
+            tonic::Status,
+        >;
+        /// Turns snapshots or the standby copy of a volume on or off.
+        async fn update_volume(
+            &self,
+            request: tonic::Request<super::UpdateVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateVolumeResponse>,
+            tonic::Status,
+        >;
+        /// Lengthens the leases of all tasks whose volumes have standby copies, for a planned restart of managers. Answers when the
+        /// nodes have them, or after some seconds.
+        async fn extend_leases(
+            &self,
+            request: tonic::Request<super::ExtendLeasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendLeasesResponse>,
+            tonic::Status,
+        >;
+        /// Takes snapshots of volumes, all at one time.
+        async fn snapshot_volumes(
+            &self,
+            request: tonic::Request<super::SnapshotVolumesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SnapshotVolumesResponse>,
+            tonic::Status,
+        >;
+        async fn list_volume_snapshots(
+            &self,
+            request: tonic::Request<super::ListVolumeSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVolumeSnapshotsResponse>,
+            tonic::Status,
+        >;
+        async fn remove_volume_snapshot(
+            &self,
+            request: tonic::Request<super::RemoveVolumeSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveVolumeSnapshotResponse>,
+            tonic::Status,
+        >;
+        /// Applies the changes that undo the last deploy of a stack, and restores the snapshots from before it. Once the changes are
+        /// applied, it goes on without the caller, also under the next leader.
+        async fn roll_back_stack_data(
+            &self,
+            request: tonic::Request<super::RollBackStackDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollBackStackDataResponse>,
             tonic::Status,
         >;
         /// Sets the place for backups of volumes, after a node has opened it.
@@ -10188,6 +10682,277 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.Control/UpdateVolume" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateVolumeSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::UpdateVolumeRequest>
+                    for UpdateVolumeSvc<T> {
+                        type Response = super::UpdateVolumeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateVolumeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::update_volume(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateVolumeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ExtendLeases" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExtendLeasesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ExtendLeasesRequest>
+                    for ExtendLeasesSvc<T> {
+                        type Response = super::ExtendLeasesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExtendLeasesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::extend_leases(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExtendLeasesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/SnapshotVolumes" => {
+                    #[allow(non_camel_case_types)]
+                    struct SnapshotVolumesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::SnapshotVolumesRequest>
+                    for SnapshotVolumesSvc<T> {
+                        type Response = super::SnapshotVolumesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SnapshotVolumesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::snapshot_volumes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SnapshotVolumesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ListVolumeSnapshots" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListVolumeSnapshotsSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ListVolumeSnapshotsRequest>
+                    for ListVolumeSnapshotsSvc<T> {
+                        type Response = super::ListVolumeSnapshotsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListVolumeSnapshotsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::list_volume_snapshots(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListVolumeSnapshotsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RemoveVolumeSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveVolumeSnapshotSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RemoveVolumeSnapshotRequest>
+                    for RemoveVolumeSnapshotSvc<T> {
+                        type Response = super::RemoveVolumeSnapshotResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveVolumeSnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::remove_volume_snapshot(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveVolumeSnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RollBackStackData" => {
+                    #[allow(non_camel_case_types)]
+                    struct RollBackStackDataSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RollBackStackDataRequest>
+                    for RollBackStackDataSvc<T> {
+                        type Response = super::RollBackStackDataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RollBackStackDataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::roll_back_stack_data(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollBackStackDataSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/swarm.v1.Control/SetBackupTarget" => {
                     #[allow(non_camel_case_types)]
                     struct SetBackupTargetSvc<T: Control>(pub Arc<T>);
@@ -11558,6 +12323,34 @@ pub struct HeartbeatResponse {
     #[prost(uint64, tag = "1")]
     pub period_ms: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLeasesRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The daemon is about to stop while its containers go on: the leases are extended first.
+    #[prost(bool, tag = "3")]
+    pub stopping: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RenewLeasesResponse {
+    /// By the id of the task. The lease of a task without an entry stays as it is.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub leases: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        TaskLease,
+    >,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskLease {
+    /// Counted from before the request was sent; 0: the task must end now.
+    #[prost(uint64, tag = "1")]
+    pub duration_ms: u64,
+    /// The task needs no lease any more.
+    #[prost(bool, tag = "2")]
+    pub unlimited: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateTaskStatusRequest {
     #[prost(string, tag = "1")]
@@ -11906,6 +12699,31 @@ pub mod dispatcher_client {
                 .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
+        /// Leases for tasks whose volumes have standby copies. The leader answers after a majority has confirmed that it leads.
+        pub async fn renew_leases(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewLeasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLeasesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/RenewLeases",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "RenewLeases"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn update_task_status(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateTaskStatusRequest>,
@@ -12218,6 +13036,14 @@ pub mod dispatcher_server {
             tonic::Response<super::HeartbeatResponse>,
             tonic::Status,
         >;
+        /// Leases for tasks whose volumes have standby copies. The leader answers after a majority has confirmed that it leads.
+        async fn renew_leases(
+            &self,
+            request: tonic::Request<super::RenewLeasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLeasesResponse>,
+            tonic::Status,
+        >;
         async fn update_task_status(
             &self,
             request: tonic::Request<super::UpdateTaskStatusRequest>,
@@ -12468,6 +13294,51 @@ pub mod dispatcher_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HeartbeatSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/RenewLeases" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewLeasesSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::RenewLeasesRequest>
+                    for RenewLeasesSvc<T> {
+                        type Response = super::RenewLeasesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewLeasesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::renew_leases(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewLeasesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -14808,6 +15679,9 @@ pub struct OwnVolume {
     /// A user of this node made it, and no task has had it since.
     #[prost(bool, tag = "11")]
     pub local: bool,
+    /// It is on a file system with reflinks, so it can have snapshots.
+    #[prost(bool, tag = "230")]
+    pub reflinks: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeUse {
@@ -14839,6 +15713,12 @@ pub struct ReadOwnVolumeRequest {
     /// Also while a container that can write to it runs: the copy may have half of a change.
     #[prost(bool, tag = "2")]
     pub in_use: bool,
+    /// Reads this snapshot instead of the volume.
+    #[prost(string, tag = "230")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    /// With the first request: a snapshot that both nodes have, so that only the differences are sent. Without it on this node, all is sent.
+    #[prost(string, tag = "231")]
+    pub base_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadOwnVolumeResponse {
@@ -14922,6 +15802,15 @@ pub struct VolumeStart {
     /// As in Volume.
     #[prost(uint64, tag = "7")]
     pub generation: u64,
+    /// The data is that of this snapshot, and `put` stores it as such: the volume stays as it is. Released nodes must not get it.
+    #[prost(message, optional, tag = "230")]
+    pub snapshot: ::core::option::Option<VolumeSnapshot>,
+    /// The archive has the differences to this snapshot; empty: to the pass before, or all data.
+    #[prost(string, tag = "231")]
+    pub base_id: ::prost::alloc::string::String,
+    /// As in VolumeOptions. Set by the leader.
+    #[prost(bool, tag = "232")]
+    pub needs_reflinks: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeContent {
@@ -15521,6 +16410,9 @@ pub struct GetMachineStateResponse {
     /// With which the node serves domains.
     #[prost(message, repeated, tag = "103")]
     pub certificates: ::prost::alloc::vec::Vec<ServedCertificate>,
+    /// Absent: the node has no pool.
+    #[prost(message, optional, tag = "230")]
+    pub pool: ::core::option::Option<PoolState>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServedCertificate {
@@ -15686,6 +16578,9 @@ pub struct RestoreSavedVolumeRequest {
     /// As in Volume.
     #[prost(uint64, tag = "5")]
     pub generation: u64,
+    /// As in VolumeOptions.
+    #[prost(bool, tag = "230")]
+    pub needs_reflinks: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListSavedVolumesRequest {
@@ -15773,6 +16668,120 @@ pub struct UnlockRepositoryResponse {
     #[prost(string, repeated, tag = "1")]
     pub owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// The file system with reflinks in a file of the node's state folder.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PoolState {
+    #[prost(uint64, tag = "1")]
+    pub used_bytes: u64,
+    /// With what it can still grow by.
+    #[prost(uint64, tag = "2")]
+    pub free_bytes: u64,
+    /// Why it is not mounted; empty: it is.
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetOwnVolumeAsideRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// For the new name. A repeated call with the same time changes nothing.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetOwnVolumeAsideResponse {
+    /// Empty: the node has no such volume.
+    #[prost(string, tag = "1")]
+    pub kept_as: ::prost::alloc::string::String,
+}
+/// Only the first request has fields.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeOwnSnapshotsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "SnapshotKind", tag = "3")]
+    pub kind: i32,
+    #[prost(uint64, tag = "4")]
+    pub taken_at_ms: u64,
+    /// 0: the default of the kind.
+    #[prost(uint64, tag = "5")]
+    pub keep_ms: u64,
+}
+/// Only the third answer has fields.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakeOwnSnapshotsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub snapshots: ::prost::alloc::vec::Vec<VolumeSnapshot>,
+    /// Volumes that cannot have one, each with the reason.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub refused: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// How long containers were frozen.
+    #[prost(uint64, tag = "3")]
+    pub frozen_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOwnSnapshotsRequest {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    /// Id of a snapshot to compare with the volume; empty: none.
+    #[prost(string, tag = "2")]
+    pub changes_since: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOwnSnapshotsResponse {
+    /// The newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub snapshots: ::prost::alloc::vec::Vec<VolumeSnapshot>,
+    /// Of the volume's files, in blocks that it does not share with that snapshot.
+    #[prost(uint64, tag = "2")]
+    pub changed_bytes: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreOwnSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    /// The volume that gets the files: `volume`, or another one. It is created if the node lacks it.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// As in Volume.
+    #[prost(uint64, tag = "5")]
+    pub generation: u64,
+    /// Id and time of the snapshot that gets the replaced data. A repeated call with the same id does not take it again.
+    #[prost(string, tag = "6")]
+    pub replaced_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub replaced_at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreOwnSnapshotResponse {
+    /// Has the replaced data; absent: there was none, or it was not on a file system with reflinks.
+    #[prost(message, optional, tag = "1")]
+    pub replaced: ::core::option::Option<VolumeSnapshot>,
+    /// In the latter case: the volume of this node that has it.
+    #[prost(string, tag = "2")]
+    pub replaced_volume: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveOwnSnapshotsRequest {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub snapshot_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveOwnSnapshotsResponse {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LayerState {
@@ -16282,6 +17291,134 @@ pub mod node_api_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "DigestOwnVolume"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Renames a volume to one that only this node has, and that stays until a user removes it. Refused while a container runs with it.
+        pub async fn set_own_volume_aside(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetOwnVolumeAsideRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetOwnVolumeAsideResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/SetOwnVolumeAside",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "SetOwnVolumeAside"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes snapshots of volumes together. The first request names them, and is answered when the node is prepared. The second one
+        /// freezes their containers, and is answered when they stand still. They go on when the snapshots are taken and the requests have
+        /// ended; the third answer follows when the snapshots are on the disk. So snapshots on several nodes are of one time.
+        pub async fn take_own_snapshots(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::TakeOwnSnapshotsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::TakeOwnSnapshotsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/TakeOwnSnapshots",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "TakeOwnSnapshots"));
+            self.inner.streaming(req, path, codec).await
+        }
+        pub async fn list_own_snapshots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListOwnSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOwnSnapshotsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/ListOwnSnapshots",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "ListOwnSnapshots"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives a volume the files of a snapshot, in one step. Refused while a container runs with it.
+        pub async fn restore_own_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreOwnSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreOwnSnapshotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/RestoreOwnSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "RestoreOwnSnapshot"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Fine if there are none.
+        pub async fn remove_own_snapshots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveOwnSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveOwnSnapshotsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/RemoveOwnSnapshots",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "RemoveOwnSnapshots"));
             self.inner.unary(req, path, codec).await
         }
         /// Saves volumes of this node into a repository.
@@ -17163,6 +18300,56 @@ pub mod node_api_server {
             request: tonic::Request<super::DigestOwnVolumeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DigestOwnVolumeResponse>,
+            tonic::Status,
+        >;
+        /// Renames a volume to one that only this node has, and that stays until a user removes it. Refused while a container runs with it.
+        async fn set_own_volume_aside(
+            &self,
+            request: tonic::Request<super::SetOwnVolumeAsideRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetOwnVolumeAsideResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the TakeOwnSnapshots method.
+        type TakeOwnSnapshotsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<
+                    super::TakeOwnSnapshotsResponse,
+                    tonic::Status,
+                >,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Takes snapshots of volumes together. The first request names them, and is answered when the node is prepared. The second one
+        /// freezes their containers, and is answered when they stand still. They go on when the snapshots are taken and the requests have
+        /// ended; the third answer follows when the snapshots are on the disk. So snapshots on several nodes are of one time.
+        async fn take_own_snapshots(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::TakeOwnSnapshotsRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::TakeOwnSnapshotsStream>,
+            tonic::Status,
+        >;
+        async fn list_own_snapshots(
+            &self,
+            request: tonic::Request<super::ListOwnSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOwnSnapshotsResponse>,
+            tonic::Status,
+        >;
+        /// Gives a volume the files of a snapshot, in one step. Refused while a container runs with it.
+        async fn restore_own_snapshot(
+            &self,
+            request: tonic::Request<super::RestoreOwnSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreOwnSnapshotResponse>,
+            tonic::Status,
+        >;
+        /// Fine if there are none.
+        async fn remove_own_snapshots(
+            &self,
+            request: tonic::Request<super::RemoveOwnSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveOwnSnapshotsResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the SaveVolumes method.
@@ -18137,6 +19324,234 @@ pub mod node_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DigestOwnVolumeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/SetOwnVolumeAside" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetOwnVolumeAsideSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::SetOwnVolumeAsideRequest>
+                    for SetOwnVolumeAsideSvc<T> {
+                        type Response = super::SetOwnVolumeAsideResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetOwnVolumeAsideRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::set_own_volume_aside(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetOwnVolumeAsideSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/TakeOwnSnapshots" => {
+                    #[allow(non_camel_case_types)]
+                    struct TakeOwnSnapshotsSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::StreamingService<super::TakeOwnSnapshotsRequest>
+                    for TakeOwnSnapshotsSvc<T> {
+                        type Response = super::TakeOwnSnapshotsResponse;
+                        type ResponseStream = T::TakeOwnSnapshotsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::TakeOwnSnapshotsRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::take_own_snapshots(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TakeOwnSnapshotsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/ListOwnSnapshots" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListOwnSnapshotsSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::ListOwnSnapshotsRequest>
+                    for ListOwnSnapshotsSvc<T> {
+                        type Response = super::ListOwnSnapshotsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOwnSnapshotsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::list_own_snapshots(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListOwnSnapshotsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/RestoreOwnSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreOwnSnapshotSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::RestoreOwnSnapshotRequest>
+                    for RestoreOwnSnapshotSvc<T> {
+                        type Response = super::RestoreOwnSnapshotResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreOwnSnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::restore_own_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreOwnSnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/RemoveOwnSnapshots" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveOwnSnapshotsSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::RemoveOwnSnapshotsRequest>
+                    for RemoveOwnSnapshotsSvc<T> {
+                        type Response = super::RemoveOwnSnapshotsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveOwnSnapshotsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::remove_own_snapshots(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveOwnSnapshotsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -48,6 +48,8 @@ impl Scope<'_> {
             driver: volume.driver.clone().unwrap_or_else(|| LOCAL.to_owned()),
             options: volume.driver_opts.clone(),
             backup: self.backup(name, volume, context),
+            snapshots: false,
+            standby: 0,
         };
         match valid::volume(&spec) {
             Ok(()) => Some(spec),

@@ -60,6 +60,10 @@ pub struct VolumeMount {
     /// [`Volume::generation`](crate::volume::Volume::generation), set by managers in the tasks that they send to nodes.
     /// Not part of specs; 0: unknown.
     pub generation: u64,
+    /// True if the node creates the volume on a file system with reflinks. Set by managers, as `generation` is.
+    pub needs_reflinks: bool,
+    /// True if the volume has a standby copy, so that the task runs only with a lease. Set by managers, as `generation` is.
+    pub needs_lease: bool,
     /// Nodes on which a task may start once the volume has data.
     pub follow: Follow,
 }

@@ -62,6 +62,15 @@ pub fn volume(spec: &VolumeSpec) -> Result<(), Invalid> {
             "only data that nodes store themselves has backups, not that of a mount",
         );
     }
+    if spec.standby > 1 {
+        return invalid("volume standby", format!("{}: a volume has 0 or 1 standby copies", spec.standby));
+    }
+    if (spec.snapshots || spec.standby > 0) && !spec.options.is_empty() {
+        return invalid(
+            "volume snapshots",
+            "only data that nodes store themselves has snapshots and a standby copy, not that of a mount",
+        );
+    }
     driver(&spec.driver, &spec.options)
 }
 

@@ -128,6 +128,7 @@ impl NodeApiService for NodeApi {
     type ReadLogStream = Answers<v1::LogLine>;
     type ReadOwnVolumeStream = Answers<v1::ReadOwnVolumeResponse>;
     type WriteOwnVolumeStream = Answers<v1::WriteOwnVolumeResponse>;
+    type TakeOwnSnapshotsStream = Answers<v1::TakeOwnSnapshotsResponse>;
     type SaveVolumesStream = Answers<v1::SaveVolumesResponse>;
     type RestoreSavedVolumeStream = Answers<v1::SaveProgress>;
     type CheckSavedVolumeStream = Answers<v1::SaveProgress>;
@@ -257,6 +258,37 @@ impl NodeApiService for NodeApi {
         request: Request<v1::DigestOwnVolumeRequest>,
     ) -> Result<Response<v1::DigestOwnVolumeResponse>, Status> {
         volumes::digest(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
+    }
+
+    async fn set_own_volume_aside(
+        &self,
+        _: Request<v1::SetOwnVolumeAsideRequest>,
+    ) -> Result<Response<v1::SetOwnVolumeAsideResponse>, Status> {
+        Err(Status::unimplemented("SetOwnVolumeAside"))
+    }
+    async fn take_own_snapshots(
+        &self,
+        _: Request<Streaming<v1::TakeOwnSnapshotsRequest>>,
+    ) -> Result<Response<Self::TakeOwnSnapshotsStream>, Status> {
+        Err(Status::unimplemented("TakeOwnSnapshots"))
+    }
+    async fn list_own_snapshots(
+        &self,
+        _: Request<v1::ListOwnSnapshotsRequest>,
+    ) -> Result<Response<v1::ListOwnSnapshotsResponse>, Status> {
+        Err(Status::unimplemented("ListOwnSnapshots"))
+    }
+    async fn restore_own_snapshot(
+        &self,
+        _: Request<v1::RestoreOwnSnapshotRequest>,
+    ) -> Result<Response<v1::RestoreOwnSnapshotResponse>, Status> {
+        Err(Status::unimplemented("RestoreOwnSnapshot"))
+    }
+    async fn remove_own_snapshots(
+        &self,
+        _: Request<v1::RemoveOwnSnapshotsRequest>,
+    ) -> Result<Response<v1::RemoveOwnSnapshotsResponse>, Status> {
+        Err(Status::unimplemented("RemoveOwnSnapshots"))
     }
 
     async fn save_volumes(

@@ -40,6 +40,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         driver: args.driver,
         options: args.opt.into_iter().collect(),
         backup: args.backup.clone().policy()?,
+        snapshots: false,
+        standby: 0,
     };
     swarm_types::valid::volume(&spec)?;
     client.control().create_volume(CreateVolumeRequest { spec: Some((&spec).into()) }).await?;

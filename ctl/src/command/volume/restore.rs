@@ -76,6 +76,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         until_ms: until.0,
         new_name: args.new_name.unwrap_or_default(),
         node,
+        snapshots: false,
     };
     if args.dry_run {
         return dry_run::run(client, vec![Command::RestoreVolume(request)]).await;

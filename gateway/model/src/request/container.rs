@@ -197,6 +197,8 @@ impl MountField {
                 options: self.volume_options.driver_config.options,
                 labels: self.volume_options.labels,
                 generation: 0,
+                needs_reflinks: false,
+                needs_lease: false,
                 // Docker's clients send back the fields that they received, but only those that they know.
                 follow: Follow::parse(&self.volume_options.follow).unwrap_or_default(),
             }),

@@ -76,5 +76,7 @@ pub fn volume(body: Value) -> Result<VolumeSpec, Refused> {
         driver: volume.driver,
         options: volume.driver_opts,
         backup: None,
+        snapshots: false,
+        standby: 0,
     })
 }

@@ -66,6 +66,9 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         | AlertKind::NoBackupTarget
         | AlertKind::AdminCertificateEnds
         | AlertKind::ClusterBackup
+        | AlertKind::VolumePool
+        | AlertKind::StandbyLate
+        | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
         | AlertKind::ServerErrors => 0,
@@ -122,6 +125,9 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         | AlertKind::NoBackupTarget
         | AlertKind::AdminCertificateEnds
         | AlertKind::ClusterBackup
+        | AlertKind::VolumePool
+        | AlertKind::StandbyLate
+        | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
         | AlertKind::ServerErrors => Vec::new(),

@@ -81,6 +81,7 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
         AlertKind::DiskFull
         | AlertKind::DiskFullSoon
         | AlertKind::FewFilesLeft
+        | AlertKind::VolumePool
         | AlertKind::MemoryLow
         | AlertKind::ClockDiffers
         | AlertKind::CertificateEnds => {
@@ -108,6 +109,8 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
         | AlertKind::NoBackupTarget
         | AlertKind::AdminCertificateEnds
         | AlertKind::ClusterBackup
+        | AlertKind::StandbyLate
+        | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
         | AlertKind::OutOfMemory

@@ -326,6 +326,8 @@ fn wanted(name: &str, mount: &VolumeMount) -> VolumeSpec {
         driver: mount.driver.clone(),
         options: mount.options.clone(),
         backup: None,
+        snapshots: false,
+        standby: 0,
     }
 }
 

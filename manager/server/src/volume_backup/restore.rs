@@ -183,6 +183,7 @@ async fn fetch(
         name: name.to_owned(),
         labels: labels.unwrap_or_default(),
         generation: restore.generation,
+        needs_reflinks: false,
     };
     let names = [name.to_owned()];
     if !volume_backup::running_users(&view, name).is_empty() {

@@ -70,7 +70,7 @@ impl Transfer {
         of.report(step, 0);
         let in_use = step != Step::CopyingRest;
         let patience = if in_use { PATIENCE } else { PATIENCE_WHILE_STOPPED };
-        let request = v1::ReadOwnVolumeRequest { name: self.name.clone(), in_use };
+        let request = v1::ReadOwnVolumeRequest { name: self.name.clone(), in_use, ..Default::default() };
         // If this fails, the next message is the reason.
         let _gone = self.reads.send(request).await;
         let (mut bytes, mut reported_at) = (0, Instant::now());

@@ -29,12 +29,14 @@ use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus
 use swarm_types::site::{SiteKind, SitePrefix};
 use swarm_types::standalone::{StandalonePlace, StandalonePlaces, StandaloneRequest};
 use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standby::{Failover, Standby, StandbyCopy};
 use swarm_types::task::{Attempt, ContainerStatus, Task, TaskSpec, TaskStatus};
 use swarm_types::task_reason::TaskReason;
 use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
 use swarm_types::volume_backup::{BackupMethod, BackupPolicy, Keep, VolumeBackups};
+use swarm_types::volume_snapshot::DeploySnapshot;
 
 /// A spec in which no field has its default value.
 pub(super) fn full_spec() -> TaskSpec {
@@ -176,6 +178,8 @@ pub(super) fn full_volume_mount() -> MountKind {
         options: [("type".into(), "nfs".into())].into(),
         labels: [("k".into(), "v".into())].into(),
         generation: 9,
+        needs_reflinks: true,
+        needs_lease: true,
         follow: swarm_types::container::Follow::Require,
     })
 }
@@ -201,7 +205,14 @@ pub(super) fn full_volume() -> Volume {
         keep: Keep::parse("24h,2y").unwrap(),
         method: BackupMethod::Dump("pg_dump app".into()),
     };
-    let spec = VolumeSpec { annotations, driver: "local".into(), options, backup: Some(policy) };
+    let spec = VolumeSpec {
+        annotations,
+        driver: "local".into(),
+        options,
+        backup: Some(policy),
+        snapshots: true,
+        standby: 1,
+    };
     let copy = VolumeCopy { task: "t".into(), started_at: Timestamp(5), ended_at: Timestamp(6) };
     Volume {
         id: "v".into(),
@@ -225,7 +236,40 @@ pub(super) fn full_volume() -> Volume {
             error: "full".into(),
             copies: [("abc".into(), Timestamp(13))].into(),
         },
+        standby: Some(Box::new(full_standby())),
+        failovers: [(
+            "o".into(),
+            Failover {
+                to: "n".into(),
+                at: Timestamp(18),
+                missing: Duration::from_secs(3),
+                kept_as: Some("data.before".into()),
+            },
+        )]
+        .into(),
+        deploy_snapshot: Some(Box::new(DeploySnapshot {
+            id: "s".into(),
+            node: "n".into(),
+            taken_at: Timestamp(19),
+            stack: "shop".into(),
+            revision: 4,
+            error: "full".into(),
+            restoring: Some("r".into()),
+        })),
         ..Volume::default()
+    }
+}
+
+fn full_standby() -> Standby {
+    Standby {
+        holder: "n".into(),
+        longest: Duration::from_secs(9),
+        extended_until: Timestamp(15),
+        unleased: ["t".into()].into(),
+        node: "o".into(),
+        copy: Some(StandbyCopy { snapshot: "s".into(), taken_at: Timestamp(16), is_current: true }),
+        since: Timestamp(17),
+        error: "slow".into(),
     }
 }
 

@@ -171,7 +171,17 @@ fn mount(mount: &Mount) -> String {
             options.iter().for_each(|option| add(true, option.clone()));
         }
         MountKind::Volume(volume) => {
-            let VolumeMount { no_copy, subpath, driver, options, labels, generation: _, follow } = volume;
+            let VolumeMount {
+                no_copy,
+                subpath,
+                driver,
+                options,
+                labels,
+                generation: _,
+                needs_reflinks: _,
+                needs_lease: _,
+                follow,
+            } = volume;
             add(*no_copy, "nocopy".into());
             add(!subpath.is_empty(), format!("subpath={subpath}"));
             add(!driver.is_empty(), format!("driver={driver}"));

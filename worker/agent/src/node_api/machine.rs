@@ -37,5 +37,6 @@ pub(super) async fn state(
         cert_life_ms: u64::try_from(life.as_millis()).unwrap_or(u64::MAX),
         cdi_devices: executor.cdi_devices(),
         certificates: certificates.collect(),
+        pool: None,
     })
 }

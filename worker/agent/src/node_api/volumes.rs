@@ -45,6 +45,7 @@ fn info_out(volume: VolumeInfo) -> v1::OwnVolume {
         path: volume.path.to_string_lossy().into_owned(),
         containers: volume.containers,
         local: volume.is_local,
+        reflinks: false,
     }
 }
 
@@ -59,7 +60,7 @@ pub(super) fn read(
 ) -> Answers<v1::ReadOwnVolumeResponse> {
     Box::pin(try_stream! {
         let mut reader: Option<Box<dyn VolumeReader>> = None;
-        while let Some(v1::ReadOwnVolumeRequest { name, in_use }) = requests.message().await? {
+        while let Some(v1::ReadOwnVolumeRequest { name, in_use, .. }) = requests.message().await? {
             let reader = reader.get_or_insert_with(|| executor.volumes().reader(name.clone()));
             let reading = reader.pass(in_use).await.map_err(status)?;
             let mut reading = reading.ok_or_else(|| missing(&name))?;
@@ -149,6 +150,7 @@ fn start_out(start: VolumeStart) -> v1::VolumeStart {
         is_new: start.is_new,
         written_at_ms: start.written.0,
         generation: start.generation,
+        ..Default::default()
     }
 }
 

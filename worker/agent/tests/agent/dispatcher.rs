@@ -231,6 +231,10 @@ impl Dispatcher for Manager {
         Ok(Response::new(v1::HeartbeatResponse { period_ms: 20 }))
     }
 
+    async fn renew_leases(&self, _: Request<v1::RenewLeasesRequest>) -> Answer<v1::RenewLeasesResponse> {
+        Err(Status::unimplemented("RenewLeases"))
+    }
+
     async fn update_task_status(
         &self,
         request: Request<v1::UpdateTaskStatusRequest>,

@@ -38,6 +38,10 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             AlertKind::RunFailed | AlertKind::RunLate | AlertKind::RunsSkipped => {
                 format!("swarmctl schedule ls {name} shows its runs")
             }
+            AlertKind::VolumePool => format!("swarmd --check-host on {name} shows what the pool needs"),
+            AlertKind::StandbyLate | AlertKind::Failover => {
+                format!("swarmctl volume inspect --pretty {name} shows its copies")
+            }
             AlertKind::NoBackupTarget => "swarmctl backup target set".to_owned(),
             AlertKind::AdminCertificateEnds => format!("swarmctl admin-cert {name}"),
             AlertKind::QuorumAtRisk
