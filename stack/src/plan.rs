@@ -22,7 +22,6 @@ pub use fields::{Difference, differences};
 
 /// State of the cluster: the objects of this stack and of others.
 #[derive(Debug, Clone, Default)]
-#[allow(missing_docs)]
 pub struct Cluster {
     pub networks: Vec<Network>,
     pub volumes: Vec<Volume>,

@@ -67,7 +67,6 @@ pub struct StackService {
 
 /// An object that the files refer to and the stack does not create.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)]
 pub enum External {
     Network(String),
     Volume(String),

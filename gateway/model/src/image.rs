@@ -5,7 +5,6 @@ use swarm_types::time::Timestamp;
 
 /// Information about an image, as returned by a node.
 #[derive(Debug, Clone, Copy)]
-#[allow(missing_docs)]
 pub struct Known<'a> {
     pub id: &'a str,
     pub tags: &'a [String],

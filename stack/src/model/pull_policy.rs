@@ -11,7 +11,6 @@ use crate::value::{Context, Value};
 /// Cases in which a deploy looks up the tag of an image in the registry. For `docker compose`, the cases in which a node pulls the
 /// image, and its last pull counts instead of the last change of the service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum PullPolicy {
     Always,
     /// If the stack does not use this image yet.

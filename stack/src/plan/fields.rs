@@ -24,7 +24,6 @@ use value::{Fields, written};
 
 /// A field with different values. An empty text means that there is no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Difference {
     /// Key as in a file: `deploy.replicas`, `environment.MODE`.
     pub field: String,
