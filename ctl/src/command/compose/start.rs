@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
+use swarm_gateway_model::request::create::Restart;
 use swarm_stack::model::Condition;
 
 use super::node::{self, Node};
@@ -65,7 +66,7 @@ pub(super) fn progress(about: &Value, condition: Condition, may_lack_check: bool
 
 /// True if the container is started again when its program ends with exit code 0.
 fn is_repeated(about: &Value) -> bool {
-    matches!(about["HostConfig"]["RestartPolicy"]["Name"].as_str(), Some("always" | "unless-stopped"))
+    matches!(Restart::of_container(about).name.as_str(), "always" | "unless-stopped")
 }
 
 /// Waits until containers meet a condition.

@@ -266,6 +266,13 @@ pub struct Restart {
     pub maximum_retry_count: u32,
 }
 
+impl Restart {
+    /// Returns the policy in the answer to `GET /containers/{id}/json`; one without a name if it has none.
+    pub fn of_container(inspected: &Value) -> Restart {
+        Restart::deserialize(&inspected["HostConfig"]["RestartPolicy"]).unwrap_or_default()
+    }
+}
+
 /// A log driver with its options.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
