@@ -85,14 +85,32 @@ fn is_bound(protocol: &str, addr: Option<IpAddr>, port: u16) -> bool {
     }
 }
 
+/// Returns the protocol of a container's port such as `53/udp`.
+fn protocol_of(target: &str) -> String {
+    target.split_once('/').map_or("tcp", |(_, protocol)| protocol).to_ascii_lowercase()
+}
+
+/// Returns the ports that the request publishes by their numbers.
+fn numbered_ports(request: &Value) -> Taken {
+    let mut ports = Taken::new();
+    let all = request.pointer("/HostConfig/PortBindings").and_then(Value::as_object);
+    for (target, bindings) in all.into_iter().flatten() {
+        let bindings = bindings.as_array().into_iter().flatten();
+        let numbers = bindings.filter_map(|binding| binding["HostPort"].as_str()?.parse::<u16>().ok());
+        ports.extend(numbers.map(|number| ((protocol_of(target), number), Holder::Fixed)));
+    }
+    ports
+}
+
 fn fill(
     request: &mut Value,
     mut taken: Taken,
     is_bound: impl Fn(&str, Option<IpAddr>, u16) -> bool,
 ) -> Outcome<()> {
+    taken.extend(numbered_ports(request));
     let all = request.pointer_mut("/HostConfig/PortBindings").and_then(Value::as_object_mut);
     for (target, bindings) in all.into_iter().flatten().filter(|(target, _)| !target.contains('-')) {
-        let protocol = target.split_once('/').map_or("tcp", |(_, protocol)| protocol).to_ascii_lowercase();
+        let protocol = protocol_of(target);
         for binding in bindings.as_array_mut().into_iter().flatten() {
             let Some(text) = binding["HostPort"].as_str().filter(|text| text.contains('-')) else { continue };
             let Some(range) = range(text) else { continue };
@@ -149,6 +167,17 @@ mod tests {
         assert!(chosen("9020-9020", &[]).is_err());
         assert!(chosen("9010-9010", &[(9010, Holder::Fixed)]).is_err());
         assert_eq!(chosen("9010", &[(9010, created)]), Ok(json!("9010")), "no range");
+    }
+
+    #[test]
+    fn a_range_skips_the_other_ports_of_its_container() {
+        let bindings = |first: &str| {
+            let all = json!({"80/tcp": [{"HostPort": first}, {"HostPort": "9010"}], "53/udp": [{"HostPort": "9011"}]});
+            json!({"HostConfig": {"PortBindings": all}})
+        };
+        let mut request = bindings("9010-9012");
+        assert_eq!(fill(&mut request, Taken::new(), |_, _, _| false), Ok(()));
+        assert_eq!(request, bindings("9011"));
     }
 
     #[test]
