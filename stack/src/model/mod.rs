@@ -25,7 +25,7 @@ pub use device::{BlockIo, BlockLimit, BlockWeight, DeviceMapping, Gpus};
 pub use extra_hosts::ExtraHosts;
 pub use mount::{BindOptions, ImageOptions, Mount, MountKind, Recursion, TmpfsOptions, VolumeOptions};
 pub use network::{Ipam, IpamConfig, Network};
-pub use port::Port;
+pub use port::{Port, Published};
 pub use pull_policy::PullPolicy;
 pub use service::{Condition, CredentialSpec, Dependency, ModelBinding, Provider, Service, ServiceNetwork};
 pub use source::{Config, FileReference, Secret};

@@ -1,12 +1,14 @@
 //! Published ports, in the short form `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`, also with ranges, and the long form.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
 use swarm_types::endpoint::{self, Protocol, PublishMode};
 use swarm_types::text::port::{self, PortError};
 
 use crate::extension::Extension;
+use crate::message::Position;
 use crate::node::{Kind, Node, quoted};
 use crate::value::Support::{Ignored, Used};
 use crate::value::object::object;
@@ -21,7 +23,7 @@ object! {
         /// Port in the container; never 0.
         target: u16 = Used("");
         /// Port on the nodes; default: chosen by the managers.
-        published: Option<u16> = Used("");
+        published: Option<Published> = Used("");
         /// Transport protocol; default: TCP.
         protocol: Option<Protocol> = Used("");
         /// Nodes on which the port is open; default: all.
@@ -33,13 +35,13 @@ object! {
     }
     with {
         fn same_item(node: &Node) -> Option<String> {
-            unchecked(node).map(|port| format!("{port:?}"))
+            identity(node)
         }
         fn replace(own: &mut Vec<Node>, later: &[Node]) {
             replace(own, later);
         }
         fn several(node: Node, context: &mut Context<'_>) -> Vec<Node> {
-            match &node.kind {
+            let ports = match &node.kind {
                 Kind::Scalar { text, .. } => match short(text, &node) {
                     Ok(ports) => ports,
                     Err(why) => {
@@ -47,8 +49,9 @@ object! {
                         vec![Node::new(node.at, Kind::Invalid)]
                     }
                 },
-                _ => long_range(node),
-            }
+                _ => vec![node],
+            };
+            if context.is_local { ports } else { ports.into_iter().flat_map(split_range).collect() }
         }
         fn long(node: &mut Node, context: &mut Context<'_>) {
             if matches!(node.kind, Kind::Map(_)) && node.get("target").is_none_or(|target| target.as_text() == Some("0")) {
@@ -56,6 +59,45 @@ object! {
                 node.kind = Kind::Invalid;
             }
         }
+    }
+}
+
+/// Number of a port on the nodes, or a range of which a container of one node gets one. A service of a cluster gets all
+/// of them, so its ports have no ranges: each number is a [`Port`], which later files can change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Published {
+    /// First number; 0, for any free port, is never part of a range.
+    pub first: u16,
+    /// Last number; the same as the first unless this is a range.
+    pub last: u16,
+}
+
+impl Published {
+    /// Parses a range such as `8080-8090`. Returns `None` for any other value.
+    fn range(node: &Node) -> Option<Published> {
+        let numbers = port::range(node.as_text().filter(|text| text.contains('-'))?)?;
+        (*numbers.start() > 0).then_some(Published { first: *numbers.start(), last: *numbers.end() })
+    }
+
+    fn node(self, at: Position) -> Node {
+        if self.first == self.last { Node::literal(at, self.first) } else { Node::text(at, self.to_string()) }
+    }
+}
+
+impl fmt::Display for Published {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Published { first, last } = self;
+        if first == last { write!(f, "{first}") } else { write!(f, "{first}-{last}") }
+    }
+}
+
+impl Value for Published {
+    fn read(node: &Node, context: &mut Context<'_>) -> Option<Self> {
+        let single = |number| Published { first: number, last: number };
+        Published::range(node).or_else(|| u16::read(node, context).map(single))
+    }
+    fn write(&self) -> Option<Node> {
+        Some(self.node(Position::default()))
     }
 }
 
@@ -70,7 +112,7 @@ impl Port {
         endpoint::Port {
             protocol: self.protocol.unwrap_or_default(),
             target: self.target,
-            published: self.published.unwrap_or_default(),
+            published: self.published.map_or(0, |published| published.first),
             mode: self.mode.unwrap_or_default(),
             host_ip: self.host_ip.filter(|ip| !ip.is_unspecified()),
             is_restricted: false,
@@ -109,10 +151,12 @@ impl Value for IpAddr {
 
 const ALL: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// Expands a short form, which may stand for several ports.
+/// Returns the long forms of a short form, one for each port in the container.
 fn short(text: &str, node: &Node) -> Result<Vec<Node>, String> {
     let ports = port::publish(text).map_err(|why| problem(&why))?;
-    let one = |port: endpoint::Port| {
+    let one = |of_target: &[endpoint::Port]| {
+        let port = of_target[0];
+        let published = Published { first: port.published, last: of_target[of_target.len() - 1].published };
         let mut long = Node::map(
             node.at,
             [
@@ -122,14 +166,14 @@ fn short(text: &str, node: &Node) -> Result<Vec<Node>, String> {
             ],
         );
         if port.published != 0 {
-            long.insert("published", Node::literal(node.at, port.published));
+            long.insert("published", published.node(node.at));
         }
         if let Some(ip) = port.host_ip {
             long.insert("host_ip", Node::text(node.at, ip.to_string()));
         }
         long
     };
-    Ok(ports.into_iter().map(one).collect())
+    Ok(ports.chunk_by(|a, b| a.target == b.target).map(one).collect())
 }
 
 fn problem(why: &PortError) -> String {
@@ -144,25 +188,30 @@ fn problem(why: &PortError) -> String {
     }
 }
 
-/// Expands `published: "8080-8090"` to one port for each number, all with the same target.
-fn long_range(node: Node) -> Vec<Node> {
-    let published =
-        node.get("published").filter(|node| node.as_text().is_some_and(|text| text.contains('-')));
-    let numbers = published.and_then(|node| Some((node.at, port::range(node.as_text()?)?)));
-    match numbers {
-        Some((at, numbers)) if *numbers.start() > 0 => {
-            let one = |published: u16| {
-                let mut port = node.clone();
-                port.insert("published", Node::literal(at, published));
-                port
-            };
-            numbers.map(one).collect()
-        }
-        _ => vec![node],
-    }
+/// Splits `published: "8080-8090"` into one port for each number, all with the same target.
+fn split_range(node: Node) -> Vec<Node> {
+    let range = node.get("published").and_then(|own| Some((own.at, Published::range(own)?)));
+    let Some((at, Published { first, last })) = range else { return vec![node] };
+    let one = |number: u16| {
+        let mut port = node.clone();
+        port.insert("published", Node::literal(at, number));
+        port
+    };
+    (first..=last).map(one).collect()
 }
 
-/// Returns the port of a long form whose values are not checked yet. Returns `None` if one of them is invalid.
+/// Returns the text that is equal for the same port, or the same range, in two files.
+fn identity(node: &Node) -> Option<String> {
+    let Some(range) = node.get("published").and_then(Published::range) else {
+        return unchecked(node).map(|port| format!("{port:?}"));
+    };
+    let mut rest = node.clone();
+    rest.remove("published");
+    unchecked(&rest).map(|port| format!("{range} {port:?}"))
+}
+
+/// Returns the port of a long form whose values are not checked yet. Returns `None` if one of them is invalid, or
+/// is a range.
 fn unchecked(node: &Node) -> Option<endpoint::Port> {
     let text = |key: &str| node.text_of(key).unwrap_or_default().trim();
     let number = |text: &str| if text.is_empty() { Some(0) } else { text.parse().ok() };

@@ -1,5 +1,8 @@
 //! Published ports: ranges, several files, and ports that exclude each other.
 
+use swarm_stack::Choice;
+use swarm_stack::model::{Port, Project};
+
 use super::Machine;
 
 /// Returns the ports of the service `web`, each with its address, mode and protocol.
@@ -31,6 +34,27 @@ fn ranges_lead_to_one_port() {
 }
 
 #[test]
+fn a_container_of_one_node_keeps_its_range() {
+    let project = |machine: &Machine, files: &[&str]| {
+        let files = files.iter().map(|file| (*file).to_owned()).collect();
+        let loaded = swarm_stack::load(&Choice { files, is_local: true, ..Choice::default() }, machine);
+        loaded.project.unwrap_or_else(|| panic!("{:?}", loaded.errors))
+    };
+    let published = |project: &Project| -> Vec<String> {
+        let text = |port: &Port| format!("{}:{}", port.published.unwrap(), port.target);
+        project.services["web"].ports.iter().map(text).collect()
+    };
+    let machine = Machine::default()
+        .file("/app/a.yaml", web("[\"8000-8002:80\", \"90-91:90-91\"]"))
+        .file("/app/b.yaml", web("[{target: 80, published: \"8000-8002\"}, \"8003-8004:80\"]"));
+    let merged = project(&machine, &["a.yaml", "b.yaml"]);
+    let expected = ["8000-8002:80", "90:90", "91:91", "8003-8004:80"];
+    assert_eq!(published(&merged), expected);
+    let printed = Machine::new(&swarm_stack::yaml(&merged));
+    assert_eq!(published(&project(&printed, &["compose.yaml"])), expected);
+}
+
+#[test]
 fn later_files_win() {
     let both = ["a.yaml", "b.yaml"];
     for (first, later, expected) in [
@@ -42,6 +66,7 @@ fn later_files_win() {
             vec!["8080:80/tcp ingress", "53:53/udp ingress", "53:53/tcp ingress"],
         ),
         ("[{target: 80, published: 80, mode: host}]", "[\"80:8080\"]", vec!["80:8080/tcp ingress"]),
+        ("[\"8000-8001:80\"]", "[\"8001:81\"]", vec!["8000:80/tcp ingress", "8001:81/tcp ingress"]),
         ("[80]", "[81]", vec!["0:80/tcp ingress", "0:81/tcp ingress"]),
     ] {
         let machine = Machine::default().file("/app/a.yaml", web(first)).file("/app/b.yaml", web(later));

@@ -44,22 +44,11 @@ pub(super) fn ports(service: &Service) -> Result<Ports, String> {
             ports.exposed.push(format!("{port}/{protocol}"));
         }
     }
-    // A range of published ports for one port of the container has become several items with the same position.
-    let mut written: BTreeMap<_, Vec<&Port>> = BTreeMap::new();
-    for (place, port) in service.ports.iter().enumerate() {
-        let first = service.ports.iter().position(|other| {
-            (other.at, other.target, other.protocol) == (port.at, port.target, port.protocol)
-        });
-        written.entry(first.unwrap_or(place)).or_default().push(port);
-    }
-    for all in written.values() {
-        let (first, last) = (all[0], all[all.len() - 1]);
-        let published = match (first.published, last.published) {
-            (Some(first), Some(last)) if first != last => format!("{first}-{last}"),
-            (first, _) => first.filter(|port| *port > 0).map(|port| port.to_string()).unwrap_or_default(),
-        };
-        let target = format!("{}/{}", first.target, first.protocol.unwrap_or_default().as_str());
-        let ip = first.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
+    for port in &service.ports {
+        let published = port.published.filter(|numbers| numbers.first > 0);
+        let published = published.map(|numbers| numbers.to_string()).unwrap_or_default();
+        let target = format!("{}/{}", port.target, port.protocol.unwrap_or_default().as_str());
+        let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
         ports.exposed.push(target.clone());
         ports.published.push((target, Binding { host_ip: ip, host_port: published }));
     }
