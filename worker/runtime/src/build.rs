@@ -196,6 +196,12 @@ impl Builder {
         Ok(())
     }
 
+    /// Returns the parent of the builds' control groups. Its children have all controllers, and [`Builder::recover`]
+    /// removes those whose names begin with `b`.
+    pub(crate) fn cgroup_parent(&self) -> &str {
+        &self.cgroup_parent
+    }
+
     /// Returns the directories with files that only make later builds faster.
     fn caches(&self) -> [PathBuf; 2] {
         [self.dir.join("cache"), self.dir.join(kept_context::FOLDER)]

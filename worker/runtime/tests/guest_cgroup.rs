@@ -13,6 +13,7 @@ use swarm_types::health::HealthTest;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::user_namespace::Userns;
 use swarm_worker_agent::executor::Executor;
+use swarm_worker_agent::executor::saved_volume::Repository;
 use swarm_worker_shim::enter::ExecConfig;
 
 /// Without these controllers, the tests in `container` would skip all limits.
@@ -24,6 +25,19 @@ async fn version_2_alone_has_every_controller() {
     for name in ["cpu", "memory", "pids"] {
         assert!(controllers.has(name), "{name}: {controllers:?}");
     }
+}
+
+/// In version 2 a group has the files of its limits only if its parent passes the controllers on.
+#[tokio::test]
+async fn the_process_for_backups_starts_in_a_group_with_limits() {
+    let place = Place::default();
+    let executor = place.executor();
+    let url = place.path("copies").display().to_string();
+    let repository = Repository { url, ..Repository::default() };
+    let listed = within(executor.volumes().saved().list(repository, false)).await;
+    // The executor runs its own program, here that of the tests, which refuses the argument.
+    let error = listed.expect_err("this program is no daemon").to_string();
+    assert!(error.starts_with("the process for backups ended early"), "{error}");
 }
 
 /// Prints the profiles of the first process and of the shell, and the result of a mount.

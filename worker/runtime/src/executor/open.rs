@@ -118,6 +118,7 @@ impl RuntimeExecutor {
             hostname: settings.hostname.clone(),
             dir,
             containers: containers.tasks.clone(),
+            cgroup_parent: builder.cgroup_parent().to_owned(),
             next: Arc::default(),
         };
         let volumes = NodeVolumes::new(volumes, containers.clone(), saving);

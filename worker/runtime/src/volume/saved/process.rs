@@ -46,8 +46,10 @@ pub(crate) struct Saving {
     pub(crate) hostname: String,
     /// Folder for the cache, dumps and records.
     pub(crate) dir: PathBuf,
-    /// Their control groups are beside those of builds, whose remains are removed when the daemon starts.
+    /// Containers of tasks, for the controllers of this machine.
     pub(crate) containers: Containers,
+    /// Parent of their control groups: that of builds, whose remains are removed when the daemon starts.
+    pub(crate) cgroup_parent: String,
     pub(crate) next: Arc<AtomicU64>,
 }
 
@@ -79,11 +81,10 @@ impl Saving {
         let memory_bytes = (crate::machine::memory().0 / 4).max(MEMORY_MIN);
         let limits = Limits { memory_bytes, pids: TASKS_MAX, ..Limits::default() };
         let id = format!("backup-{}", self.number());
-        let parent = format!("{}/build", self.containers.cgroup_parent().trim_end_matches('/'));
         let cgroup = self
             .containers
             .controllers()
-            .create_for_job(&parent, &id, &limits)
+            .create_for_job(&self.cgroup_parent, &id, &limits)
             .map_err(ExecError::Temporary)?;
         let (job, mut input) =
             Job::start(&self.program, ARGUMENT, cgroup, output, Stderr::Messages).map_err(failed)?;
