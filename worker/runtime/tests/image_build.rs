@@ -6,9 +6,11 @@ pub mod support;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use support::build::{Node, context, tagged};
 use support::within;
-use swarm_worker_agent::executor::build::{Build, BuildEventKind, Secret};
+use swarm_worker_agent::executor::build::{Build, BuildEvent, BuildEventKind, Secret};
 
 /// Start of a Dockerfile for a base image with a shell.
 const BASE: &str =
@@ -144,6 +146,40 @@ async fn who_stops_waiting_stops_the_build() {
     drop(events);
     node.assert_clean().await;
     assert!(node.images.list().is_empty());
+}
+
+/// The process is killed while it waits for the context, while it makes a layer, and while a container runs for it.
+#[tokio::test]
+async fn a_killed_build_fails_alone_and_leaves_nothing() {
+    let node = Node::new("killed");
+    let text = format!("{BASE}RUN echo up && sleep 1000");
+    let steps = [
+        ("b1", "load build context", futures::stream::pending().boxed()),
+        ("b2", "COPY busybox", context(&[])),
+        ("b3", "up\n", context(&[])),
+    ];
+    for (id, step, files) in steps {
+        let build = Build { dockerfile: text.clone().into(), no_cache: true, ..tagged("x") };
+        let mut events = node.builder.build(build, files);
+        let error = loop {
+            let output = match within(events.next()).await.expect("an error is the last event") {
+                Ok(BuildEvent { kind: BuildEventKind::Step(line), .. }) => Bytes::from(line),
+                Ok(BuildEvent { kind: BuildEventKind::Output(bytes), .. }) => bytes,
+                Ok(_) => continue,
+                Err(error) => break error.to_string(),
+            };
+            if String::from_utf8_lossy(&output).contains(step) {
+                let pids = node.processes(id).expect("it has a control group");
+                assert_eq!(pids.len(), 1, "{step}: {pids:?}");
+                kill(Pid::from_raw(pids[0]), Signal::SIGKILL).unwrap();
+            }
+        };
+        assert!(error.starts_with("the build's process ended early, signal: 9"), "{step}: {error}");
+        node.assert_clean().await;
+        assert_eq!((node.processes(id), node.images.list().len()), (None, 0), "{step}");
+    }
+    let (_, output) = node.build(&format!("{BASE}RUN echo $((6 * 7))"), &[], tagged("x")).await.unwrap();
+    assert!(output.contains("42\n"), "{output}");
 }
 
 #[tokio::test]

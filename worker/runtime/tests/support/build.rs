@@ -79,6 +79,13 @@ impl Node {
         Err(format!("it ended without a word\n{said}"))
     }
 
+    /// Returns the processes of a build, such as `b1`; `None` if it has no control group.
+    pub fn processes(&self, build: &str) -> Option<Vec<i32>> {
+        let (controllers, parent) = (Controllers::probe().unwrap(), format!("{}/build", self.cgroup));
+        let exists = controllers.ids(&parent).contains(build);
+        exists.then(|| controllers.processes(&parent, build).into_iter().collect())
+    }
+
     /// Checks that no container or file of a build is left.
     pub async fn assert_clean(&self) {
         let count = |dir: &str| std::fs::read_dir(self.dir.path().join(dir)).map_or(0, Iterator::count);
