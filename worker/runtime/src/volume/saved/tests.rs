@@ -1,5 +1,7 @@
 //! Copies are compared with their volumes, and with those of Debian's `restic`.
 
+mod killed;
+
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File};
