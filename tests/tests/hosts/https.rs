@@ -14,7 +14,7 @@ use swarm_tests::hosts::{Browsers, Hosts, Traffic, until, until_in};
 use crate::network_update::{SERVER, address, head, until_replaced};
 
 /// Web page with the value of a variable.
-const PAGE: &str = "demo:1 sh -c 'trap \"exit 0\" TERM; mkdir /w; echo page $V > /w/index.html; httpd -f -p 80 -h /w & wait'";
+pub(crate) const PAGE: &str = "demo:1 sh -c 'trap \"exit 0\" TERM; mkdir /w; echo page $V > /w/index.html; httpd -f -p 80 -h /w & wait'";
 
 #[test]
 fn a_service_is_reached_by_name_on_every_node() {

@@ -43,6 +43,7 @@ mod placement;
 mod pre_deploy;
 mod probe;
 mod process;
+mod residents;
 mod scaling;
 mod secrets;
 mod slow_link;

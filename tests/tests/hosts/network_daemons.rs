@@ -196,9 +196,14 @@ fn ask_during(from: &Inside, name: &str, done: impl FnOnce()) -> u32 {
     })
 }
 
-/// Returns the processes of a host's tunnel, which write to its log.
+/// Returns the processes of a host's tunnel.
 pub(crate) fn tunnel_of(h: &Hosts, host: &str) -> Vec<i32> {
-    let log = h.cluster.state_dir(host).parent().unwrap().join("run/tunnel/log");
+    residents_of(h, host, "tunnel")
+}
+
+/// Returns the processes that write to the log in a folder of a host's daemon.
+pub(crate) fn residents_of(h: &Hosts, host: &str, folder: &str) -> Vec<i32> {
+    let log = h.cluster.state_dir(host).parent().unwrap().join(format!("run/{folder}/log"));
     let entries = std::fs::read_dir("/proc").unwrap().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let ours = |pid: &i32| std::fs::read_link(format!("/proc/{pid}/fd/2")).is_ok_and(|path| path == log);
