@@ -218,3 +218,17 @@ fn the_step_is_removed_with_its_service() {
     world.settle(MINUTE);
     assert_eq!(world.view().tasks().count(), 0);
 }
+
+#[test]
+fn on_rollback_does_not_follow_the_step_of_a_later_release() {
+    let mut world = released();
+    deploy(&mut world, vec![web("web:2")]).unwrap();
+    end_step(&mut world, TaskState::Complete);
+    let mut service = Service::clone(&stored(&world, "web"));
+    service.migration.as_mut().unwrap().undo = Some(Run::default());
+    for (state, is_due) in [(RunState::Succeeded, false), (RunState::Waiting, false), (RunState::Failed, true)] {
+        let run = Run { state, ..Run::default() };
+        service.pending = Some(Box::new(PendingRelease { has_step: true, run, ..PendingRelease::default() }));
+        assert_eq!(is_undo_due(&world.view(), &service), is_due, "{state:?}");
+    }
+}
