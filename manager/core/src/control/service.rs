@@ -84,6 +84,7 @@ pub(super) fn update_alone(
     volume::choose_follow(Some(&service.spec), &mut spec);
     admission::admit(draft, id, &mut spec)?;
     user_namespace::choose(draft, Some(&service.spec), &mut spec)?;
+    let is_first = service.is_unreleased();
     if pre_deploy::defer(&mut service, &spec, draft.now())? {
         draft.put_service(service);
         return Ok(());
@@ -94,6 +95,10 @@ pub(super) fn update_alone(
         service.spec.sent = spec.sent;
     } else {
         replace_spec(&mut service, spec);
+    }
+    // A rollback would start the spec whose step has failed.
+    if is_first {
+        service.previous_spec = None;
     }
     // As in Docker: scripts would take the old status for the result of this change.
     if had_failed {

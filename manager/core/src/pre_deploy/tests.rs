@@ -232,3 +232,14 @@ fn on_rollback_does_not_follow_the_step_of_a_later_release() {
         assert_eq!(is_undo_due(&world.view(), &service), is_due, "{state:?}");
     }
 }
+
+#[test]
+fn a_first_release_that_has_failed_is_no_previous_spec() {
+    let mut world = Testbed::new(&["a", "b"]);
+    deploy(&mut world, vec![web("web:0")]).unwrap();
+    end_step(&mut world, TaskState::Failed);
+    deploy(&mut world, vec![web("web:1")]).unwrap();
+    end_step(&mut world, TaskState::Complete);
+    assert_eq!(running(&world, "web", "web:1"), 2);
+    assert_eq!(stored(&world, "web").previous_spec, None);
+}
