@@ -55,11 +55,10 @@ pub(super) fn defer(service: &mut Service, spec: &ServiceSpec, now: Timestamp) -
 fn amend(service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
     let Some(pending) = &mut service.pending else { return Ok(false) };
     let rest = |of: &ServiceSpec| ServiceSpec { mode: spec.mode, ..without_sent(of) };
-    if rest(spec) == rest(&service.spec) {
-        if spec.mode != service.spec.mode {
-            pending.spec.mode = spec.mode;
-            service.spec.mode = spec.mode;
-        }
+    // An update to the present spec is refused below: the pending release would undo it.
+    if rest(spec) == rest(&service.spec) && spec.mode != service.spec.mode {
+        pending.spec.mode = spec.mode;
+        service.spec.mode = spec.mode;
         return Ok(true);
     }
     // Each deploy of a stack has another number in the labels.

@@ -157,8 +157,10 @@ fn a_step_that_hangs_is_stopped() {
 fn a_pending_release_allows_scaling_and_a_rollback_cancels_it() {
     let mut world = released();
     deploy(&mut world, vec![web("web:2")]).unwrap();
-    let denied = deploy(&mut world, vec![web("web:3")]).unwrap_err().to_string();
-    assert!(denied.contains("has a pending release"), "{denied}");
+    for image in ["web:3", "web:1"] {
+        let denied = deploy(&mut world, vec![web(image)]).unwrap_err().to_string();
+        assert!(denied.contains("has a pending release"), "{denied}");
+    }
     deploy(&mut world, vec![ServiceSpec { mode: Mode::Replicated { replicas: 3 }, ..web("web:1") }]).unwrap();
     assert_eq!((live_steps(&world).len(), running(&world, "web", "web:1")), (1, 3));
     roll_back(&mut world);
