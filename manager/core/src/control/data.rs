@@ -100,6 +100,8 @@ fn follow(draft: &mut Draft, next: &DataObject) -> Vec<String> {
         let data = &mut Arc::make_mut(&mut spec.task).container.data;
         data.iter_mut().filter(|data| follows(data)).for_each(|data| data.id = next.id);
         names.push(spec.annotations.name.clone());
+        // The result of this change is not that of an earlier release whose step has failed.
+        service.pending.take_if(|pending| !pending.is_open() && !pending.is_first);
         replace_spec(&mut service, spec);
         draft.put_service(service);
     }

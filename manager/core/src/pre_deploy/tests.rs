@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::id::{IdSource, Seed};
+use swarm_types::meta::{Annotations, Labels};
 use swarm_types::policy::FailureAction;
 use swarm_types::pre_deploy::PreDeploy;
 use swarm_types::rollout::Rollout;
@@ -46,8 +48,13 @@ fn deploy(world: &mut Testbed, specs: Vec<ServiceSpec>) -> Result<(), Denied> {
         }
     };
     let commands: Vec<Command> = specs.into_iter().map(command).collect();
+    submit(world, &commands)
+}
+
+/// Runs the commands in one transaction, and lets a minute pass.
+fn submit(world: &mut Testbed, commands: &[Command]) -> Result<(), Denied> {
     let (mut draft, mut ids) = (Draft::new(world.view(), world.now), IdSource::new(Seed(world.now.0)));
-    apply(&mut draft, &commands, &mut Context { now: world.now, ids: &mut ids })?;
+    apply(&mut draft, commands, &mut Context { now: world.now, ids: &mut ids })?;
     world.commit(&draft.into_transaction());
     world.settle(MINUTE);
     Ok(())
@@ -244,4 +251,28 @@ fn a_first_release_that_has_failed_is_no_previous_spec() {
     end_step(&mut world, TaskState::Complete);
     assert_eq!(running(&world, "web", "web:1"), 2);
     assert_eq!(stored(&world, "web").previous_spec, None);
+}
+
+#[test]
+fn a_new_secret_after_a_failed_step_has_a_result_of_its_own() {
+    let mut world = Testbed::new(&["a", "b"]);
+    let annotations = Annotations { name: "key".into(), ..Annotations::default() };
+    let key = DataSpec { annotations, content: Content::from(b"one".to_vec()), is_template: false };
+    submit(&mut world, &[Command::CreateData(DataKind::Secret, key)]).unwrap();
+    for (image, end) in [("web:1", TaskState::Complete), ("web:2", TaskState::Failed)] {
+        let mut spec = web(image);
+        let reference = DataReference { name: "key".into(), target: "key".into(), ..DataReference::default() };
+        Arc::make_mut(&mut spec.task).container.data = vec![reference];
+        deploy(&mut world, vec![spec]).unwrap();
+        end_step(&mut world, end);
+    }
+    let update = Command::UpdateData {
+        kind: DataKind::Secret,
+        name: "key".into(),
+        content: Some(Content::from(b"two".to_vec())),
+        put_labels: Labels::new(),
+        remove_labels: Vec::new(),
+    };
+    submit(&mut world, &[update]).unwrap();
+    assert_eq!((running(&world, "web", "web:1"), result(&world, "web").as_str()), (2, "succeeded"));
 }
