@@ -13,6 +13,22 @@ pub const LEVEL: u32 = 3;
 /// Default time limit of a step, as in uncloud.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
 
+/// Words that only a shell would act on.
+const SHELL_WORDS: [&str; 6] = ["&&", "||", "|", ">", "<", ";"];
+
+/// Splits the command of a step into words.
+///
+/// # Errors
+/// Fails for an open quote, and for a word such as `&&`: half of a migration could succeed, and the release would go on.
+/// The error is a message for the user.
+pub fn split_command(text: &str) -> Result<Vec<String>, String> {
+    let words = crate::text::words::split(text).map_err(|why| format!("`{text}` {why}"))?;
+    if let Some(word) = words.iter().find(|word| SHELL_WORDS.contains(&word.as_str())) {
+        return Err(format!("no shell reads this, and the program gets `{word}` as a word: use sh -c \"…\""));
+    }
+    Ok(words)
+}
+
 /// Settings of the step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreDeploy {

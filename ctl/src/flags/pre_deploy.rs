@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use swarm_types::pre_deploy::PreDeploy;
+use swarm_types::pre_deploy::{PreDeploy, split_command};
 use swarm_types::service::ServiceSpec;
 
-use super::{duration, words};
+use super::duration;
 
 /// Flags for the step before a release of a service.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -25,11 +25,12 @@ impl PreDeployFlags {
     /// Applies the given flags to `spec`.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
         if let Some(text) = &self.pre_deploy {
-            let command = words::split(text)?;
+            let command = split_command(text).map_err(|why| format!("--pre-deploy: {why}"))?;
             let before = spec.pre_deploy.take().map_or_else(|| PreDeploy::new(Vec::new()), |step| *step);
             spec.pre_deploy = (!command.is_empty()).then(|| Box::new(PreDeploy { command, ..before }));
         }
-        let on_rollback = self.on_rollback.as_deref().map(words::split).transpose()?;
+        let on_rollback = self.on_rollback.as_deref().map(split_command).transpose();
+        let on_rollback = on_rollback.map_err(|why| format!("--on-rollback: {why}"))?;
         let Some(step) = &mut spec.pre_deploy else {
             let needs_step =
                 self.pre_deploy_timeout.is_some() || on_rollback.is_some_and(|command| !command.is_empty());
@@ -61,6 +62,7 @@ mod tests {
         }
         let step = PreDeploy::new(vec!["up".into(), "a b".into()]);
         assert_eq!(spec.pre_deploy.as_deref(), Some(&PreDeploy { on_rollback: vec!["down".into()], ..step }));
+        assert!(command("up && seed").apply(&mut spec).unwrap_err().contains("no shell reads this"));
         command("").apply(&mut spec).unwrap();
         assert_eq!(spec.pre_deploy, None);
     }

@@ -1,8 +1,7 @@
 //! The step before a release: `x-pre_deploy: {command: python manage.py migrate}`.
 
-use swarm_types::pre_deploy::PreDeploy;
+use swarm_types::pre_deploy::{PreDeploy, split_command};
 use swarm_types::text::duration::{self, Units};
-use swarm_types::text::words::split;
 
 use crate::extension::Extension;
 use crate::model::Service;
@@ -11,8 +10,6 @@ use crate::value::Context;
 
 const KEY: &str = Extension::PreDeploy.name();
 const KEYS: [&str; 3] = ["command", "timeout", "on_rollback"];
-/// Words that only a shell would act on.
-const SHELL_WORDS: [&str; 6] = ["&&", "||", "|", ">", "<", ";"];
 
 /// Returns the step of a service; none if it has none.
 pub(super) fn step(service: &Service, context: &mut Context<'_>) -> Option<Box<PreDeploy>> {
@@ -48,12 +45,5 @@ fn command(node: &Node, key: &str) -> Result<Vec<String>, String> {
         return items.iter().map(|item| item.as_text().map(str::to_owned).ok_or_else(expected)).collect();
     }
     let text = value.as_text().ok_or_else(expected)?;
-    let words = split(text).map_err(|why| format!("{key}: `{text}` {why}"))?;
-    // Half of a migration could succeed, and the release would go on.
-    if let Some(word) = words.iter().find(|word| SHELL_WORDS.contains(&word.as_str())) {
-        return Err(format!(
-            "{key}: no shell reads this, and the program gets `{word}` as a word: use sh -c \"…\""
-        ));
-    }
-    Ok(words)
+    split_command(text).map_err(|why| format!("{key}: {why}"))
 }
