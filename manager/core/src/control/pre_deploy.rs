@@ -242,8 +242,7 @@ fn dependencies(view: &View, id: &ServiceId) -> BTreeSet<ServiceId> {
     let (mut found, mut next) = (BTreeSet::new(), vec![*id]);
     while let Some(id) = next.pop() {
         let Some(service) = view.service(&id) else { continue };
-        let pending = service.pending.as_deref().filter(|pending| pending.is_open());
-        for dependency in &pending.map_or(&service.spec, |pending| &pending.spec).depends_on {
+        for dependency in &service.newest_spec().depends_on {
             let other = view.service_by_name(&dependency.service).map(|other| other.id);
             next.extend(other.filter(|other| found.insert(*other)));
         }

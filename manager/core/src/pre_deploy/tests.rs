@@ -106,6 +106,7 @@ fn released() -> Testbed {
 fn tasks_are_replaced_after_one_run_whatever_the_leader() {
     let mut world = released();
     deploy(&mut world, vec![web("web:2")]).unwrap();
+    assert_eq!(stored(&world, "web").newest_spec().task.container.image, "web:2");
     let step = live_steps(&world)[0].id;
     world.loops = Loops::restore(&world.view());
     deploy(&mut world, vec![web("web:2")]).unwrap();

@@ -56,7 +56,7 @@ pub(super) fn answer(
             Command::CreateService(_) | Command::UpdateService { .. } => {
                 let service = view.service(&applied.id.as_str().into());
                 warnings
-                    .extend(service.into_iter().flat_map(|service| admission::warnings(view, &service.spec)));
+                    .extend(service.into_iter().flat_map(|service| admission::warnings(view, service.newest_spec())));
             }
             Command::CreateNetwork(_) => {
                 let made = view.network(&applied.id.as_str().into());
