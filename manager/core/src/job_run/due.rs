@@ -16,6 +16,8 @@ use crate::store::View;
 
 /// Most missed times that are counted after one outage, so that a long one costs no more than a short one.
 const MOST_COUNTED: usize = 1000;
+/// Most runs beside each other. Those that hang or find no node would let the service grow without end.
+const MOST_OPEN: usize = 100;
 
 /// Begins, skips or gives up the newest due time, and returns the time at which the next one is to start.
 pub(super) fn decide(view: &View, service: &Service, runs: &mut Runs, now: Timestamp) -> Option<Timestamp> {
@@ -37,13 +39,22 @@ pub(super) fn decide(view: &View, service: &Service, runs: &mut Runs, now: Times
         runs.decided_until = due;
         if now.since(due.plus(delay)) > schedule.deadline_of(due) {
             (runs.missed, runs.is_last_missed) = (runs.missed + 1, true);
-        } else if schedule.overlap == Overlap::Skip && is_busy(view, service, runs) {
+        } else if is_skipped(view, service, runs, schedule.overlap) {
             (runs.skipped, runs.skipped_in_a_row) = (runs.skipped + 1, runs.skipped_in_a_row + 1);
         } else {
             begin(service, runs, Run { due, started_at: now, ..Run::default() });
         }
     }
     Some(times.next(runs.decided_until).plus(delay)).filter(|at| *at < Timestamp::MAX)
+}
+
+/// True if earlier runs prevent the next one.
+fn is_skipped(view: &View, service: &Service, runs: &Runs, overlap: Overlap) -> bool {
+    match overlap {
+        Overlap::Skip => is_busy(view, service, runs),
+        Overlap::Allow => runs.open().count() >= MOST_OPEN,
+        Overlap::Replace => false,
+    }
 }
 
 /// True if a run has not ended, or a task from before the schedule.

@@ -117,6 +117,16 @@ fn runs_overlap_as_the_user_has_chosen() {
 }
 
 #[test]
+fn runs_that_never_end_are_limited() {
+    let (world, id) = start(job(|schedule| schedule.overlap = Overlap::Allow));
+    let (view, mut state) = (world.view(), runs(&world, &id));
+    for hour in 1..=102 {
+        due::decide(&view, view.service(&id).unwrap(), &mut state, Timestamp(hour * 3_600_000));
+    }
+    assert_eq!((state.all.len(), state.skipped_in_a_row), (100, 2));
+}
+
+#[test]
 fn a_timeout_ends_a_run_and_the_history_keeps_its_task() {
     let (mut world, id) = start(job(|schedule| (schedule.timeout, schedule.history) = (MINUTE, 7)));
     world.settle(9 * HOUR);
