@@ -110,7 +110,8 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service) -> Option<Tim
     let next_timeout = progress::stop_runs(plan, service, &mut runs, ctx.now);
     progress::create_tasks(plan, ctx, service, &mut runs);
     forget(plan, service, &mut runs);
-    if service.runs.as_deref() != Some(&runs) {
+    // No update follows a rollback, so its status would stay open.
+    if service.runs.as_deref() != Some(&runs) || service.update_status.is_some() {
         let changed = Service { runs: Some(Box::new(runs)), update_status: None, ..service.clone() };
         plan.put_service(changed, Reason::RunsChanged);
     }

@@ -181,6 +181,17 @@ fn a_job_without_its_schedule_runs_only_on_request() {
     assert_eq!(results(&world, &id), [(2, Succeeded)]);
 }
 
+#[test]
+fn a_rollback_starts_no_run_and_does_not_stay_open() {
+    let (mut world, id) = start(job(|_| {}));
+    world.service(job(|schedule| schedule.timeout = MINUTE));
+    world.settle_now();
+    let version = world.view().service(&id).unwrap().meta.version;
+    world.change(|draft| control::service::rollback(draft, &id, version).unwrap());
+    world.settle_now();
+    assert_eq!((world.update_of(&id).as_str(), world.view().task_count()), ("none", 0));
+}
+
 fn labelled() -> ServiceSpec {
     let labels = [("enable", "true"), ("schedule", "0 0 * * * *"), ("replicas", "2")];
     let mut spec = testing::service("dump").replicas(0).build();
