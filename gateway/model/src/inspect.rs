@@ -14,7 +14,7 @@ use swarm_types::resources::{Requirements, Resources};
 use swarm_types::service::{Mode, Service, ServiceSpec};
 use swarm_types::task::{Task, TaskSpec};
 
-use crate::{container, endpoint, sent};
+use crate::{container, endpoint, extension, sent};
 
 /// Separates the kind of a generic resource from the name of a single one, such as `gpu=UUID1`. Nodes offer only numbers of
 /// them, so a task that needs a single one waits for a node, as in Docker.
@@ -27,6 +27,7 @@ pub fn service(service: &Service, networks: &[Network]) -> Value {
     if let Some(previous) = &service.previous_spec {
         out.insert("PreviousSpec".into(), spec(previous));
     }
+    extension::add(&mut out, &service.spec);
     out.insert("Endpoint".into(), endpoint::service(service, networks));
     if let Some(status) = &service.shown_update_status() {
         let mut update = Map::new();

@@ -6,6 +6,7 @@ mod container;
 mod container_setting;
 mod data;
 pub mod endpoint;
+mod extension;
 pub mod filter;
 pub mod image;
 pub mod image_reference;

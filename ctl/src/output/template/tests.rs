@@ -62,7 +62,7 @@ fn refusals_say_what_is_there() {
         ("{{.Name", "there is no `}}` after `{{`"),
         (
             "{{.Nope}}",
-            "there is no field `Nope`; there are: Name N Ratio On Off Spec PreviousSpec UpdateStatus",
+            "there is no field `Nope`; there are: Name N Ratio On Off Spec PreviousSpec UpdateStatus Schedule PreDeploy",
         ),
         ("{{.Spec.ContainerSpec.Usr}}", "there is no field `Usr`; there are: Image Env Labels Command Args"),
         (
