@@ -158,6 +158,9 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
         let lines = output::difference::lines(&super::history::changes(&before.spec, &wanted, &networks));
         output::note(format!("returns to version {number}:\n{lines}").trim_end());
     }
+    if let Some(note) = super::pre_deploy::migration_note(&before, &wanted) {
+        output::note(&note);
+    }
     wait(client, &before, &args.wait, Wait::default()).await
 }
 
