@@ -160,6 +160,8 @@ pub struct PendingRelease {
     pub has_step: bool,
     /// Services of the same deploy whose steps must succeed too.
     pub awaits: Vec<ServiceId>,
+    /// Failure of one of those while its own step ran, with which it ends after that step; empty: none.
+    pub awaited_failure: String,
     /// Progress of the release.
     pub run: Run,
 }

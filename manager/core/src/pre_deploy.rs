@@ -117,6 +117,9 @@ fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) {
     match next(plan, ctx, &stored, pending) {
         Next::Stay => return,
         Next::Run(run) => service.pending = Some(Box::new(PendingRelease { run, ..pending.clone() })),
+        Next::FailLater(awaited_failure) => {
+            service.pending = Some(Box::new(PendingRelease { awaited_failure, ..pending.clone() }));
+        }
         Next::Fail(why) => abandon(&mut service, RunState::Failed, why, ctx.now),
         Next::Release => match release(plan.draft_mut(), &stored) {
             Ok(released) => {
@@ -139,6 +142,8 @@ enum Next {
     Run(Run),
     /// It ends without effect, for this reason.
     Fail(String),
+    /// It ends in that way once its step has ended.
+    FailLater(String),
     /// It takes effect.
     Release,
 }
@@ -147,6 +152,12 @@ fn next(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, pending: &Pen
     let run = &pending.run;
     // A migration that has begun is not interrupted for the failure of another one.
     if run.state == RunState::Running {
+        // Stored, because any update of the other service removes its failed release.
+        if pending.awaited_failure.is_empty()
+            && let Err(why) = awaited(plan, pending)
+        {
+            return Next::FailLater(why);
+        }
         return task::result(plan, Step::PreDeploy, &pending.spec, run, ctx.now)
             .map_or(Next::Stay, Next::Run);
     }
@@ -169,6 +180,9 @@ fn next(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, pending: &Pen
 /// # Errors
 /// Fails if the release of such a service has ended without effect.
 fn awaited(view: &View, pending: &PendingRelease) -> Result<Option<String>, String> {
+    if !pending.awaited_failure.is_empty() {
+        return Err(pending.awaited_failure.clone());
+    }
     let mut waits = None;
     for id in &pending.awaits {
         let other = view.service(id).ok_or("a service of the same deploy was removed")?;

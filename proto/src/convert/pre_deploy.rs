@@ -66,6 +66,7 @@ impl From<&PendingRelease> for v1::PendingRelease {
             is_first: p.is_first,
             has_step: p.has_step,
             awaits: p.awaits.iter().map(ToString::to_string).collect(),
+            awaited_failure: p.awaited_failure.clone(),
             run: Some((&p.run).into()),
         }
     }
@@ -81,6 +82,7 @@ impl TryFrom<v1::PendingRelease> for PendingRelease {
             is_first: p.is_first,
             has_step: p.has_step,
             awaits: awaits?,
+            awaited_failure: p.awaited_failure,
             run: nested(p.run, "pending.run")?,
         })
     }
@@ -128,6 +130,7 @@ mod tests {
             is_first: true,
             has_step: true,
             awaits: vec!["other".into()],
+            awaited_failure: "other has failed".into(),
             run: run.clone(),
         };
         let migration =

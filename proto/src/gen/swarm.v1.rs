@@ -1456,6 +1456,9 @@ pub struct PendingRelease {
     pub awaits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "5")]
     pub run: ::core::option::Option<StepRun>,
+    /// Reason why it fails once its step has ended; empty: none.
+    #[prost(string, tag = "226")]
+    pub awaited_failure: ::prost::alloc::string::String,
 }
 /// The last pre-deploy step of a service that has succeeded.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -20,7 +20,7 @@ use crate::store::{Draft, View};
 
 fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
     let run = Run { since: now, message: "waits for the pre-deploy step".into(), ..Run::default() };
-    Box::new(PendingRelease { spec, is_first, has_step, awaits: Vec::new(), run })
+    Box::new(PendingRelease { spec, is_first, has_step, awaits: Vec::new(), awaited_failure: String::new(), run })
 }
 
 /// Returns the pending release of a new service; none if it has no step.
@@ -64,6 +64,7 @@ fn amend(service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
     // Each deploy of a stack has another number in the labels.
     if rest(spec) == (ServiceSpec { annotations: spec.annotations.clone(), ..rest(&pending.spec) }) {
         pending.spec = spec.clone();
+        pending.awaited_failure.clear();
         if pending.is_first {
             service.spec = spec.clone();
         }

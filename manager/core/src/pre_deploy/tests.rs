@@ -277,3 +277,19 @@ fn a_new_secret_after_a_failed_step_has_a_result_of_its_own() {
     submit(&mut world, &[update]).unwrap();
     assert_eq!((running(&world, "web", "web:1"), result(&world, "web").as_str()), (2, "succeeded"));
 }
+
+#[test]
+fn a_failure_in_the_deploy_counts_after_its_service_is_changed_again() {
+    let mut world = released();
+    deploy(&mut world, vec![plain("api", "api:1")]).unwrap();
+    let api = ServiceSpec { pre_deploy: web("web:2").pre_deploy, ..plain("api", "api:2") };
+    deploy(&mut world, vec![web("web:2"), api]).unwrap();
+    let step = live_steps(&world).into_iter().find(|task| task.name() == "api.pre-deploy").unwrap();
+    world.set_task(&step, TaskState::Failed);
+    world.settle_now();
+    deploy(&mut world, vec![plain("api", "api:1")]).unwrap();
+    assert_eq!(stored(&world, "api").pending, None);
+    assert_eq!(end_step(&mut world, TaskState::Complete), "web.pre-deploy web:2 up");
+    assert_eq!(running(&world, "web", "web:1"), 2);
+    assert_eq!(end_step(&mut world, TaskState::Complete), "web.on-rollback web:2 down");
+}
