@@ -13,8 +13,13 @@ const REPLICAS: &str = "swarm.cronjob.replicas";
 
 /// True if the service runs swarm-cronjob itself, which is recognized by the name of its image.
 pub fn is_program(spec: &ServiceSpec) -> bool {
+    has_image(spec) && spec.mode != (Mode::Replicated { replicas: 0 })
+}
+
+/// True if the service has the image of swarm-cronjob, also without replicas.
+pub fn has_image(spec: &ServiceSpec) -> bool {
     let image = spec.task.container.image.rsplit('/').next().unwrap_or_default();
-    image.split([':', '@']).next() == Some("swarm-cronjob") && spec.mode != (Mode::Replicated { replicas: 0 })
+    image.split([':', '@']).next() == Some("swarm-cronjob")
 }
 
 /// Returns the zone in which this service of swarm-cronjob reads schedules.

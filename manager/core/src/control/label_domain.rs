@@ -326,7 +326,7 @@ fn has_labels(spec: &ServiceSpec) -> bool {
 }
 
 /// True if the service runs Traefik, which reads the labels itself.
-fn is_traefik(spec: &ServiceSpec) -> bool {
+pub(super) fn is_traefik(spec: &ServiceSpec) -> bool {
     let image = spec.task.container.image.as_str();
     let name = image.split('@').next().unwrap_or_default().rsplit('/').next().unwrap_or_default();
     name.split(':').next() == Some("traefik") || setting::is_command(spec) || setting::is_environment(spec)

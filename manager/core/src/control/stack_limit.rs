@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use swarm_types::container::{ContainerNetwork, Mount, MountKind, VolumeMount};
+use swarm_types::cronjob_label;
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::meta::{Annotations, STACK_LABEL};
 use swarm_types::network::{Network, NetworkDriver};
@@ -147,6 +148,7 @@ fn service(
         !is_visible(draft, rights, Kind::Data(DataKind::Secret), secret).is_ok_and(|is_own| is_own)
     };
     let setting = forbidden(draft, rights, &new.task)
+        .or_else(|| program_of_cluster(new))
         .or_else(|| {
             new.certificates
                 .values()
@@ -155,6 +157,16 @@ fn service(
         })
         .or_else(|| foreign_domain(draft, rights, old, new));
     setting.map_or(Ok(()), |setting| Err(format!("service {name} may not have {setting}")))
+}
+
+/// Returns the program of a service if managers read the labels of all stacks differently while it is there.
+fn program_of_cluster(spec: &ServiceSpec) -> Option<String> {
+    let programs = [
+        (cronjob_label::has_image(spec), "the image swarm-cronjob"),
+        (label_domain::is_traefik(spec), "the image or the settings of Traefik"),
+    ];
+    let (_, program) = programs.into_iter().find(|(is_set, _)| *is_set)?;
+    Some(format!("{program}, which would change the effect of the labels of all stacks"))
 }
 
 /// Checks the changes that a pending release will make: its step and the release itself run without a user.

@@ -173,3 +173,14 @@ fn a_service_with_privileges_gets_no_other_step() {
     after.spec.pre_deploy = Some(Box::new(PreDeploy::new(vec!["sh".into()])));
     assert!(verdict(Some(before), |draft| draft.put_service(after)).contains("a namespace of the host"));
 }
+
+#[test]
+fn a_service_does_not_take_over_the_labels_of_all_stacks() {
+    let mut idle = web("shop", |task| task.container.image = "registry.example/swarm-cronjob:1".into());
+    // It could be scaled later.
+    idle.spec.mode = Mode::Replicated { replicas: 0 };
+    assert!(verdict(None, |draft| draft.put_service(idle)).contains("the image swarm-cronjob"));
+    assert!(created(|task| task.container.image = "traefik:v3".into()).contains("of Traefik"));
+    assert!(created(|task| task.container.args = vec!["--providers.swarm".into()]).contains("of Traefik"));
+    assert_eq!(created(|task| task.container.image = "traefik/whoami".into()), "");
+}
