@@ -5,6 +5,8 @@
 //! Never:   looks at the command: the result counts, also that of a rollback or of a new version of a secret.
 //! Start:   [`check`].
 
+mod domain_rule;
+
 use std::sync::Arc;
 
 use swarm_types::container::{ContainerNetwork, Mount, MountKind, VolumeMount};
@@ -155,7 +157,8 @@ fn service(
                 .find(is_foreign)
                 .map(|secret| format!("the secret {secret} from outside of its stack"))
         })
-        .or_else(|| foreign_domain(draft, rights, old, new));
+        .or_else(|| foreign_domain(draft, rights, old, new))
+        .or_else(|| domain_rule::foreign(draft, rights, old, new));
     setting.map_or(Ok(()), |setting| Err(format!("service {name} may not have {setting}")))
 }
 

@@ -2,6 +2,7 @@
 
 use swarm_types::container::Propagation;
 use swarm_types::data::{DataReference, DataSpec};
+use swarm_types::domain::Domain;
 use swarm_types::pre_deploy::{PendingRelease, PreDeploy, RunState};
 use swarm_types::service::Mode;
 use swarm_types::time::Timestamp;
@@ -183,4 +184,46 @@ fn a_service_does_not_take_over_the_labels_of_all_stacks() {
     assert!(created(|task| task.container.image = "traefik:v3".into()).contains("of Traefik"));
     assert!(created(|task| task.container.args = vec!["--providers.swarm".into()]).contains("of Traefik"));
     assert_eq!(created(|task| task.container.image = "traefik/whoami".into()), "");
+}
+
+/// Returns the service with a label for the middleware `guard`, such as `basicauth.users`.
+fn with_middleware(mut service: Service, option: &str, value: &str) -> Service {
+    let key = format!("traefik.http.middlewares.guard.{option}");
+    service.spec.annotations.labels.insert(key, value.into());
+    service
+}
+
+#[test]
+fn a_domain_has_no_login_service_outside_of_the_stack() {
+    let site = |url: &str, is_from_label: bool| {
+        let domain: Domain = format!("shop.example,forward-auth={url}").parse().unwrap();
+        let mut site = web("shop", |_| {});
+        site.spec.domains = vec![Domain { is_from_label, ..domain }];
+        site
+    };
+    let put = |service: Service| verdict(None, |draft| draft.put_service(service));
+    assert_eq!(put(site("http://shop_login:9091/", false)), "");
+    for url in ["http://192.0.2.1:9091/", "http://blog_web:9091/", "https://login.example/"] {
+        assert!(put(site(url, false)).contains("no service of its stack"), "{url}");
+        assert_eq!(put(site(url, true)), "", "{url} is in no label of the stack");
+        let labelled = with_middleware(site(url, true), "forwardAuth.address", &format!("'{url}'"));
+        assert!(put(labelled).contains("no service of its stack"), "{url}");
+    }
+    let of_admin = site("http://blog_web:9091/", false);
+    let mut updated = of_admin.clone();
+    Arc::make_mut(&mut updated.spec.task).container.image = "web:2".into();
+    assert_eq!(verdict(Some(of_admin), |draft| draft.put_service(updated)), "");
+}
+
+#[test]
+fn a_domain_gets_no_passwords_of_another_stack() {
+    const USER: &str = "bob:$apr1$salt$hash";
+    let wiki = with_middleware(web("wiki", |_| {}), "basicauth.users", USER);
+    let put = |service: Service| verdict(Some(wiki.clone()), |draft| draft.put_service(service));
+    let mut domain = Domain { name: "shop.example".into(), is_from_label: true, ..Domain::default() };
+    domain.rules.users.push(USER.into());
+    let mut site = web("shop", |_| {});
+    site.spec.domains = vec![domain];
+    assert!(put(site.clone()).contains("a middleware of another stack"));
+    assert_eq!(put(with_middleware(site, "basicauth.users", USER)), "");
 }
