@@ -13,6 +13,7 @@ use swarm_proto::v1::node_api_client::NodeApiClient;
 use swarm_proto::v1::standalone_client::StandaloneClient;
 use swarm_proto::{STALE_METADATA, v1};
 use swarm_types::id::{IdSource, Seed};
+use swarm_types::rights::Rights;
 use swarm_types::time::{Clock, Timestamp};
 use tokio::io::DuplexStream;
 use tokio::net::UnixStream;
@@ -51,6 +52,8 @@ pub struct Daemon {
     /// Containers that are being restarted for a client.
     pub(crate) restarts: Arc<Restarts>,
     pub(crate) image_configs: Arc<ImageConfigs>,
+    /// Rights of the client. The services enforce them; with these, a request is refused before it begins.
+    pub(crate) rights: Rights,
     stale: bool,
 }
 
@@ -77,6 +80,7 @@ impl Daemon {
             prunes,
             restarts,
             image_configs,
+            rights: Rights::default(),
             stale,
         }
     }
@@ -91,6 +95,12 @@ impl Daemon {
         });
         let channel = Endpoint::from_static("http://swarmd").connect_with_connector_lazy(connector);
         Daemon { calls, channel, stale: false, ..self.clone() }
+    }
+
+    /// Returns this client for a caller whose services admit only these rights.
+    #[must_use]
+    pub fn with_rights(self, rights: Rights) -> Self {
+        Daemon { rights, ..self }
     }
 
     /// Returns a client for reads while the cluster has no leader. The manager answers from its own state.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::header::{HeaderValue, SERVER};
+use swarm_proto::{docker_route, rights};
 use swarm_types::data::DataKind;
 
 use crate::api::{
@@ -28,6 +29,7 @@ pub(crate) fn is_change(call: &Call) -> bool {
 pub(crate) async fn answer(mut call: Call, daemon: &Arc<Daemon>) -> Outcome<(Reply, Option<Session>)> {
     let (method, path) = (call.method.clone(), call.path.clone());
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
+    check_rights(if method == "HEAD" { "GET" } else { method.as_str() }, &path, daemon)?;
     if let ("POST", ["exec", id, "start"]) = (method.as_str(), path.as_slice()) {
         return exec::start(daemon, call, id).await;
     }
@@ -54,6 +56,15 @@ pub(crate) async fn answer(mut call: Call, daemon: &Arc<Daemon>) -> Outcome<(Rep
         _ => machine(method, &path, &mut call, daemon).await,
     };
     Ok((reply?, None))
+}
+
+/// Refuses a route that the client may not use. One without a row is for admins.
+fn check_rights(method: &str, path: &[&str], daemon: &Daemon) -> Outcome<()> {
+    if !daemon.rights.is_limited() {
+        return Ok(());
+    }
+    let (_, _, rpc) = docker_route::find(method, path).ok_or_else(|| unknown(method, path))?;
+    rights::check(rpc, &daemon.rights).map(drop).map_err(|why| Problem::new(http::StatusCode::FORBIDDEN, why))
 }
 
 async fn machine(method: &str, path: &[&str], call: &mut Call, daemon: &Daemon) -> Outcome<Reply> {
@@ -228,4 +239,42 @@ pub(crate) fn mark(mut reply: Reply) -> Reply {
     headers
         .insert(SERVER, HeaderValue::from_static(concat!("swarmd/", env!("CARGO_PKG_VERSION"), " (linux)")));
     reply
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Returns the method and a path for the pattern in a line of this file. `object`: the first part, if it is left open.
+    fn request<'a>(line: &'a str, object: &'a str) -> Option<(&'a str, Vec<&'a str>)> {
+        let (before, after) = line.split_once("\", [")?;
+        let (_, method) = before.rsplit_once("(\"")?;
+        let parts = after.split_once(']')?.0.split(", ");
+        let path = parts.map(|part| if part == "_" { object } else { part.trim_matches('"') }).collect();
+        // An arm with several methods only leads to other arms.
+        (!method.contains('|')).then_some((method, path))
+    }
+
+    #[test]
+    fn routes_and_rows_of_rights_are_the_same() {
+        let (code, _) = include_str!("route.rs").split_once("#[cfg(test)]").unwrap();
+        let mut found = BTreeSet::new();
+        for function in code.split("async fn ") {
+            let objects = if function.starts_with("objects(") {
+                vec!["secrets", "configs"]
+            } else {
+                vec!["containers"]
+            };
+            for object in objects {
+                for (method, path) in function.lines().filter_map(|line| request(line, object)) {
+                    let row = docker_route::find(method, &path);
+                    found.insert(row.unwrap_or_else(|| panic!("{method} {path:?} is not in ROUTES")));
+                }
+            }
+        }
+        let unused: Vec<_> = docker_route::ROUTES.iter().filter(|row| !found.contains(row)).collect();
+        assert!(unused.is_empty(), "rows without a route: {unused:?}");
+    }
 }

@@ -36,7 +36,8 @@ impl DockerApi {
     /// Returns the server for a client whose requests become `calls` of `peer`.
     pub(crate) fn reached_by(&self, peer: Peer, calls: Calls) -> Daemon {
         let own = calls_of(peer.clone(), calls.clone());
-        self.daemon.reached_by(own, move || connect(peer.clone(), calls.clone()))
+        let rights = peer.identity.as_ref().map(|identity| identity.rights.clone()).unwrap_or_default();
+        self.daemon.reached_by(own, move || connect(peer.clone(), calls.clone())).with_rights(rights)
     }
 }
 

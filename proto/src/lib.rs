@@ -13,6 +13,7 @@ pub mod v1 {
 pub mod byte_stream;
 pub mod client;
 pub mod convert;
+pub mod docker_route;
 mod image_name;
 pub mod refusal;
 mod released_text;

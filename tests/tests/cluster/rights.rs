@@ -8,6 +8,7 @@ use swarm_identity::credentials::{Credentials, certs_from_pem};
 use swarm_identity::csr::NodeKey;
 use swarm_identity::handshake;
 use swarm_identity::tls::TlsIdentity;
+use swarm_proto::docker_route::ROUTES;
 use swarm_proto::rights::{InStacks, RIGHTS};
 use swarm_proto::v1;
 use swarm_proto::v1::control_client::ControlClient;
@@ -20,6 +21,8 @@ use tokio::net::{TcpStream, UnixStream};
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
+const LIMITED: [&str; 5] =
+    ["viewer", "viewer,stack=shop", "operator", "operator,no-exec", "operator,stack=shop"];
 /// Requests of Traefik's providers for Swarm and Docker.
 const TRAEFIK: [&str; 5] = ["/version", "/services", "/networks", "/tasks", "/containers/json"];
 /// Requests of Portainer's snapshot of an environment, and of its lists.
@@ -72,10 +75,16 @@ fn web(stack: &str) -> v1::CreateServiceRequest {
     v1::CreateServiceRequest { spec: Some(spec) }
 }
 
+/// True if the table allows the call with this path.
+fn is_allowed(rights: &Rights, path: &str) -> bool {
+    let (_, right, in_stacks) = RIGHTS.iter().find(|(known, ..)| *known == path).unwrap();
+    rights.has(*right) && (rights.stacks().is_empty() || *in_stacks != InStacks::Refused)
+}
+
 /// Makes every call, and compares the refusals with the table.
 async fn the_table_holds(channel: &Channel, rights: &Rights, at: &str) {
-    for (path, right, in_stacks) in RIGHTS {
-        let may = rights.has(*right) && (rights.stacks().is_empty() || *in_stacks != InStacks::Refused);
+    for (path, ..) in RIGHTS {
+        let may = is_allowed(rights, path);
         let status = wire::call(channel, path).await;
         let is_lost = ["transport", "role manager"].iter().any(|words| status.message().starts_with(*words));
         let is_refused = status.code() == Code::PermissionDenied && status.message().contains("may not call");
@@ -87,7 +96,7 @@ async fn the_table_holds(channel: &Channel, rights: &Rights, at: &str) {
 async fn every_call_needs_its_right_at_every_manager() {
     let cluster = Cluster::with(2, 0, patient()).await;
     let managers = [cluster.leader().await, cluster.follower().await];
-    for text in ["viewer", "viewer,stack=shop", "operator", "operator,no-exec", "operator,stack=shop"] {
+    for text in LIMITED {
         let credentials = user(&cluster, text).await;
         for at in &managers {
             the_table_holds(&connect(&cluster, at, &credentials).await, &text.parse().unwrap(), at).await;
@@ -100,6 +109,33 @@ async fn every_call_needs_its_right_at_every_manager() {
     });
     let channel = Endpoint::from_static("http://swarmd").connect_with_connector_lazy(connector);
     the_table_holds(&channel, &Rights::viewer(), "the socket").await;
+}
+
+#[tokio::test]
+async fn every_route_of_dockers_api_needs_its_right() {
+    let cluster = Cluster::with(2, 0, patient()).await;
+    let follower = cluster.follower().await;
+    let socket = viewer_socket(&cluster.host(&follower).socket());
+    let mut users: Vec<(Rights, Option<Credentials>)> = vec![(Rights::viewer(), None)];
+    for text in LIMITED {
+        users.push((text.parse().unwrap(), Some(user(&cluster, text).await)));
+    }
+    for (method, pattern, rpc) in ROUTES {
+        // An allowed request ends at once: its name, its body and `shmsize` are invalid, and `until` is in the past.
+        let path = pattern.replace("**", "*").replace('*', "NONE");
+        let line = format!("{method} {path}?until=1&shmsize=x");
+        let body = if *method == "GET" { "" } else { "x" };
+        for (rights, credentials) in &users {
+            let answer = match credentials {
+                Some(credentials) => remote(&cluster, &follower, credentials, &line, body).await,
+                None => local(&socket, &line, body).await,
+            };
+            let is_routed = answer.starts_with("HTTP/1.1 ") && !answer.contains("page not found");
+            let refusal = (answer.starts_with("HTTP/1.1 403"), answer.contains("may not call"));
+            let is_refused = !is_allowed(rights, rpc);
+            assert!(is_routed && refusal == (is_refused, is_refused), "{line} as {rights}: {answer}");
+        }
+    }
 }
 
 #[tokio::test]
