@@ -15,6 +15,8 @@ use swarm_proto::v1::control_client::ControlClient;
 use swarm_tests::harness::{Cluster, PATIENCE, eventually, patient, service, wire};
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::rights::Rights;
+use swarm_types::task::Task;
+use swarm_types::task_state::TaskState;
 use swarm_worker_runtime::executor::viewer_socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
@@ -23,20 +25,6 @@ use tonic::transport::{Channel, Endpoint};
 
 const LIMITED: [&str; 5] =
     ["viewer", "viewer,stack=shop", "operator", "operator,no-exec", "operator,stack=shop"];
-/// Requests of Traefik's providers for Swarm and Docker.
-const TRAEFIK: [&str; 5] = ["/version", "/services", "/networks", "/tasks", "/containers/json"];
-/// Requests of Portainer's snapshot of an environment, and of its lists.
-const PORTAINER: [&str; 9] = [
-    "/_ping",
-    "/info",
-    "/swarm",
-    "/nodes",
-    "/containers/json?all=1",
-    "/images/json",
-    "/volumes",
-    "/secrets",
-    "/configs",
-];
 /// Requests that change something, or show a key.
 const CLOSED: [(&str, &str); 5] = [
     ("DELETE /services/blog_web", ""),
@@ -193,18 +181,61 @@ async fn a_stack_is_the_limit_also_through_a_follower() {
     assert_eq!(renewed.identity().unwrap().rights.to_string(), "operator,stack=shop");
 }
 
+/// Returns the requests of Traefik and Portainer about a service with a task, each with a part of its answer.
+fn reads(service: &str, node: &str, container: &str) -> Vec<(String, String)> {
+    let filters = |json: &str| {
+        let encoded: Vec<String> = json.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        format!("filters={}", encoded.concat())
+    };
+    let of_service = format!(r#"{{"desired-state":{{"running":true}},"service":{{"{service}":true}}}}"#);
+    let all: [(String, &str); 18] = [
+        // Traefik's provider for Swarm: pkg/provider/docker/pswarm.go.
+        ("/version".into(), "ApiVersion"),
+        ("/services".into(), "blog_web"),
+        (format!("/networks?{}", filters(r#"{"scope":{"swarm":true}}"#)), "ingress"),
+        (format!("/tasks?{}", filters(&of_service)), node),
+        (format!("/nodes/{node}"), "Addr"),
+        // Its provider for Docker: pdocker.go. It has no `until`, and keeps the stream open.
+        ("/containers/json?all=1".into(), container),
+        (format!("/containers/{container}/json"), "blog_web"),
+        (format!("/events?until=1&{}", filters(r#"{"type":{"container":true}}"#)), "application/json"),
+        // The further requests of Portainer's snapshot: pkg/snapshot/docker.go.
+        ("/_ping".into(), "active/manager"),
+        ("/info".into(), r#""ControlAvailable":true"#),
+        ("/nodes".into(), node),
+        ("/images/json".into(), "["),
+        ("/volumes".into(), "Volumes"),
+        ("/networks".into(), "ingress"),
+        // Lists that a dashboard shows.
+        ("/swarm".into(), "JoinTokens"),
+        ("/tasks".into(), service),
+        ("/secrets".into(), "[]"),
+        ("/configs".into(), "[]"),
+    ];
+    all.into_iter().map(|(path, expected)| (format!("GET {path}"), expected.to_owned())).collect()
+}
+
 #[tokio::test]
 async fn traefik_and_portainer_read_the_cluster_as_viewers() {
     let cluster = Cluster::with(2, 0, patient()).await;
-    cluster.any().control().create_service(web("blog")).await.unwrap();
+    let id = cluster.any().control().create_service(web("blog")).await.unwrap().into_inner().service_id;
     let (viewer, follower) = (user(&cluster, "viewer").await, cluster.follower().await);
     let socket = viewer_socket(&cluster.host(&follower).socket());
-    for path in TRAEFIK.into_iter().chain(PORTAINER) {
-        let line = format!("GET {path}");
+    let (node, container) = eventually("the task runs", || async {
+        let listed = cluster.any().control().list_tasks(v1::ListTasksRequest::default()).await;
+        let task = listed.map_err(|e| e.to_string())?.into_inner().tasks.pop().ok_or("no task")?;
+        let task = Task::try_from(task).map_err(|e| e.to_string())?;
+        match task.status.container.filter(|_| task.status.state == TaskState::Running) {
+            Some(container) => Ok((task.node.to_string(), container.container_id)),
+            None => Err(format!("the task is {:?}", task.status.state)),
+        }
+    })
+    .await;
+    for (line, expected) in reads(&id, &node, &container) {
         for answer in [local(&socket, &line, "").await, remote(&cluster, &follower, &viewer, &line, "").await]
         {
-            assert!(answer.starts_with("HTTP/1.1 200") && !answer.contains("SWMTKN"), "{path}: {answer}");
-            assert!(path != "/services" || answer.contains("blog_web"), "{answer}");
+            assert!(answer.starts_with("HTTP/1.1 200") && !answer.contains("SWMTKN"), "{line}: {answer}");
+            assert!(answer.contains(&expected), "{line} lacks {expected}: {answer}");
         }
     }
     for (line, body) in CLOSED {
