@@ -158,7 +158,8 @@ fn service(
                 .map(|secret| format!("the secret {secret} from outside of its stack"))
         })
         .or_else(|| foreign_domain(draft, rights, old, new))
-        .or_else(|| domain_rule::foreign(draft, rights, old, new));
+        .or_else(|| domain_rule::foreign(draft, rights, old, new))
+        .or_else(|| domain_rule::port(draft, rights, old, new));
     setting.map_or(Ok(()), |setting| Err(format!("service {name} may not have {setting}")))
 }
 

@@ -1,12 +1,12 @@
 //! Domain rules: those with which a user who is limited to stacks would reach a node or another stack.
 //!
-//! Reads:   the rules of domains, the labels of services.
+//! Reads:   the domains, ports and labels of services.
 //! Writes:  nothing.
 //! Never:   refuses a domain that the service has already.
-//! Start:   [`foreign`].
+//! Start:   [`foreign`], [`port`].
 
-use swarm_types::domain::Domain;
 use swarm_types::domain::login::Url;
+use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::rights::Rights;
 use swarm_types::service::ServiceSpec;
 
@@ -21,6 +21,21 @@ pub(super) fn foreign(
 ) -> Option<String> {
     let mut changed = new.domains.iter().filter(|domain| old.is_none_or(|old| !old.domains.contains(domain)));
     changed.find_map(|domain| login(view, rights, domain).or_else(|| secret(view, rights, domain)))
+}
+
+/// Returns a new port on which nodes serve the domains of another stack. Admission leaves it to any service that may be a
+/// Traefik, which the user decides by the name of its image.
+pub(super) fn port(
+    view: &View,
+    rights: &Rights,
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Option<String> {
+    let before = old.map(|old| old.endpoint.ports.as_slice()).unwrap_or_default();
+    let port = new.endpoint.ports.iter().find(|port| is_port_of_domains(port) && !before.contains(port))?;
+    let mut others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+    let is_needed = others.any(|other| !other.spec.domains.is_empty());
+    is_needed.then(|| format!("port {}, on which nodes serve the domains of another stack", port.published))
 }
 
 /// Nodes call a login service from the host's network, and the client gets its response.

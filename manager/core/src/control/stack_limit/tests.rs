@@ -3,6 +3,7 @@
 use swarm_types::container::Propagation;
 use swarm_types::data::{DataReference, DataSpec};
 use swarm_types::domain::Domain;
+use swarm_types::endpoint::Port;
 use swarm_types::pre_deploy::{PendingRelease, PreDeploy, RunState};
 use swarm_types::service::Mode;
 use swarm_types::time::Timestamp;
@@ -226,4 +227,15 @@ fn a_domain_gets_no_passwords_of_another_stack() {
     site.spec.domains = vec![domain];
     assert!(put(site.clone()).contains("a middleware of another stack"));
     assert_eq!(put(with_middleware(site, "basicauth.users", USER)), "");
+}
+
+#[test]
+fn a_service_does_not_take_the_ports_of_the_domains_of_others() {
+    let publishing = |published| {
+        let mut service = web("shop", |task| task.container.image = "my-traefik".into());
+        service.spec.endpoint.ports.push(Port { published, target: 80, ..Port::default() });
+        verdict(None, |draft| draft.put_service(service))
+    };
+    assert_eq!(publishing(8443), "");
+    assert!(publishing(443).contains("port 443, on which nodes serve"));
 }
