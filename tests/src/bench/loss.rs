@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const VICTIM: &str = "w1";
 
 pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
-    let (down, replaced) = ours(order).await?;
+    let (down, replaced) = Box::pin(ours(order)).await?;
     let (peer_down, peer_replaced) = match order.peers && !order.quick {
         true => {
             let (down, replaced) = docker::loss(TASKS).await?;

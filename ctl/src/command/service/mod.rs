@@ -57,7 +57,7 @@ pub(crate) enum ServiceCommand {
 pub(crate) async fn run(command: ServiceCommand, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     match command {
-        ServiceCommand::Create(args) => create::run(*args, &client).await,
+        ServiceCommand::Create(args) => Box::pin(create::run(*args, &client)).await,
         ServiceCommand::Ls(args) => ls::run(args, &client).await,
         ServiceCommand::Ps(args) => ps::run(args, &client).await,
         ServiceCommand::Inspect(args) => inspect::run(args, &client).await,

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use swarm_types::container::{ContainerNetwork, Mount, MountKind, VolumeMount};
 use swarm_types::data::{DataKind, DataObject};
+use swarm_types::isolation::Isolation;
 use swarm_types::meta::{Annotations, STACK_LABEL};
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::rights::Rights;
 use swarm_types::security_label::LabelOptions;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::standalone_settings::Isolation;
 use swarm_types::task::TaskSpec;
 use swarm_types::user_namespace::Userns;
 use swarm_types::volume::{LOCAL, Volume};
