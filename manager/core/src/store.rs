@@ -20,7 +20,7 @@ pub use event::{Event, Object};
 pub use index::SlotKey;
 pub use objects::{Record, records};
 pub use store::{Refused, Store};
-pub use transaction::{Change, Key, SpecSource, Transaction};
+pub use transaction::{Change, KeptVersions, Key, SpecSource, Transaction};
 pub use view::View;
 
 #[cfg(test)]

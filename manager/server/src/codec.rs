@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message;
-use swarm_manager_core::store::{Change, Key, Object, SpecSource, Transaction};
+use swarm_manager_core::store::{Change, KeptVersions, Key, Object, SpecSource, Transaction};
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
@@ -35,7 +35,7 @@ pub fn encode(tx: &Transaction) -> Vec<u8> {
             .iter()
             .map(|(key, version)| v1::Requirement { key: Some(key_out(key)), version: *version })
             .collect(),
-        changes: tx.changes.iter().map(|c| v1::Change { change: Some(change_out(c)) }).collect(),
+        changes: tx.changes.iter().map(change_out).collect(),
         accesses: Vec::new(),
         author: None,
     }
@@ -59,7 +59,7 @@ pub fn decode(bytes: &[u8]) -> Result<Transaction, CodecError> {
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<(Transaction, Vec<v1::TaskAccess>, Author), CodecError> {
     let wire = v1::Transaction::decode(bytes)?;
     let requires = wire.requires.into_iter().map(|r| Ok((key_in(r.key)?, r.version)));
-    let changes = wire.changes.into_iter().map(|c| change_in(c.change.ok_or(CodecError::Unknown("change"))?));
+    let changes = wire.changes.into_iter().map(change_in);
     let transaction = Transaction {
         at: Timestamp(wire.at_ms),
         requires: requires.collect::<Result<_, CodecError>>()?,
@@ -96,14 +96,15 @@ fn key_in(key: Option<v1::Key>) -> Result<Key, CodecError> {
     })
 }
 
-fn change_out(change: &Change) -> v1::change::Change {
+fn change_out(change: &Change) -> v1::Change {
     use v1::change::Change as Wire;
     use v1::put_task::SpecSource as WireSource;
-    match change {
+    let kept_versions = if let Change::PutService(_, kept) = change { kept.0 as u64 } else { 0 };
+    let change = match change {
         Change::PutCluster(c) => Wire::PutCluster(c.as_ref().into()),
         Change::PutNode(n) => Wire::PutNode(n.as_ref().into()),
         Change::PutNetwork(n) => Wire::PutNetwork(n.as_ref().into()),
-        Change::PutService(s) => Wire::PutService(v1::Service::with_versions(s)),
+        Change::PutService(s, _) => Wire::PutService(v1::Service::with_versions(s)),
         Change::PutTask(task, source) => {
             let (source, task) = match source {
                 SpecSource::Inline => (WireSource::Inline, v1::Task::from(task.as_ref())),
@@ -120,16 +121,18 @@ fn change_out(change: &Change) -> v1::change::Change {
         Change::DeleteTask(id) => Wire::Delete(key_out(&Key::Task(*id))),
         Change::DeleteData(id) => Wire::Delete(key_out(&Key::Data(*id))),
         Change::DeleteVolume(id) => Wire::Delete(key_out(&Key::Volume(*id))),
-    }
+    };
+    v1::Change { change: Some(change), kept_versions }
 }
 
-fn change_in(change: v1::change::Change) -> Result<Change, CodecError> {
+fn change_in(wire: v1::Change) -> Result<Change, CodecError> {
     use v1::change::Change as Wire;
-    Ok(match change {
+    let kept = KeptVersions(usize::try_from(wire.kept_versions).unwrap_or(usize::MAX));
+    Ok(match wire.change.ok_or(CodecError::Unknown("change"))? {
         Wire::PutCluster(c) => Change::PutCluster(Arc::new(c.try_into()?)),
         Wire::PutNode(n) => Change::PutNode(Arc::new(n.try_into()?)),
         Wire::PutNetwork(n) => Change::PutNetwork(Arc::new(n.try_into()?)),
-        Wire::PutService(s) => Change::PutService(Arc::new(s.try_into()?)),
+        Wire::PutService(s) => Change::PutService(Arc::new(s.try_into()?), kept),
         Wire::PutTask(put) => put_task_in(put)?,
         Wire::PutData(d) => Change::PutData(Arc::new(d.try_into()?)),
         Wire::PutVolume(v) => Change::PutVolume(Arc::new(v.try_into()?)),
@@ -272,7 +275,7 @@ mod tests {
             at: Timestamp(9),
             requires: vec![(Key::Cluster, 3), (Key::Task("t".into()), 0)],
             changes: vec![
-                Change::PutService(Arc::new(service)),
+                Change::PutService(Arc::new(service), KeptVersions(3)),
                 Change::PutTask(Arc::new(task.clone()), SpecSource::OfService),
                 Change::PutTask(Arc::new(task), SpecSource::Inline),
                 Change::DeleteNode("n".into()),

@@ -171,15 +171,16 @@ impl TryFrom<v1::Service> for Service {
             s.previous_spec.map(|p| ServiceSpec::try_from(p).map_err(|e| e.within("previous_spec")));
         let (id, meta) = (id(&s.id, "id")?, required(s.meta, "meta")?.into());
         let spec: ServiceSpec = nested(s.spec, "spec")?;
+        let previous = previous.transpose()?;
         Ok(Service {
             id,
             meta,
-            versions: super::service_version::versions(s.versions, &spec)?,
+            versions: super::service_version::versions(s.versions, &spec, previous.as_ref())?,
             spec,
             runs: s.runs.map(Runs::try_from).transpose()?.map(Box::new),
             spec_version: s.spec_version,
             spec_at: s.spec_at,
-            previous_spec: previous.transpose()?.map(Box::new),
+            previous_spec: previous.map(Box::new),
             pending: s.pending.into_iter().next().map(PendingRelease::try_from).transpose()?.map(Box::new),
             migration: s.migration.into_iter().next().map(Migration::try_from).transpose()?.map(Box::new),
             update_status: s.update_status.map(UpdateStatus::try_from).transpose()?,

@@ -28,6 +28,7 @@ impl From<&ServiceVersion> for v1::ServiceVersion {
             at_ms: v.at.0,
             author: Some((&v.author).into()),
             spec: Some((&v.spec).into()),
+            is_previous_spec: false,
         }
     }
 }
@@ -47,23 +48,39 @@ impl TryFrom<v1::ServiceVersion> for ServiceVersion {
 impl v1::Service {
     /// Returns a service as the managers' log and snapshots contain it. Answers to clients lack its versions.
     pub fn with_versions(service: &Service) -> v1::Service {
-        let versions = service.versions.iter().map(|version| v1::ServiceVersion::from(version.as_ref()));
+        let versions = service.versions.iter().map(|version| within(service, version));
         v1::Service { versions: versions.collect(), ..v1::Service::from(service) }
     }
 }
 
-/// Converts the versions of a service. Those with the template of its `current` spec share its memory.
+/// Returns a version without its spec if the service has that too.
+fn within(service: &Service, version: &ServiceVersion) -> v1::ServiceVersion {
+    let is_previous_spec = service.previous_spec.as_deref() == Some(&version.spec);
+    if !is_previous_spec && service.spec != version.spec {
+        return version.into();
+    }
+    let author = Some((&version.author).into());
+    v1::ServiceVersion { number: version.number, at_ms: version.at.0, author, spec: None, is_previous_spec }
+}
+
+/// Converts the versions of a service with these two specs. Those with the template of `current` share its memory.
 pub(super) fn versions(
     wire: Vec<v1::ServiceVersion>,
     current: &ServiceSpec,
+    previous: Option<&ServiceSpec>,
 ) -> Result<Vec<Arc<ServiceVersion>>, Malformed> {
     let mut versions = Vec::with_capacity(wire.len());
-    for version in wire {
-        let mut version = ServiceVersion::try_from(version).map_err(|e| e.within("versions"))?;
-        if version.spec.task == current.task {
-            version.spec.task = Arc::clone(&current.task);
+    for v in wire {
+        let omitted = if v.is_previous_spec { previous } else { Some(current) };
+        let mut spec: ServiceSpec = match omitted.filter(|_| v.spec.is_none()) {
+            Some(spec) => spec.clone(),
+            None => nested(v.spec, "versions.spec")?,
+        };
+        if spec.task == current.task {
+            spec.task = Arc::clone(&current.task);
         }
-        versions.push(Arc::new(version));
+        let author = v.author.unwrap_or_default().into();
+        versions.push(Arc::new(ServiceVersion { number: v.number, at: Timestamp(v.at_ms), author, spec }));
     }
     Ok(versions)
 }
@@ -79,5 +96,22 @@ mod tests {
         let service = Service { id: "s".into(), versions: vec![Arc::new(version)], ..Service::default() };
         assert_eq!(Service::try_from(v1::Service::with_versions(&service)).unwrap(), service);
         assert!(v1::Service::from(&service).versions.is_empty());
+    }
+
+    #[test]
+    fn a_spec_is_stored_once() {
+        let spec = |number: u64| ServiceSpec { sent: number.to_string(), ..ServiceSpec::default() };
+        let version = |number| ServiceVersion { number, spec: spec(number), ..ServiceVersion::default() };
+        let service = Service {
+            id: "s".into(),
+            spec: spec(3),
+            previous_spec: Some(Box::new(spec(2))),
+            versions: (1..=3).map(version).map(Arc::new).collect(),
+            ..Service::default()
+        };
+        let wire = v1::Service::with_versions(&service);
+        let has_spec: Vec<bool> = wire.versions.iter().map(|version| version.spec.is_some()).collect();
+        assert_eq!(has_spec, [true, false, false]);
+        assert_eq!(Service::try_from(wire).unwrap(), service);
     }
 }

@@ -1429,8 +1429,12 @@ pub struct ServiceVersion {
     pub at_ms: u64,
     #[prost(message, optional, tag = "3")]
     pub author: ::core::option::Option<Author>,
+    /// Missing within a Service that has the same one as `spec`, or as `previous_spec`.
     #[prost(message, optional, tag = "4")]
     pub spec: ::core::option::Option<ServiceSpec>,
+    /// True if the missing spec is `previous_spec`.
+    #[prost(bool, tag = "222")]
+    pub is_previous_spec: bool,
 }
 /// User and machine that made a change; both empty: the cluster itself, or unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -21258,6 +21262,9 @@ pub mod key {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Change {
+    /// Of `put_service`: number of the newest stored versions that stay, before those in it.
+    #[prost(uint64, tag = "222")]
+    pub kept_versions: u64,
     #[prost(oneof = "change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub change: ::core::option::Option<change::Change>,
 }

@@ -21,14 +21,14 @@ use crate::store::{Change, Draft, View};
 pub const LEVEL: u32 = 3;
 /// Most versions of a service, the present one included.
 const KEPT: usize = 20;
-/// Most bytes of their specs, because each write of a service has them all. The present one always stays.
+/// Most bytes of their specs. The present one always stays.
 const KEPT_BYTES: usize = 256 << 10;
 
 /// Adds a version to each service whose spec a command has changed. `bytes` returns the size of a spec in the log.
 ///
 /// Adds none while a manager is of a former release: it would drop them, and the numbers would begin again.
 pub fn record(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec) -> usize) {
-    let written = |change: &Change| if let Change::PutService(put) = change { Some(put.id) } else { None };
+    let written = |change: &Change| if let Change::PutService(put, _) = change { Some(put.id) } else { None };
     let ids: BTreeSet<ServiceId> = draft.changes().iter().filter_map(written).collect();
     if ids.is_empty() || all_managers_know(draft, LEVEL).is_err() {
         return;

@@ -21,7 +21,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
 use super::event::Object;
-use super::transaction::{Change, Key, SpecSource, Transaction};
+use super::transaction::{Change, KeptVersions, Key, SpecSource, Transaction};
 use super::view::View;
 
 /// A view with changes that are not in the log yet. Dereferences to the view *with* them.
@@ -189,7 +189,7 @@ impl Draft {
             Object::Cluster(cluster) => Change::PutCluster(cluster),
             Object::Node(node) => Change::PutNode(node),
             Object::Network(network) => Change::PutNetwork(network),
-            Object::Service(service) => Change::PutService(service),
+            Object::Service(service) => Change::PutService(service, KeptVersions(0)),
             Object::Task(task) => Change::PutTask(task, SpecSource::Inline),
             Object::Data(data) => Change::PutData(data),
             Object::Volume(volume) => Change::PutVolume(volume),
@@ -221,6 +221,7 @@ impl Draft {
             match changes[*last].take() {
                 // Created and deleted within this draft: nothing to apply.
                 Some(change) if change.is_delete() && was.is_none() => continue,
+                Some(Change::PutService(service, _)) => changed.push(without_kept(was, service)),
                 Some(change) => changed.push(with_source(was, &view, change)),
                 None => continue,
             }
@@ -239,7 +240,7 @@ impl Draft {
 fn turn(change: &Change) -> u8 {
     match change {
         Change::DeleteNode(_) | Change::DeleteService(_) | Change::DeleteTask(_) => 0,
-        Change::PutService(_) => 1,
+        Change::PutService(..) => 1,
         Change::DeleteNetwork(_) | Change::DeleteData(_) | Change::DeleteVolume(_) => 2,
         Change::PutData(data) if data.is_superseded => 2,
         Change::PutCluster(_)
@@ -257,6 +258,17 @@ fn share_spec(old: &Object, new: &mut Object) {
     if !Arc::ptr_eq(&task.spec, &old.spec) && task.spec == old.spec {
         Arc::make_mut(task).spec = old.spec.clone();
     }
+}
+
+/// Returns the change of a service without the versions that the store has already.
+fn without_kept(was: Option<&Object>, mut service: Arc<Service>) -> Change {
+    let Some(Object::Service(old)) = was else { return Change::PutService(service, KeptVersions(0)) };
+    let is_kept = |count: &usize| service.versions.starts_with(&old.versions[old.versions.len() - *count..]);
+    let kept = (1..=old.versions.len()).rev().find(is_kept).unwrap_or(0);
+    if kept > 0 {
+        Arc::make_mut(&mut service).versions.drain(..kept);
+    }
+    Change::PutService(service, KeptVersions(kept))
 }
 
 /// Sets which part of a task the encoder may omit.

@@ -20,7 +20,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
 use super::event::{Event, Object};
-use super::transaction::{Change, Key, SpecSource, Transaction};
+use super::transaction::{Change, KeptVersions, Key, SpecSource, Transaction};
 use super::view::View;
 
 /// Reason why a transaction was refused. The store is unchanged. All managers refuse the same transactions.
@@ -186,6 +186,7 @@ impl Store {
 fn apply_change(view: &mut View, version: u64, at: Timestamp, change: Change) -> Result<Event, Refused> {
     let key = change.key();
     let source = if let Change::PutTask(_, source) = change { source } else { SpecSource::Inline };
+    let kept = if let Change::PutService(_, kept) = change { kept } else { KeptVersions(0) };
     let old = view.get(&key);
     let Some(mut object) = change.into_object() else {
         match &old {
@@ -202,7 +203,7 @@ fn apply_change(view: &mut View, version: u64, at: Timestamp, change: Change) ->
     object.date_spec(old.as_ref());
     let object = match object {
         Object::Task(task) => Object::Task(with_spec(view, task, source)?),
-        Object::Service(service) => Object::Service(named_once(view, service)?),
+        Object::Service(service) => Object::Service(named_once(view, with_versions(view, service, kept))?),
         Object::Network(network) => Object::Network(network_named_once(view, network)?),
         Object::Data(data) => Object::Data(data_named_once(view, data)?),
         Object::Volume(volume) => Object::Volume(volume_named_once(view, volume)?),
@@ -332,6 +333,17 @@ fn in_use(kind: &'static str, name: &str, service: Option<&Arc<Service>>) -> Res
             Err(Refused::ObjectInUse { kind, name: name.to_owned(), service })
         }
     }
+}
+
+/// Gives a service the omitted versions. A manager lacks some if a former release has written its snapshot: that refuses
+/// nothing, because all managers must come to the same result.
+fn with_versions(view: &View, mut service: Arc<Service>, KeptVersions(kept): KeptVersions) -> Arc<Service> {
+    if let Some(old) = view.service(&service.id).filter(|_| kept > 0) {
+        let mut versions = old.versions[old.versions.len().saturating_sub(kept)..].to_vec();
+        versions.extend(service.versions.iter().cloned());
+        Arc::make_mut(&mut service).versions = versions;
+    }
+    service
 }
 
 /// Gives a task the omitted spec and annotations, shared with the object in the store.

@@ -60,13 +60,18 @@ pub enum SpecSource {
     Unchanged,
 }
 
+/// Number of the newest versions of the stored service that stay. They come before those in the change, which lacks them:
+/// with all versions of each service, the deploy of a large stack would not fit into an entry of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct KeptVersions(pub usize);
+
 /// One object written or deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     PutCluster(Arc<Cluster>),
     PutNode(Arc<Node>),
     PutNetwork(Arc<Network>),
-    PutService(Arc<Service>),
+    PutService(Arc<Service>, KeptVersions),
     PutTask(Arc<Task>, SpecSource),
     PutData(Arc<DataObject>),
     PutVolume(Arc<Volume>),
@@ -85,7 +90,7 @@ impl Change {
             Change::PutCluster(_) => Key::Cluster,
             Change::PutNode(node) => Key::Node(node.id),
             Change::PutNetwork(network) => Key::Network(network.id),
-            Change::PutService(service) => Key::Service(service.id),
+            Change::PutService(service, _) => Key::Service(service.id),
             Change::PutTask(task, _) => Key::Task(task.id),
             Change::PutData(data) => Key::Data(data.id),
             Change::PutVolume(volume) => Key::Volume(volume.id),
@@ -111,7 +116,7 @@ impl Change {
             Change::PutCluster(cluster) => Some(Object::Cluster(cluster)),
             Change::PutNode(node) => Some(Object::Node(node)),
             Change::PutNetwork(network) => Some(Object::Network(network)),
-            Change::PutService(service) => Some(Object::Service(service)),
+            Change::PutService(service, _) => Some(Object::Service(service)),
             Change::PutTask(task, _) => Some(Object::Task(task)),
             Change::PutData(data) => Some(Object::Data(data)),
             Change::PutVolume(volume) => Some(Object::Volume(volume)),

@@ -11,7 +11,7 @@ use crate::control::{data, service};
 use crate::control_loop::ControlLoop;
 use crate::plan::Plan;
 use crate::reaper::Reaper;
-use crate::store::Store;
+use crate::store::{KeptVersions, Object, Store, Transaction};
 
 /// A store with the service `web`, which alice has created and which follows the secret `db`.
 struct World {
@@ -155,4 +155,31 @@ fn a_removed_secret_is_missing() {
     world.update("alice", testing::service("web").build());
     world.command("alice", |draft, _| data::remove(draft, &first.task.container.data[0].id).unwrap());
     assert_eq!(missing(&world.store.view(), &first), ["secret db"]);
+}
+
+#[test]
+fn a_write_has_only_its_new_version() {
+    let mut world = World::new();
+    for number in 2..=25 {
+        world.set_image("bob", &format!("image:{number}"));
+    }
+    let web = world.web();
+    let mut spec = web.spec.clone();
+    Arc::make_mut(&mut spec.task).container.image = "image:26".into();
+    let mut draft = Draft::new(world.store.view(), Timestamp(26_000));
+    service::update(&mut draft, &web.id, web.meta.version, spec).unwrap();
+    record(&mut draft, &Author::default(), |_| 1);
+    let transaction = draft.into_transaction();
+    let [Change::PutService(sent, kept)] = &transaction.changes[..] else { panic!("{transaction:?}") };
+    assert_eq!((sent.versions.len(), *kept), (1, KeptVersions(KEPT - 1)));
+
+    let numbers = |world: &World| world.web().versions.iter().map(|one| one.number).collect::<Vec<_>>();
+    world.store.apply(26, &transaction).unwrap();
+    world.write(Service { update_status: Some(UpdateStatus::default()), ..world.web() });
+    assert_eq!(numbers(&world), (7..=26).collect::<Vec<u64>>());
+
+    let without = Object::Service(Arc::new(Service { versions: Vec::new(), ..web }));
+    world.store = Store::restore(25, Timestamp(25_000), [without]);
+    world.store.apply(26, &Transaction { requires: Vec::new(), ..transaction }).unwrap();
+    assert_eq!(numbers(&world), [26], "on a manager with the snapshot of a former release");
 }
