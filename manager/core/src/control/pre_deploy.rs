@@ -140,15 +140,22 @@ pub(crate) fn abandon(service: &mut Service, state: RunState, mut message: Strin
     pending.run = Run { state, task: pending.run.task, since: now, message };
 }
 
-/// Lets a template refer to the newest versions of its secrets and configs, which may have changed since its admission.
+/// Lets a template of the service refer to the versions of its secrets and configs that were created since its admission.
+/// An older version that the user has chosen, as by `rollback --to`, stays otherwise.
 ///
 /// # Errors
 /// Fails if one of them was removed.
-pub(crate) fn refresh_data(view: &View, task: &mut TaskSpec) -> Result<(), Denied> {
+pub(crate) fn refresh_data(view: &View, service: &Service, task: &mut TaskSpec) -> Result<(), Denied> {
+    // A change of scale adds a version with the same template.
+    let same = service.versions.iter().rev().take_while(|version| *version.spec.task == *task);
+    let admitted_at = same.last().map_or(Timestamp::ZERO, |version| version.at);
     for reference in &mut task.container.data {
+        let chosen = view.data_object(&reference.id);
+        let newest = view.data_by_name(reference.kind, &reference.name);
+        let is_unchanged = newest.is_some_and(|newest| newest.meta.created_at < admitted_at);
         let found = match reference.is_pinned {
-            true => view.data_object(&reference.id),
-            false => view.data_by_name(reference.kind, &reference.name),
+            true => chosen,
+            false => chosen.filter(|_| is_unchanged).or(newest),
         };
         let missing = || Denied::not_found(reference.kind.as_str(), &reference.name);
         reference.id = found.ok_or_else(missing)?.id;
@@ -165,7 +172,7 @@ pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, D
     let Some(mut pending) = service.pending.take().filter(|pending| !pending.is_first) else {
         return Ok(service);
     };
-    refresh_data(draft, Arc::make_mut(&mut pending.spec.task))?;
+    refresh_data(draft, &service, Arc::make_mut(&mut pending.spec.task))?;
     admission::admit(draft, &service.id, &mut pending.spec)?;
     let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
     replace_spec(&mut service, pending.spec.clone());

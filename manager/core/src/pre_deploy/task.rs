@@ -47,7 +47,7 @@ pub(super) fn start(
     service: &Service,
     spec: &ServiceSpec,
 ) -> Run {
-    let template = match template(plan, step, spec) {
+    let template = match template(plan, step, service, spec) {
         Ok(template) => template,
         Err(why) => {
             let message = format!("{} cannot start: {why}", subject(step));
@@ -88,10 +88,10 @@ pub(super) fn start(
 }
 
 /// Returns the template of the release with the step's command, and without what the running tasks still occupy.
-fn template(view: &View, step: Step, spec: &ServiceSpec) -> Result<TaskSpec, String> {
+fn template(view: &View, step: Step, service: &Service, spec: &ServiceSpec) -> Result<TaskSpec, String> {
     let settings = spec.pre_deploy.as_deref().ok_or("it has no command")?;
     let mut task = TaskSpec::clone(&spec.task);
-    refresh_data(view, &mut task).map_err(|denied| denied.to_string())?;
+    refresh_data(view, service, &mut task).map_err(|denied| denied.to_string())?;
     task.container.args = match step {
         Step::PreDeploy => settings.command.clone(),
         Step::OnRollback => settings.on_rollback.clone(),

@@ -3,11 +3,12 @@
 use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::meta::{Annotations, Labels};
+use swarm_types::pre_deploy::PreDeploy;
 use swarm_types::testing;
 
 use super::*;
 use crate::context::Context;
-use crate::control::{data, service};
+use crate::control::{data, pre_deploy, service};
 use crate::control_loop::ControlLoop;
 use crate::plan::Plan;
 use crate::reaper::Reaper;
@@ -182,4 +183,23 @@ fn a_write_has_only_its_new_version() {
     world.store = Store::restore(25, Timestamp(25_000), [without]);
     world.store.apply(26, &Transaction { requires: Vec::new(), ..transaction }).unwrap();
     assert_eq!(numbers(&world), [26], "on a manager with the snapshot of a former release");
+}
+
+#[test]
+fn a_release_with_a_step_returns_to_the_secret_of_its_version() {
+    let mut world = World::new();
+    let step = Some(Box::new(PreDeploy::new(vec!["up".into()])));
+    world.update("alice", ServiceSpec { pre_deploy: step, ..world.web().spec });
+    let wanted = world.web().spec;
+    world.rotate(1);
+    world.update("alice", wanted);
+    assert!(world.web().has_open_release());
+    let released_secret = |world: &World| {
+        let mut draft = Draft::new(world.store.view(), Timestamp(9000));
+        let released = pre_deploy::release(&mut draft, &world.web()).unwrap();
+        draft.data_object(&released.spec.task.container.data[0].id).unwrap().spec.content.clone()
+    };
+    assert_eq!(released_secret(&world), Content::from(vec![0]));
+    world.rotate(2);
+    assert_eq!(released_secret(&world), Content::from(vec![2]), "a version from the time of the step");
 }
