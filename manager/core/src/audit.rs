@@ -12,7 +12,7 @@ mod service;
 use std::collections::BTreeMap;
 
 use swarm_types::data::DataObject;
-use swarm_types::service::ServiceSpec;
+use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::volume::{Purpose, Volume};
 
 use crate::control::history::{is_same, requested};
@@ -24,7 +24,7 @@ use field::Fields;
 pub struct Record {
     /// Type of the object, as in [`ClusterEvent`](crate::cluster_event::ClusterEvent).
     pub kind: &'static str,
-    /// `create`, `update` or `remove`; for a volume also `move` and `restore`.
+    /// `create`, `update` or `remove`; for a volume also `move` and `restore`, for a job `run`.
     pub action: &'static str,
     /// Id of the object.
     pub id: String,
@@ -85,7 +85,7 @@ fn written(before: Option<&Object>, now: &Object, view: &View, is_by_user: bool)
     if let (Some(Object::Service(old)), Object::Service(new)) = (before, now)
         && is_same(requested(old), requested(new))
     {
-        return None;
+        return with_same_spec(record, old, new, is_by_user);
     }
     if let (Some(Object::Volume(old)), Object::Volume(new)) = (before, now)
         && let Some((action, node)) = begun(old, new, view)
@@ -109,6 +109,21 @@ fn written(before: Option<&Object>, now: &Object, view: &View, is_by_user: bool)
     let is_changed =
         before.is_none() || new_spec.is_some() || !record.old.is_empty() || !record.new.is_empty();
     is_changed.then_some(Record { old_spec, new_spec, ..record })
+}
+
+/// Returns the record of a command that has left the spec of a service as it is: it has requested a run, resumed an update,
+/// or repeated or cancelled a release. None for any other write.
+fn with_same_spec(record: Record, old: &Service, new: &Service, is_by_user: bool) -> Option<Record> {
+    let mut requested_runs = new.runs.iter().flat_map(|runs| &runs.all).filter(|run| run.is_requested);
+    if let Some(run) = requested_runs.find(|run| old.runs.as_ref().is_none_or(|runs| runs.get(run.due).is_none())) {
+        let new = BTreeMap::from([("run".to_owned(), run.due.to_string())]);
+        return Some(Record { action: "run", new, ..record });
+    }
+    if !is_by_user {
+        return None;
+    }
+    let (old, new) = field::changed(&service::progress(old), &service::progress(new));
+    (old != new).then_some(Record { old, new, ..record })
 }
 
 /// Returns the action that begins to replace the data of a volume on a node, and the name of that node.

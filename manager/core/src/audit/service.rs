@@ -1,6 +1,6 @@
 //! Fields of a service that may have passwords, or that are long and mostly stay.
 //!
-//! Reads:   the given spec.
+//! Reads:   the given spec or service.
 //! Writes:  nothing.
 //! Never:   leaves a variable, a command, a label, an option or a domain in the spec.
 //! Start:   [`split`].
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use swarm_types::container::MountKind;
 use swarm_types::domain::Domain;
 use swarm_types::domain::rule::Rules;
-use swarm_types::service::ServiceSpec;
+use swarm_types::service::{Service, ServiceSpec, UpdateState};
 
 use super::field::Fields;
 
@@ -45,6 +45,19 @@ pub(super) fn split(spec: &ServiceSpec) -> (Fields, ServiceSpec) {
         }
     }
     (fields, rest)
+}
+
+/// Returns the states of an update and a release that a command can change with the same spec.
+pub(super) fn progress(service: &Service) -> Fields {
+    let mut fields = Fields::default();
+    let state = service.update_status.as_ref().map(|status| status.state);
+    if let Some(paused @ (UpdateState::Paused | UpdateState::RollbackPaused)) = state {
+        fields.show("update", paused.as_str());
+    }
+    if let Some(pending) = &service.pending {
+        fields.show("release", pending.run.state.as_str());
+    }
+    fields
 }
 
 fn domain(fields: &mut Fields, mut domain: Domain) {

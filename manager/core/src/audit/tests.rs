@@ -6,9 +6,12 @@ use swarm_types::alert::Receiver;
 use swarm_types::cluster::Cluster;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::data::Content;
+use swarm_types::job_run::{Run, Runs};
 use swarm_types::node::{Availability, NodeState};
-use swarm_types::service::Service;
+use swarm_types::pre_deploy::{PendingRelease, RunState};
+use swarm_types::service::{UpdateState, UpdateStatus};
 use swarm_types::testing;
+use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeMove;
 
 use super::*;
@@ -119,4 +122,37 @@ fn a_move_is_recorded_when_it_begins() {
     let records = updated(volume(None), volume(moving));
     assert_eq!((records[0].action, lines(&records[0])), ("move", vec!["+ node: w2".to_owned()]));
     assert!(updated(volume(moving), volume(None)).is_empty());
+}
+
+#[test]
+fn a_run_is_recorded_if_a_user_has_requested_it() {
+    let job = |runs: &[(u64, bool)]| {
+        let run = |(due, is_requested): &(u64, bool)| Run {
+            due: Timestamp(*due),
+            is_requested: *is_requested,
+            ..Run::default()
+        };
+        let runs = Some(Box::new(Runs { all: runs.iter().map(run).collect(), ..Runs::default() }));
+        Object::Service(Arc::new(Service { runs, ..Service::default() }))
+    };
+    let records = updated(Object::Service(Arc::default()), job(&[(1001, true)]));
+    assert_eq!((records.len(), records[0].action), (1, "run"));
+    assert_eq!(lines(&records[0]), ["+ run: 1970-01-01T00:00:01.001Z"]);
+    assert!(updated(job(&[(1001, true)]), job(&[(1001, true), (2000, false)])).is_empty());
+}
+
+#[test]
+fn a_resumed_update_and_a_repeated_release_are_recorded() {
+    let update_status = Some(UpdateStatus { state: UpdateState::Paused, ..UpdateStatus::default() });
+    let paused = Object::Service(Arc::new(Service { update_status, ..Service::default() }));
+    assert_eq!(lines(&updated(paused, Object::Service(Arc::default()))[0]), ["- update: paused"]);
+    let release = |state| {
+        let mut pending = PendingRelease::default();
+        pending.run.state = state;
+        Object::Service(Arc::new(Service { pending: Some(Box::new(pending)), ..Service::default() }))
+    };
+    let records = updated(release(RunState::Failed), release(RunState::Waiting));
+    assert_eq!(lines(&records[0]), ["- release: failed", "+ release: waiting"]);
+    let by_loop = Event::Updated { old: release(RunState::Waiting), new: release(RunState::Running) };
+    assert!(describe(&[by_loop], &View::default(), false).is_empty());
 }
