@@ -87,8 +87,8 @@ fn written(before: Option<&Object>, now: &Object, view: &View, is_by_user: bool)
     {
         return with_same_spec(record, old, new, is_by_user);
     }
-    if let (Some(Object::Volume(old)), Object::Volume(new)) = (before, now)
-        && let Some((action, node)) = begun(old, new, view)
+    if let Object::Volume(new) = now
+        && let Some((action, node)) = begun(before, new, view)
     {
         return Some(Record { action, new: BTreeMap::from([("node".to_owned(), node)]), ..record });
     }
@@ -127,8 +127,9 @@ fn with_same_spec(record: Record, old: &Service, new: &Service, is_by_user: bool
 }
 
 /// Returns the action that begins to replace the data of a volume on a node, and the name of that node.
-fn begun(old: &Volume, new: &Volume, view: &View) -> Option<(&'static str, String)> {
-    let moving = new.moving.filter(|_| old.moving.is_none())?;
+fn begun(before: Option<&Object>, new: &Volume, view: &View) -> Option<(&'static str, String)> {
+    let was_moving = matches!(before, Some(Object::Volume(old)) if old.moving.is_some());
+    let moving = new.moving.filter(|_| !was_moving)?;
     match moving.purpose {
         Purpose::Move => Some(("move", view.node_name(&moving.to))),
         Purpose::Restore => Some(("restore", view.node_name(&moving.to))),

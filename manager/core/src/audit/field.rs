@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::meta::{Labels, STACK_LABEL};
+use swarm_types::meta::Labels;
 
 /// Text in place of a hidden value.
 const HIDDEN: &str = "(hidden)";
@@ -38,9 +38,9 @@ impl Fields {
     pub(super) fn list(&mut self, key: &str, words: impl Iterator<Item = impl ToString>) {
         self.show(key, words.map(|word| word.to_string()).collect::<Vec<_>>().join(" "));
     }
-    /// Sets `key.NAME` for each label or option, except for the labels that a deploy sets itself.
+    /// Sets `key.NAME` for each label or option, except for the counters that a deploy keeps in labels.
     pub(super) fn pairs(&mut self, key: &str, pairs: &Labels) {
-        let is_own = |name: &str| name == STACK_LABEL || name.starts_with("swarmd.stack.");
+        let is_own = |name: &str| name.starts_with("swarmd.stack.");
         for (name, value) in pairs.iter().filter(|(name, _)| !is_own(name)) {
             let lower = name.to_ascii_lowercase();
             // The options of mount(8) have the passwords of file servers, and so may the user part of a URL.

@@ -5,8 +5,11 @@
 //! Never:   reads the content of a secret or config.
 //! Start:   [`cluster`].
 
+use std::collections::BTreeSet;
+
 use swarm_types::cluster::{Cluster, ClusterSpec};
 use swarm_types::data::DataObject;
+use swarm_types::id::NodeId;
 use swarm_types::network::NetworkSpec;
 use swarm_types::node::NodeSpec;
 use swarm_types::text::duration;
@@ -60,6 +63,10 @@ pub(super) fn volume(volume: &Volume, view: &View, is_by_user: bool) -> Fields {
     fields.show("emptied", time(volume.emptied_at));
     if let Some((node, _)) = volume.newest().filter(|_| is_by_user) {
         fields.show("node", view.node_name(&node));
+    }
+    if is_by_user {
+        let holders: BTreeSet<&NodeId> = volume.nodes.iter().chain(volume.copies.keys()).collect();
+        fields.list("copies", holders.into_iter().map(|node| view.node_name(node)));
     }
     if let Some(policy) = &volume.spec.backup {
         let schedule = policy.schedule.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string);

@@ -156,3 +156,28 @@ fn a_resumed_update_and_a_repeated_release_are_recorded() {
     let by_loop = Event::Updated { old: release(RunState::Waiting), new: release(RunState::Running) };
     assert!(describe(&[by_loop], &View::default(), false).is_empty());
 }
+
+#[test]
+fn a_removed_copy_and_a_restore_under_a_new_name_are_recorded() {
+    let on = |nodes: &[&str]| {
+        let nodes = nodes.iter().map(|node| (*node).into()).collect();
+        Object::Volume(Arc::new(Volume { nodes, ..Volume::default() }))
+    };
+    assert_eq!(lines(&updated(on(&["w1", "w2"]), on(&["w1"]))[0]), ["- copies: w1 w2", "+ copies: w1"]);
+    let by_task = Event::Updated { old: on(&[]), new: on(&["w1"]) };
+    assert!(describe(&[by_task], &View::default(), false).is_empty());
+    let moving = Some(VolumeMove { purpose: Purpose::Restore, ..VolumeMove::default() });
+    let created = Event::Created(Object::Volume(Arc::new(Volume { moving, ..Volume::default() })));
+    assert_eq!(describe(&[created], &View::default(), true)[0].action, "restore");
+}
+
+#[test]
+fn a_secret_that_goes_to_another_stack_is_recorded() {
+    let of = |stack: &str| {
+        let mut data = DataObject::default();
+        data.spec.annotations.labels.insert(swarm_types::meta::STACK_LABEL.into(), stack.into());
+        Object::Data(Arc::new(data))
+    };
+    let expected = ["- labels.com.docker.stack.namespace: shop", "+ labels.com.docker.stack.namespace: blog"];
+    assert_eq!(lines(&updated(of("shop"), of("blog"))[0]), expected);
+}
