@@ -43,6 +43,8 @@ struct Fake {
     overtaken: AtomicUsize,
     /// Received changes of the cluster.
     settings: Mutex<Vec<v1::UpdateClusterRequest>>,
+    /// Received commands of dry runs, which it refuses.
+    tried: Mutex<Vec<v1::DryRunCommand>>,
 }
 
 impl Fake {
@@ -108,13 +110,29 @@ macro_rules! fake {
                 request: Request<v1::GetServiceRequest>,
             ) -> Result<Response<v1::GetServiceResponse>, Status> {
                 match request.into_inner().reference.as_str() {
-                    "web" => {
+                    "web" | "s1" => {
                         let service = Some((&self.service()).into());
                         let entry = v1::ServiceEntry { service, running_tasks: 2, desired_tasks: 2, ..Default::default() };
                         Ok(Response::new(v1::GetServiceResponse { entry: Some(entry) }))
                     }
                     other => Err(Status::not_found(format!("service {other} not found"))),
                 }
+            }
+            async fn get_service_history(
+                &self,
+                _: Request<v1::GetServiceHistoryRequest>,
+            ) -> Result<Response<v1::GetServiceHistoryResponse>, Status> {
+                let spec = Some((&testing::service("web").image("image:0").build()).into());
+                let version = Some(v1::ServiceVersion { number: 7, spec, ..v1::ServiceVersion::default() });
+                let versions = vec![v1::ServiceVersionEntry { version, missing: Vec::new() }];
+                Ok(Response::new(v1::GetServiceHistoryResponse { service_id: "s1".into(), versions }))
+            }
+            async fn dry_run(
+                &self,
+                request: Request<v1::DryRunRequest>,
+            ) -> Result<Response<v1::DryRunResponse>, Status> {
+                self.tried.lock().unwrap().extend(request.into_inner().commands);
+                Err(Status::unimplemented(""))
             }
             async fn get_cluster(
                 &self,
@@ -211,7 +229,6 @@ macro_rules! fake {
 
 fake! {
     apply ApplyRequest ApplyResponse,
-    dry_run DryRunRequest DryRunResponse,
     get_join_tokens GetJoinTokensRequest GetJoinTokensResponse,
     get_unlock_key GetUnlockKeyRequest GetUnlockKeyResponse,
     issue_admin_certificate IssueAdminCertificateRequest IssueAdminCertificateResponse,
@@ -230,7 +247,6 @@ fake! {
     create_network CreateNetworkRequest CreateNetworkResponse,
     list_tasks ListTasksRequest ListTasksResponse,
     get_task GetTaskRequest GetTaskResponse,
-    get_service_history GetServiceHistoryRequest GetServiceHistoryResponse,
     get_reasons GetReasonsRequest GetReasonsResponse,
     create_data CreateDataRequest CreateDataResponse,
     list_data ListDataRequest ListDataResponse,
@@ -369,6 +385,19 @@ async fn an_older_manager_gets_no_change_from_a_dry_run() {
         assert!(text.starts_with("no dry run, and nothing was changed: "), "{line}: {text}");
     }
     assert!(fake.sent.lock().unwrap().is_empty() && fake.demoted.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
+    let lines = ["service rollback --to 7 --dry-run web", "service rollback --to 6 --dry-run web"];
+    let (outcomes, fake) = run_all(Fake::default(), &lines).await;
+    let texts: Vec<_> = outcomes.iter().map(|o| o.as_ref().unwrap_err().to_string()).collect();
+    assert!(texts[0].starts_with("no dry run, and nothing was changed: "), "{texts:?}");
+    assert!(texts[1].contains("it has the versions 7 to 7"), "{texts:?}");
+    let spec = Some((&testing::service("web").image("image:0").build()).into());
+    let update = v1::UpdateServiceRequest { service_id: "s1".into(), version: 0, spec, rollback: false };
+    let command = Some(dry_run::apply(vec![v1::cluster_change::Change::UpdateService(update)]));
+    assert_eq!(*fake.tried.lock().unwrap(), [v1::DryRunCommand { command }]);
 }
 
 #[tokio::test]
