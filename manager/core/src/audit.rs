@@ -115,7 +115,9 @@ fn written(before: Option<&Object>, now: &Object, view: &View, is_by_user: bool)
 /// or repeated or cancelled a release. None for any other write.
 fn with_same_spec(record: Record, old: &Service, new: &Service, is_by_user: bool) -> Option<Record> {
     let mut requested_runs = new.runs.iter().flat_map(|runs| &runs.all).filter(|run| run.is_requested);
-    if let Some(run) = requested_runs.find(|run| old.runs.as_ref().is_none_or(|runs| runs.get(run.due).is_none())) {
+    if let Some(run) =
+        requested_runs.find(|run| old.runs.as_ref().is_none_or(|runs| runs.get(run.due).is_none()))
+    {
         let new = BTreeMap::from([("run".to_owned(), run.due.to_string())]);
         return Some(Record { action: "run", new, ..record });
     }
