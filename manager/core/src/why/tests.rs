@@ -323,3 +323,21 @@ fn a_release_that_waits_for_its_step_is_explained() {
     let step = world.view().tasks().next().unwrap().id;
     assert_prints(&world, step.as_str(), &["web.pre-deploy: ", "no suitable node"]);
 }
+
+#[test]
+fn the_example_of_the_page_has_the_real_findings() {
+    let page = include_str!("../../../../docs/why.md");
+    let (_, example) = page.split_once("$ swarmctl why web\n").unwrap();
+    let lines = example.lines().take_while(|line| *line != "```");
+    let lines: Vec<&str> = lines.map(|line| line.trim_start().trim_start_matches("remedy: ")).collect();
+    let mut world = Testbed::new(&["m1", "w1", "w2"]);
+    drain(&mut world, "w2");
+    // 2026-11-21 03:41 UTC
+    world.now = Timestamp(1_795_232_460_000);
+    // From the registry's answer about the image.
+    let platform = Platform { os: "linux".into(), architecture: "amd64".into() };
+    let spec = web().replicas(3).reserve(0, 6144).with(|_, task| task.placement.platforms = vec![platform]);
+    run(&mut world, spec);
+    // `swarmctl` prints the effect of a remedy on a line of its own.
+    assert_eq!(printed(&world, "web"), lines.join("\n").replace("\n(", " ("));
+}
