@@ -1,5 +1,7 @@
 //! `swarmctl why`: shows why tasks wait, are on their nodes, or were replaced, and the changes that would help.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use swarm_proto::v1::{Finding, GetReasonsRequest, Remedy};
 use swarm_types::service::Service;
@@ -12,6 +14,8 @@ use crate::output;
 
 /// Most findings of a service below the table of `service ps`.
 const MOST_NOTES: usize = 3;
+/// Time for which `service ps` waits for them.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -47,9 +51,10 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
 }
 
 /// Prints why tasks of a service wait or fail, below a list of them. Prints nothing after an error, as from an older
-/// manager: the list has the short reasons.
+/// manager, or if the manager is busy: the list has the short reasons.
 pub(super) async fn print_problems(client: &Client, service: &Service) {
-    let findings = get(client, "service", service.id.as_str()).await.unwrap_or_default();
+    let found = tokio::time::timeout(PATIENCE, get(client, "service", service.id.as_str())).await;
+    let Ok(Ok(findings)) = found else { return };
     let problems: Vec<&Finding> = findings.iter().filter(|finding| finding.is_problem).collect();
     problems.iter().take(MOST_NOTES).for_each(|finding| output::note(&as_text(finding)));
     if problems.len() > MOST_NOTES {

@@ -50,7 +50,22 @@ pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 
 async fn look(shared: &Arc<Shared>, watcher: &mut Watcher, pauses: &mut Pauses) {
     let measured = measure(shared).await;
-    let changes = watcher.look(&shared.state.view(), &measured, shared.now());
+    let (view, now, mut moved) = (shared.state.view(), shared.now(), std::mem::take(watcher));
+    // The remedies in new alerts try all nodes, which must not hold up the calls and sessions on this thread.
+    let looking = tokio::task::spawn_blocking(move || {
+        let changes = moved.look(&view, &measured, now);
+        (moved, changes)
+    });
+    let changes = match looking.await {
+        Ok((returned, changes)) => {
+            *watcher = returned;
+            changes
+        }
+        Err(e) => {
+            tracing::error!(error = %e, "conditions of alerts were not checked");
+            return;
+        }
+    };
     if !changes.is_empty()
         && let Err(e) = shared.write(|draft, _| alert::note(draft, &changes)).await
     {

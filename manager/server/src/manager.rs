@@ -167,6 +167,7 @@ impl Manager {
             transfers,
             image_relays: Arc::new(Semaphore::new(image_relay::AT_ONCE)),
             dry_runs: Arc::new(Semaphore::new(1)),
+            reason_threads: Arc::new(Semaphore::new(2)),
             sent_images: SentImages::default(),
             leader: line,
             ports_in_use: PortsInUse::default(),

@@ -61,6 +61,8 @@ pub(crate) struct Shared {
     pub(crate) image_relays: Arc<Semaphore>,
     /// Permit for the one dry run at a time: each needs a processor, and memory for its copy of the state.
     pub(crate) dry_runs: Arc<Semaphore>,
+    /// Permits for the threads that find the reasons of `swarmctl why`.
+    pub(crate) reason_threads: Arc<Semaphore>,
     pub(crate) sent_images: SentImages,
     pub(crate) passing: TransientStatus,
     pub(crate) network_problems: NetworkProblems,

@@ -6,6 +6,7 @@ use swarm_manager_core::store::View;
 use swarm_manager_core::why::{Finding, Kind, Query, Remedy};
 use swarm_proto::v1;
 use swarm_types::task::Task;
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::shared::Shared;
@@ -17,9 +18,22 @@ pub(super) async fn get(
     view: View,
     request: v1::GetReasonsRequest,
 ) -> Result<v1::GetReasonsResponse, Status> {
-    let shared = Arc::clone(shared);
-    let finding = tokio::task::spawn_blocking(move || reasons(&shared, &view, &request));
-    finding.await.map_err(|e| Status::internal(format!("find reasons: {e}")))?
+    let (permits, shared) = (Arc::clone(&shared.reason_threads), Arc::clone(shared));
+    on_thread(permits, move || reasons(&shared, &view, &request)).await?
+}
+
+/// Runs `work` on a thread once there is a permit. The thread holds it, because it goes on if the caller disconnects.
+async fn on_thread<T: Send + 'static>(
+    permits: Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let permit = permits.acquire_owned().await.map_err(|_| Status::unavailable("this manager is stopping"))?;
+    let working = tokio::task::spawn_blocking(move || {
+        let result = work();
+        drop(permit);
+        result
+    });
+    working.await.map_err(|e| Status::internal(format!("find reasons: {e}")))
 }
 
 fn reasons(
@@ -51,5 +65,24 @@ fn to_wire(finding: Finding) -> v1::Finding {
         text,
         details,
         remedies,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_thread_keeps_its_permit_after_its_caller_has_left() {
+        let permits = Arc::new(Semaphore::new(1));
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let abandoned = on_thread(Arc::clone(&permits), move || released.recv().is_ok());
+        assert!(abandoned.now_or_never().is_none());
+        assert_eq!(permits.available_permits(), 0);
+        release.send(()).unwrap();
+        assert_eq!(on_thread(Arc::clone(&permits), || 7).await.unwrap(), 7);
+        assert_eq!(permits.available_permits(), 1);
     }
 }
