@@ -3,6 +3,7 @@
 //! The commands go to the managers in a call of its own, not with a flag in the real calls: a manager of an earlier
 //! release would ignore the flag, and carry them out.
 
+use serde_json::json;
 use swarm_proto::v1::cluster_change::Change;
 pub(super) use swarm_proto::v1::dry_run_command::Command;
 use swarm_proto::v1::{
@@ -12,7 +13,40 @@ use tonic::{Code, Status};
 
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
-use crate::output::{self, table};
+use crate::output;
+use crate::output::listing::{Column, Format, Listing, Row};
+
+const COLUMNS: &[Column] = &[
+    Column { field: "Step", header: "STEP" },
+    Column { field: "Action", header: "ACTION" },
+    Column { field: "Name", header: "NAME" },
+    Column { field: "Node", header: "NODE" },
+    Column { field: "Image", header: "IMAGE" },
+    Column { field: "Reason", header: "REASON" },
+    Column { field: "Complete", header: "" },
+];
+/// Index of the column whose digests the table leaves out.
+const IMAGE: usize = 4;
+
+/// Flag for the format of the steps, beside a flag `dry_run`.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct StepFormat {
+    /// Format of --dry-run: table, json, or a Go template of fields: Step, Action, Name, Node, Image, Reason, Complete
+    #[arg(long, value_name = "FORMAT", requires = "dry_run")]
+    format: Option<String>,
+}
+
+impl StepFormat {
+    /// Returns the format for a command whose own `--format` is `text` or `json`.
+    pub(super) fn of_progress(format: &str) -> StepFormat {
+        StepFormat { format: (format == "json").then(|| format.to_owned()) }
+    }
+
+    /// True if the user has chosen a format. Standard output has only the steps then.
+    pub(super) fn is_given(&self) -> bool {
+        self.format.is_some()
+    }
+}
 
 /// Returns the command for changes of one transaction.
 pub(super) fn apply(changes: Vec<Change>) -> Command {
@@ -21,33 +55,55 @@ pub(super) fn apply(changes: Vec<Change>) -> Command {
 }
 
 /// Prints the warnings and the steps of the commands. Fails if the real ones would be refused.
-pub(super) async fn run(client: &Client, commands: Vec<Command>) -> Outcome {
-    match request(client, commands).await {
-        Ok(response) => {
-            output::warnings(&response.warnings);
-            print(&response);
-            Ok(())
-        }
-        Err(status) if is_unsupported(&status) => {
-            Err(Failure::Refused(format!("no dry run, and nothing was changed: {}", unsupported(&status))))
-        }
-        Err(status) => Err(status.into()),
-    }
+pub(super) async fn run(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
+    let response = request(client, commands).await.map_err(failure)?;
+    output::warnings(&response.warnings);
+    print(&response, format)
 }
 
 /// Prints the steps after the output of a command whose `--dry-run` also works with earlier releases.
-pub(super) async fn append(client: &Client, commands: Vec<Command>) -> Outcome {
+pub(super) async fn append(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
     match request(client, commands).await {
         Ok(response) => {
-            output::line("");
-            print(&response);
+            if !format.is_given() {
+                output::line("");
+            }
+            print(&response, format)
         }
-        Err(status) if is_unsupported(&status) => {
-            output::note(&format!("Note: tasks are not shown: {}", unsupported(&status)));
-        }
-        Err(status) => return Err(status.into()),
+        // A script would take an empty output for a change without steps.
+        Err(status) if format.is_given() => Err(failure(status)),
+        Err(status) => without_steps(status),
     }
+}
+
+/// Does the same as [`append`] on standard error, for a command whose output is a list that scripts read.
+pub(super) async fn note(client: &Client, commands: Vec<Command>) -> Outcome {
+    match request(client, commands).await {
+        Ok(response) => {
+            output::note(text(&response, &StepFormat::default())?.trim_end());
+            warn_of_limit(&response);
+            Ok(())
+        }
+        Err(status) => without_steps(status),
+    }
+}
+
+/// Prints why there are no steps, unless the error is one of the real command.
+fn without_steps(status: Status) -> Outcome {
+    let why = match status.code() {
+        _ if is_unsupported(&status) => unsupported(&status),
+        Code::ResourceExhausted | Code::Internal => status.message().to_owned(),
+        _ => return Err(status.into()),
+    };
+    output::note(&format!("Note: tasks are not shown: {why}"));
     Ok(())
+}
+
+fn failure(status: Status) -> Failure {
+    match is_unsupported(&status) {
+        true => Failure::Refused(format!("no dry run, and nothing was changed: {}", unsupported(&status))),
+        false => status.into(),
+    }
 }
 
 async fn request(client: &Client, commands: Vec<Command>) -> Result<DryRunResponse, Status> {
@@ -69,51 +125,34 @@ fn unsupported(status: &Status) -> String {
     )
 }
 
-fn print(response: &DryRunResponse) {
+fn print(response: &DryRunResponse, format: &StepFormat) -> Outcome {
     response.notes.iter().for_each(|note| output::note(note));
-    output::text(&output::harmless(&text(response)));
+    output::text(&text(response, format)?);
+    warn_of_limit(response);
+    Ok(())
+}
+
+fn warn_of_limit(response: &DryRunResponse) {
     if !response.is_complete {
         output::warnings(&["the dry run has reached its limit: further steps may follow".to_owned()]);
     }
 }
 
-fn text(response: &DryRunResponse) -> String {
-    if response.steps.is_empty() {
-        return if response.is_complete { "No task would start or stop.\n".into() } else { String::new() };
+fn text(response: &DryRunResponse, format: &StepFormat) -> Outcome<String> {
+    if response.steps.is_empty() && !format.is_given() {
+        return Ok(if response.is_complete { "No task would start or stop.\n".into() } else { String::new() });
     }
     let row = |step: &DryRunStep| {
-        let (number, image) = (step.number.to_string(), step.image.split('@').next().unwrap_or_default());
-        let cells: [&str; 6] = [&number, &step.action, &step.name, &step.node, image, &step.reason];
-        cells.map(str::to_owned).to_vec()
+        let texts = [&step.action, &step.name, &step.node, &step.image, &step.reason];
+        let mut values = vec![json!(step.number)];
+        values.extend(texts.map(|text| json!(output::harmless(text))));
+        values.push(json!(response.is_complete));
+        let image = output::harmless(step.image.split('@').next().unwrap_or_default());
+        Row { values, shown: Some((IMAGE, image)) }
     };
-    let mut rows = vec![["STEP", "ACTION", "NAME", "NODE", "IMAGE", "REASON"].map(str::to_owned).to_vec()];
-    rows.extend(response.steps.iter().map(row));
-    table::render(&rows)
+    let listing = Listing { columns: COLUMNS, rows: response.steps.iter().map(row).collect() };
+    Ok(listing.render(&Format { format: format.format.clone(), quiet: false })?)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn steps_are_a_table_without_digests() {
-        let step = DryRunStep {
-            number: 1,
-            action: "stop".into(),
-            name: "web.1".into(),
-            node: "w1".into(),
-            image: "web:1@sha256:ab".into(),
-            reason: "node drained".into(),
-        };
-        let response = DryRunResponse { steps: vec![step], ..DryRunResponse::default() };
-        let expected = "STEP      ACTION    NAME      NODE      IMAGE     REASON\n\
-                        1         stop      web.1     w1        web:1     node drained\n";
-        assert_eq!(text(&response), expected);
-    }
-
-    #[test]
-    fn only_a_complete_dry_run_shows_that_nothing_happens() {
-        let without_steps = |is_complete| text(&DryRunResponse { is_complete, ..DryRunResponse::default() });
-        assert_eq!([true, false].map(without_steps), ["No task would start or stop.\n", ""]);
-    }
-}
+mod tests;

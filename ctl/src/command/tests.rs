@@ -362,6 +362,10 @@ async fn an_older_manager_gets_no_change_from_a_dry_run() {
         "node rm --dry-run m1",
         "volume move --dry-run db m1",
         "volume restore --dry-run db",
+        "service create --dry-run --format json --name web image:1",
+        "node promote --dry-run --format json m1",
+        "volume move --dry-run --format json db m1",
+        "volume restore --dry-run --format json db",
     ];
     let (outcomes, fake) = run_all(Fake::default(), &lines).await;
     for (line, outcome) in lines.iter().zip(outcomes) {

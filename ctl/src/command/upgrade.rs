@@ -108,7 +108,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         if shows_tasks {
             let nodes = order(&now.members, &upgrade.remaining).into_iter();
             let commands = nodes.map(|member| dry_run::Command::UpgradeNode(member.id.to_string())).collect();
-            dry_run::append(&Client::connect(globals).await?, commands).await?;
+            dry_run::note(&Client::connect(globals).await?, commands).await?;
         }
         return match next(&upgrade, &now) {
             Step::Stop(trouble) => Err(Failure::Refused(format!("the upgrade would not begin: {trouble}"))),

@@ -33,6 +33,8 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     /// Name or id of the node; `self` is the connected one
     node: String,
 }
@@ -42,6 +44,8 @@ pub(crate) struct Nodes {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     /// Names or ids of nodes; `self` is the connected one
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
@@ -75,7 +79,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         return Err(Failure::Refused(format!("{} has no label `{key}`: nothing is changed", args.node)));
     }
     if let Some(command) = command {
-        return dry_run::run(client, vec![command]).await;
+        return dry_run::run(client, vec![command], &args.format).await;
     }
     output::line(&args.node);
     Ok(())
@@ -88,7 +92,7 @@ pub(crate) async fn role(nodes: Nodes, role: Role, client: &Client) -> Outcome {
             let edit = |spec: &mut NodeSpec| std::mem::replace(&mut spec.role, role) != role;
             commands.extend(dry_command(client, reference, edit).await?);
         }
-        return dry_run::run(client, commands).await;
+        return dry_run::run(client, commands, &nodes.format).await;
     }
     let mut several = Several::new();
     let (mut client, mut demoted) = (client.clone(), false);

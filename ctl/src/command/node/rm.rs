@@ -16,6 +16,8 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
@@ -24,7 +26,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if args.dry_run {
         let force = args.force;
         let remove = |reference| Command::RemoveNode(RemoveNodeRequest { reference, force });
-        return dry_run::run(client, args.nodes.into_iter().map(remove).collect()).await;
+        return dry_run::run(client, args.nodes.into_iter().map(remove).collect(), &args.format).await;
     }
     let mut several = Several::new();
     for node in args.nodes {

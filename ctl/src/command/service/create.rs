@@ -44,6 +44,8 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
@@ -71,7 +73,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if args.dry_run {
         output::warnings(&Vec::from_iter(looked.warning));
         let change = Change::CreateService(CreateServiceRequest { spec: Some((&spec).into()) });
-        return dry_run::run(client, vec![dry_run::apply(vec![change])]).await;
+        return dry_run::run(client, vec![dry_run::apply(vec![change])], &args.format).await;
     }
     if args.with_registry_auth {
         registry_login::share(client, &[&spec.task.container.image]).await?;

@@ -12,6 +12,8 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
 }
@@ -20,7 +22,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if args.dry_run {
         let remove =
             |reference| dry_run::apply(vec![Change::RemoveService(RemoveServiceRequest { reference })]);
-        return dry_run::run(client, args.services.into_iter().map(remove).collect()).await;
+        return dry_run::run(client, args.services.into_iter().map(remove).collect(), &args.format).await;
     }
     let mut several = Several::new();
     for service in args.services {

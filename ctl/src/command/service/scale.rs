@@ -17,6 +17,8 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     #[arg(required = true, value_name = "SERVICE=N")]
     targets: Vec<String>,
 }
@@ -30,7 +32,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             let edit = |spec: &mut ServiceSpec| set(spec, name, replicas);
             commands.push(super::dry_command(client, name, Change::Edit(&edit)).await?);
         }
-        return dry_run::run(client, commands).await;
+        return dry_run::run(client, commands, &args.format).await;
     }
     let mut several = Several::new();
     let mut scaled = Vec::new();

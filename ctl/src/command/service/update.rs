@@ -40,6 +40,8 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     service: String,
 }
 
@@ -53,6 +55,8 @@ pub(crate) struct RollbackArgs {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     service: String,
 }
 
@@ -68,11 +72,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         if edited.is_err() || spec != service.spec {
             return Err(Failure::Usage("other flags may not be combined with --rollback".into()));
         }
-        return rollback(
-            RollbackArgs { wait: args.wait, to: None, dry_run: args.dry_run, service: args.service },
-            client,
-        )
-        .await;
+        let Args { wait, dry_run, format, service, .. } = args;
+        return rollback(RollbackArgs { wait, to: None, dry_run, format, service }, client).await;
     }
     if args.flags.common.schedule.has_times() {
         Box::pin(crate::command::schedule::check_managers(client)).await?;
@@ -97,7 +98,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if args.dry_run {
         output::warnings(looked.warning.as_slice());
         let command = super::dry_command(client, &args.service, Change::Edit(&edit)).await?;
-        return dry_run::run(client, vec![command]).await;
+        return dry_run::run(client, vec![command], &args.format).await;
     }
     let before = super::change(client, &args.service, Change::Edit(&edit)).await?;
     output::line(&args.service);
@@ -116,7 +117,7 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
     }
     if args.dry_run {
         let command = super::dry_command(client, &args.service, Change::Rollback).await?;
-        return dry_run::run(client, vec![command]).await;
+        return dry_run::run(client, vec![command], &args.format).await;
     }
     let before = super::change(client, &args.service, Change::Rollback).await?;
     output::line(&args.service);
@@ -148,7 +149,7 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
     };
     if args.dry_run {
         let command = super::dry_command(client, &id, Change::Edit(&edit)).await?;
-        return dry_run::run(client, vec![command]).await;
+        return dry_run::run(client, vec![command], &args.format).await;
     }
     let before = super::change(client, &id, Change::Edit(&edit)).await?;
     output::line(&args.service);

@@ -47,6 +47,8 @@ pub(crate) struct Args {
     /// Only show the changes, and the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     /// Name of the stack: its services are named STACK_SERVICE
     #[arg(value_name = "STACK")]
     stack: String,
@@ -111,9 +113,11 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     }
     if args.dry_run {
-        output::text(&in_detail(plan));
+        if !args.format.is_given() {
+            output::text(&in_detail(plan));
+        }
         if !steps.is_empty() {
-            dry_run::append(client, vec![dry_run::apply(changes())]).await?;
+            dry_run::append(client, vec![dry_run::apply(changes())], &args.format).await?;
         }
         if defers {
             output::note("Note: the removals follow the pre-deploy steps, and their tasks are not shown");

@@ -20,13 +20,15 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     #[arg(required = true, value_name = "STACK")]
     stacks: Vec<String>,
 }
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     if args.dry_run {
-        return show(&args.stacks, client).await;
+        return show(&args.stacks, &args.format, client).await;
     }
     let mut several = Several::new();
     for stack in &args.stacks {
@@ -36,16 +38,18 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
 }
 
 /// Prints the objects that would be removed, and the tasks that would stop.
-async fn show(stacks: &[String], client: &Client) -> Outcome {
+async fn show(stacks: &[String], format: &dry_run::StepFormat, client: &Client) -> Outcome {
     let mut commands = Vec::new();
     for stack in stacks {
         let steps = removals(stack, client).await?;
-        steps.iter().for_each(|step| output::text(&change::in_detail(step)));
+        if !format.is_given() {
+            steps.iter().for_each(|step| output::text(&change::in_detail(step)));
+        }
         // Networks are removed later, when their tasks have stopped.
         let now = steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
         commands.push(dry_run::apply(now.map(change::wire).collect()));
     }
-    dry_run::run(client, commands).await
+    dry_run::run(client, commands, format).await
 }
 
 /// Returns the steps that remove a stack; prints a note if there are none.

@@ -26,6 +26,8 @@ pub(crate) struct Args {
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     #[arg(value_name = "STACK")]
     stack: String,
 }
@@ -56,7 +58,7 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let note = (!restored.is_empty()).then(|| record::restored(&args.stack));
     let changes = changes.chain(restored.iter().cloned()).chain(note).collect();
     if args.dry_run {
-        return dry_run::run(client, vec![dry_run::apply(changes)]).await;
+        return dry_run::run(client, vec![dry_run::apply(changes)], &args.format).await;
     }
     let applied = change::apply(client, changes, false).await?.changes;
     let mut followed = Vec::new();

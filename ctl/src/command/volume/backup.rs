@@ -28,7 +28,7 @@ pub(crate) struct Args {
 pub(crate) struct Shown {
     /// text, or json for one line for each step
     #[arg(long, value_name = "FORMAT", value_parser = ["text", "json"], default_value = "text", hide_default_value = true)]
-    format: String,
+    pub(super) format: String,
     /// Print only the names of the volumes
     #[arg(short, long, conflicts_with = "format")]
     quiet: bool,

@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 
 use super::Known;
 use crate::client::Client;
-use crate::command::dry_run::{self, Command};
+use crate::command::dry_run::{self, Command, StepFormat};
 use crate::error::{Failure, Outcome};
 use crate::output::{self, human};
 
@@ -34,7 +34,7 @@ pub(crate) struct Args {
     #[arg(short, long, conflicts_with = "format")]
     quiet: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
-    #[arg(long, conflicts_with_all = ["format", "quiet"])]
+    #[arg(long, conflicts_with = "quiet")]
     dry_run: bool,
     #[arg(value_name = "VOLUME")]
     volume: String,
@@ -47,7 +47,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let to_node = client.node_reference(node).await?;
     let request = MoveVolumeRequest { reference: args.volume.clone(), to_node };
     if args.dry_run {
-        return dry_run::run(client, vec![Command::MoveVolume(request)]).await;
+        let format = StepFormat::of_progress(&args.format);
+        return dry_run::run(client, vec![Command::MoveVolume(request)], &format).await;
     }
     let mut report = Report { args: &args, last: None };
     let mut ended = follow(client, &request, &mut report).await;

@@ -7,7 +7,7 @@ use tonic::Code;
 
 use super::backup::{Shown, follow};
 use crate::client::Client;
-use crate::command::dry_run::{self, Command};
+use crate::command::dry_run::{self, Command, StepFormat};
 use crate::command::network::confirm::confirmed;
 use crate::error::{Failure, Outcome};
 use crate::flags::since;
@@ -41,7 +41,7 @@ pub(crate) struct Args {
     #[arg(short, long)]
     force: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
-    #[arg(long, conflicts_with_all = ["format", "quiet"])]
+    #[arg(long, conflicts_with = "quiet")]
     dry_run: bool,
     #[command(flatten)]
     shown: Shown,
@@ -78,7 +78,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         node,
     };
     if args.dry_run {
-        return dry_run::run(client, vec![Command::RestoreVolume(request)]).await;
+        let format = StepFormat::of_progress(&args.shown.format);
+        return dry_run::run(client, vec![Command::RestoreVolume(request)], &format).await;
     }
     let steps = client.control().restore_volume(request).await?.into_inner();
     match follow(steps, &args.shown, "restoring").await? {
