@@ -5322,7 +5322,7 @@ pub struct DryRunRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DryRunCommand {
-    #[prost(oneof = "dry_run_command::Command", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "dry_run_command::Command", tags = "1, 2, 3, 4, 5, 6, 224")]
     pub command: ::core::option::Option<dry_run_command::Command>,
 }
 /// Nested message and enum types in `DryRunCommand`.
@@ -5343,6 +5343,8 @@ pub mod dry_run_command {
         /// Reference of a node that gets the features of the leader's version.
         #[prost(string, tag = "6")]
         UpgradeNode(::prost::alloc::string::String),
+        #[prost(message, tag = "224")]
+        RunService(super::RunServiceRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -13,7 +13,9 @@ use prost::Message;
 use serde_json::{Value, json};
 use swarm_proto::v1;
 use swarm_stack::{NAMESPACE_LABEL, REVISION_LABEL};
-use swarm_types::service::Service;
+use swarm_types::job_schedule::JobSchedule;
+use swarm_types::schedule::Schedule;
+use swarm_types::service::{Mode, Service};
 use swarm_types::testing;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
@@ -47,6 +49,10 @@ impl Manager {
         match method {
             "ListNetworks" | "ListVolumes" | "ListData" => Ok(Vec::new()),
             "ListServices" => Ok(v1::ListServicesResponse { services: vec![entry(&web())] }.encode_to_vec()),
+            "GetService" => {
+                let name = v1::GetServiceRequest::decode(request).unwrap().reference;
+                Ok(v1::GetServiceResponse { entry: Some(entry(&job(&name))) }.encode_to_vec())
+            }
             "Apply" if v1::ApplyRequest::decode(request).unwrap().dry_run => Ok(Vec::new()),
             "DryRun" => {
                 self.calls.lock().unwrap().push(format!("{:?}", v1::DryRunRequest::decode(request).unwrap()));
@@ -104,6 +110,14 @@ fn web() -> Service {
         spec
     };
     Service { id: "s1".into(), spec: spec("2"), previous_spec: Some(Box::new(spec("1"))), ..Service::default() }
+}
+
+/// Returns a job whose id is its name. The job `hourly` has a schedule.
+fn job(name: &str) -> Service {
+    let mut spec = testing::service(name).build();
+    spec.mode = Mode::ReplicatedJob { completions: 1, concurrent: 1 };
+    spec.schedule = (name == "hourly").then(|| Box::new(JobSchedule::new(Schedule::parse(name).unwrap())));
+    Service { id: name.into(), spec, ..Service::default() }
 }
 
 fn entry(service: &Service) -> v1::ServiceEntry {
@@ -210,4 +224,10 @@ fn only_a_complete_dry_run_shows_that_nothing_happens() {
     };
     assert_eq!(without_steps(true, "text"), "No task would start or stop.\n");
     assert_eq!([without_steps(false, "text"), without_steps(true, "json")], ["", ""]);
+}
+
+#[tokio::test]
+async fn a_job_does_not_run_with_or_without_a_schedule() {
+    run("service run --dry-run hourly", Code::Ok).await.assert_only_dry_run("RunService");
+    run("service run --dry-run once", Code::Ok).await.assert_only_dry_run("force_update: 1");
 }

@@ -10,6 +10,7 @@ use swarm_types::time::Timestamp;
 
 use super::Change;
 use crate::client::Client;
+use crate::command::dry_run;
 use crate::error::{Failure, Outcome};
 use crate::output;
 use crate::progress::{self, Wait, WaitFlags};
@@ -26,6 +27,11 @@ const MOST_FAILURES: u32 = 120;
 pub(crate) struct Args {
     #[command(flatten)]
     wait: WaitFlags,
+    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     service: String,
 }
 
@@ -33,9 +39,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let service = super::get(client, &args.service).await?;
     let name = &service.spec.annotations.name;
     if !service.is_scheduled() {
-        return run_again(&service, &args.wait, client).await;
+        return run_again(&service, &args, client).await;
     }
     let request = RunServiceRequest { reference: service.id.to_string() };
+    if args.dry_run {
+        return dry_run::run(client, vec![dry_run::Command::RunService(request)], &args.format).await;
+    }
     let due = Timestamp(client.control().run_service(request).await?.into_inner().due_ms);
     if args.wait.detach {
         return Ok(());
@@ -55,7 +64,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 }
 
 /// Runs a job without a schedule as `service update --force` does.
-async fn run_again(service: &Service, flags: &WaitFlags, client: &Client) -> Outcome {
+async fn run_again(service: &Service, args: &Args, client: &Client) -> Outcome {
     let name = &service.spec.annotations.name;
     if !service.spec.mode.is_job() {
         let text =
@@ -67,8 +76,12 @@ async fn run_again(service: &Service, flags: &WaitFlags, client: &Client) -> Out
         task.force_update = task.force_update.wrapping_add(1);
         Ok(())
     };
+    if args.dry_run {
+        let command = super::dry_command(client, service.id.as_str(), Change::Edit(&force)).await?;
+        return dry_run::run(client, vec![command], &args.format).await;
+    }
     super::change(client, service.id.as_str(), Change::Edit(&force)).await?;
-    progress::follow(client, service.id.as_str(), flags, Wait::default()).await
+    progress::follow(client, service.id.as_str(), &args.wait, Wait::default()).await
 }
 
 /// Returns the run once it has ended.

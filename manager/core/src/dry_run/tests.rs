@@ -5,9 +5,12 @@
 //! Never:   is part of a build.
 //! Start:   [`forecast`].
 
+use swarm_types::job_schedule::JobSchedule;
 use swarm_types::node::NodeState;
+use swarm_types::policy::RestartCondition;
 use swarm_types::pre_deploy::PreDeploy;
-use swarm_types::service::ServiceSpec;
+use swarm_types::schedule::Schedule;
+use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::testing::service;
 
 use super::*;
@@ -64,6 +67,19 @@ fn a_pre_deploy_step_is_a_job_before_the_update() {
     let starts = ["1 start web.pre-deploy ", "2 complete web.pre-deploy ", "3 stop web.1 ", "4 start web.1 "];
     assert_eq!(lines.len(), 6, "{lines:#?}");
     assert!(lines.iter().zip(starts).all(|(line, start)| line.starts_with(start)), "{lines:#?}");
+}
+
+#[test]
+fn a_requested_run_is_shown_and_the_next_one_of_its_schedule_is_not() {
+    let mut world = Testbed::new(&["w1"]);
+    let mut spec = service("job").with(|_, task| task.restart.condition = RestartCondition::None).build();
+    spec.mode = Mode::ReplicatedJob { completions: 1, concurrent: 1 };
+    spec.schedule = Some(Box::new(JobSchedule::new(Schedule::parse("hourly").unwrap())));
+    let job = world.service(spec);
+    world.settle_now();
+    let lines = forecast(&world, |draft| control::job_run::request(draft, &job).map(drop));
+    assert_eq!(lines.len(), 2, "{lines:#?}");
+    assert!(lines[0].starts_with("1 start job.") && lines[1].starts_with("2 complete job."), "{lines:#?}");
 }
 
 #[test]

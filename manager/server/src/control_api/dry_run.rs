@@ -38,6 +38,7 @@ enum Command {
     MoveVolume(v1::MoveVolumeRequest),
     RestoreVolume(Box<CheckedRestore>),
     UpgradeNode(String),
+    RunService(String),
 }
 
 pub(super) async fn run(
@@ -77,6 +78,7 @@ fn check_rights(request: &Request<v1::DryRunRequest>) -> Result<(), Status> {
             Wire::RemoveNode(_) => "/swarm.v1.Control/RemoveNode",
             Wire::MoveVolume(_) => "/swarm.v1.Control/MoveVolume",
             Wire::RestoreVolume(_) => "/swarm.v1.Control/RestoreVolume",
+            Wire::RunService(_) => "/swarm.v1.Control/RunService",
         };
         crate::user_rights::check_path(request.extensions(), path)?;
     }
@@ -143,6 +145,7 @@ async fn check(shared: &Arc<Shared>, command: v1::DryRunCommand) -> Result<Comma
             Command::RestoreVolume(Box::new(check_restore(shared, request).await?))
         }
         Wire::UpgradeNode(reference) => Command::UpgradeNode(reference),
+        Wire::RunService(request) => Command::RunService(request.reference),
     })
 }
 
@@ -181,6 +184,9 @@ fn write(draft: &mut Draft, context: &mut Context<'_>, command: Command) -> Resu
             control::volume_backup::begin_restore(draft, &restore.name, restore.node, restore.is_new)?;
         }
         Command::UpgradeNode(reference) => upgrade_node(draft, &resolve::node(&before, &reference)?.id)?,
+        Command::RunService(reference) => {
+            control::job_run::request(draft, &resolve::service(&before, &reference)?.id)?;
+        }
     }
     Ok(warnings)
 }
@@ -202,6 +208,7 @@ mod tests {
         };
         assert!(may(Wire::Apply(v1::ApplyRequest::default())));
         assert!(may(Wire::MoveVolume(v1::MoveVolumeRequest::default())));
+        assert!(may(Wire::RunService(v1::RunServiceRequest::default())));
         assert!(!may(Wire::UpdateNode(v1::UpdateNodeRequest::default())));
         assert!(!may(Wire::RemoveNode(v1::RemoveNodeRequest::default())));
         assert!(!may(Wire::RestoreVolume(v1::RestoreVolumeRequest::default())));
