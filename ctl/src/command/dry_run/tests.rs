@@ -231,3 +231,10 @@ async fn a_job_does_not_run_with_or_without_a_schedule() {
     run("service run --dry-run hourly", Code::Ok).await.assert_only_dry_run("RunService");
     run("service run --dry-run once", Code::Ok).await.assert_only_dry_run("force_update: 1");
 }
+
+#[tokio::test]
+async fn the_flag_after_an_image_belongs_to_the_container_and_gets_a_warning() {
+    let ran = run("service create --no-resolve-image --name web web:1 --dry-run", Code::Ok).await;
+    assert_eq!(ran.calls, ["CreateService"]);
+    assert!(ran.err.contains("Warning: --dry-run after the image"), "{ran:#?}");
+}

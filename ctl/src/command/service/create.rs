@@ -75,6 +75,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let change = Change::CreateService(CreateServiceRequest { spec: Some((&spec).into()) });
         return dry_run::run(client, vec![dry_run::apply(vec![change])], &args.format).await;
     }
+    // Not refused: programs such as certbot have this flag too.
+    if spec.task.container.args.iter().any(|word| word == "--dry-run") {
+        let text = "--dry-run after the image is an argument of the container, and the service is created: for a dry \
+                    run, write it before the image";
+        output::warnings(&[text.to_owned()]);
+    }
     if args.with_registry_auth {
         registry_login::share(client, &[&spec.task.container.image]).await?;
     }
