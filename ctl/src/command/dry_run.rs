@@ -140,7 +140,11 @@ fn warn_of_limit(response: &DryRunResponse) {
 
 fn text(response: &DryRunResponse, format: &StepFormat) -> Outcome<String> {
     if response.steps.is_empty() && !format.is_given() {
-        return Ok(if response.is_complete { "No task would start or stop.\n".into() } else { String::new() });
+        return Ok(if response.is_complete {
+            "No task would start or stop.\n".into()
+        } else {
+            String::new()
+        });
     }
     let row = |step: &DryRunStep| {
         let texts = [&step.action, &step.name, &step.node, &step.image, &step.reason];

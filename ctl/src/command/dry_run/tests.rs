@@ -109,7 +109,12 @@ fn web() -> Service {
         spec.annotations.labels.insert(REVISION_LABEL.to_owned(), revision.to_owned());
         spec
     };
-    Service { id: "s1".into(), spec: spec("2"), previous_spec: Some(Box::new(spec("1"))), ..Service::default() }
+    Service {
+        id: "s1".into(),
+        spec: spec("2"),
+        previous_spec: Some(Box::new(spec("1"))),
+        ..Service::default()
+    }
 }
 
 /// Returns a job whose id is its name. The job `hourly` has a schedule.
@@ -209,7 +214,10 @@ async fn a_deploy_shows_its_objects_without_steps_unless_a_script_reads_them() {
     for code in [Code::Unimplemented, Code::PermissionDenied, Code::ResourceExhausted, Code::Internal] {
         let ran = run(DEPLOY, code).await;
         ran.assert_only_dry_run("CreateService");
-        assert!(ran.out.ends_with("+ service shop_api\n") && ran.err.contains("tasks are not shown"), "{ran:#?}");
+        assert!(
+            ran.out.ends_with("+ service shop_api\n") && ran.err.contains("tasks are not shown"),
+            "{ran:#?}"
+        );
         let ran = run(&format!("{DEPLOY} --format json"), code).await;
         assert!(ran.failure.is_some() && ran.out.is_empty(), "{ran:#?}");
     }

@@ -27,7 +27,8 @@ async fn on_thread<T: Send + 'static>(
     permits: Arc<Semaphore>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    let permit = permits.acquire_owned().await.map_err(|_| Status::unavailable("this manager is stopping"))?;
+    let permit =
+        permits.acquire_owned().await.map_err(|_| Status::unavailable("this manager is stopping"))?;
     let working = tokio::task::spawn_blocking(move || {
         let result = work();
         drop(permit);
