@@ -195,7 +195,10 @@ impl Service {
     }
     /// Returns the spec that the service has once a change that waits for a step has taken effect.
     pub fn newest_spec(&self) -> &ServiceSpec {
-        self.pending.as_deref().filter(|pending| pending.is_open()).map_or(&self.spec, |pending| &pending.spec)
+        self.pending
+            .as_deref()
+            .filter(|pending| pending.is_open())
+            .map_or(&self.spec, |pending| &pending.spec)
     }
     /// True if the service gets no tasks, because the step of its first release has not succeeded.
     pub fn is_unreleased(&self) -> bool {

@@ -227,7 +227,8 @@ fn next_undo(
 /// True if `on_rollback` may start: no task needs the migrated data any more, and no other step runs. It would also undo
 /// data that the step of a pending release has migrated.
 fn is_undo_due(view: &View, service: &Service) -> bool {
-    let has_later_step = service.pending.as_ref().is_some_and(|pending| pending.has_step && pending.is_open());
+    let has_later_step =
+        service.pending.as_ref().is_some_and(|pending| pending.has_step && pending.is_open());
     !has_later_step
         && is_undo_next(view, service, |task| task::is_alive(view, task))
         && !task::is_any_alive(view, &service.id)

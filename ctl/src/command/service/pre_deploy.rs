@@ -53,7 +53,8 @@ mod tests {
     #[test]
     fn a_return_to_another_template_reports_the_migration() {
         let old = testing::service("web").image("web:1").build();
-        let mut service = Service { spec: testing::service("web").image("web:2").build(), ..Service::default() };
+        let mut service =
+            Service { spec: testing::service("web").image("web:2").build(), ..Service::default() };
         assert_eq!(migration_note(&service, &old), None);
         service.migration = Some(Box::new(Migration { at: Timestamp(1000), ..Migration::default() }));
         assert!(migration_note(&service, &old).unwrap().contains("at 1970-01-01T00:00:01.000Z"));

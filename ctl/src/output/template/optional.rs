@@ -7,7 +7,15 @@ use swarm_types::template::Value;
 /// The optional fields of each type of object, besides those of [`SETTINGS`]. The type is the noun of a command, or the
 /// name of the field that contains the object.
 const FIELDS: &[(&str, &[(&str, Zero)])] = &[
-    ("service", &[("PreviousSpec", Zero::Nothing), ("UpdateStatus", Zero::Nothing), ("Schedule", Zero::Nothing), ("PreDeploy", Zero::Nothing)]),
+    (
+        "service",
+        &[
+            ("PreviousSpec", Zero::Nothing),
+            ("UpdateStatus", Zero::Nothing),
+            ("Schedule", Zero::Nothing),
+            ("PreDeploy", Zero::Nothing),
+        ],
+    ),
     (
         "UpdateStatus",
         &[

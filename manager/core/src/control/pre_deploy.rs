@@ -20,7 +20,14 @@ use crate::store::{Draft, View};
 
 fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
     let run = Run { since: now, message: "waits for the pre-deploy step".into(), ..Run::default() };
-    Box::new(PendingRelease { spec, is_first, has_step, awaits: Vec::new(), awaited_failure: String::new(), run })
+    Box::new(PendingRelease {
+        spec,
+        is_first,
+        has_step,
+        awaits: Vec::new(),
+        awaited_failure: String::new(),
+        run,
+    })
 }
 
 /// Returns the pending release of a new service; none if it has no step.

@@ -236,7 +236,9 @@ fn on_rollback_does_not_follow_the_step_of_a_later_release() {
     end_step(&mut world, TaskState::Complete);
     let mut service = Service::clone(&stored(&world, "web"));
     service.migration.as_mut().unwrap().undo = Some(Run::default());
-    for (state, is_due) in [(RunState::Succeeded, false), (RunState::Waiting, false), (RunState::Failed, true)] {
+    for (state, is_due) in
+        [(RunState::Succeeded, false), (RunState::Waiting, false), (RunState::Failed, true)]
+    {
         let run = Run { state, ..Run::default() };
         service.pending = Some(Box::new(PendingRelease { has_step: true, run, ..PendingRelease::default() }));
         assert_eq!(is_undo_due(&world.view(), &service), is_due, "{state:?}");
@@ -262,7 +264,8 @@ fn a_new_secret_after_a_failed_step_has_a_result_of_its_own() {
     submit(&mut world, &[Command::CreateData(DataKind::Secret, key)]).unwrap();
     for (image, end) in [("web:1", TaskState::Complete), ("web:2", TaskState::Failed)] {
         let mut spec = web(image);
-        let reference = DataReference { name: "key".into(), target: "key".into(), ..DataReference::default() };
+        let reference =
+            DataReference { name: "key".into(), target: "key".into(), ..DataReference::default() };
         Arc::make_mut(&mut spec.task).container.data = vec![reference];
         deploy(&mut world, vec![spec]).unwrap();
         end_step(&mut world, end);

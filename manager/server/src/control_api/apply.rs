@@ -55,8 +55,9 @@ pub(super) fn answer(
         match command {
             Command::CreateService(_) | Command::UpdateService { .. } => {
                 let service = view.service(&applied.id.as_str().into());
-                warnings
-                    .extend(service.into_iter().flat_map(|service| admission::warnings(view, service.newest_spec())));
+                warnings.extend(
+                    service.into_iter().flat_map(|service| admission::warnings(view, service.newest_spec())),
+                );
             }
             Command::CreateNetwork(_) => {
                 let made = view.network(&applied.id.as_str().into());

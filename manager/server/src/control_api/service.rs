@@ -74,7 +74,8 @@ pub(super) async fn update(
     tracing::info!(service.id = %id, rollback = request.rollback, "service updated");
     let view = shared.state.view();
     let service = view.service(&id);
-    let mut warnings = service.map(|s| control::admission::warnings(&view, s.newest_spec())).unwrap_or_default();
+    let mut warnings =
+        service.map(|s| control::admission::warnings(&view, s.newest_spec())).unwrap_or_default();
     warnings.extend(closed);
     Ok(v1::UpdateServiceResponse { service: service.map(|s| s.as_ref().into()), warnings })
 }
