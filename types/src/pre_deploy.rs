@@ -13,6 +13,22 @@ pub const LEVEL: u32 = 3;
 /// Default time limit of a step, as in uncloud.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
 
+/// Words that only a shell would act on.
+const SHELL_WORDS: [&str; 6] = ["&&", "||", "|", ">", "<", ";"];
+
+/// Splits the command of a step into words.
+///
+/// # Errors
+/// Fails for an open quote, and for a word such as `&&`: half of a migration could succeed, and the release would go on.
+/// The error is a message for the user.
+pub fn split_command(text: &str) -> Result<Vec<String>, String> {
+    let words = crate::text::words::split(text).map_err(|why| format!("`{text}` {why}"))?;
+    if let Some(word) = words.iter().find(|word| SHELL_WORDS.contains(&word.as_str())) {
+        return Err(format!("no shell reads this, and the program gets `{word}` as a word: use sh -c \"…\""));
+    }
+    Ok(words)
+}
+
 /// Settings of the step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreDeploy {
@@ -144,6 +160,8 @@ pub struct PendingRelease {
     pub has_step: bool,
     /// Services of the same deploy whose steps must succeed too.
     pub awaits: Vec<ServiceId>,
+    /// Failure of one of those while its own step ran, with which it ends after that step; empty: none.
+    pub awaited_failure: String,
     /// Progress of the release.
     pub run: Run,
 }
@@ -174,6 +192,13 @@ impl Service {
     /// True while a change waits for a step.
     pub fn has_open_release(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.is_open())
+    }
+    /// Returns the spec that the service has once a change that waits for a step has taken effect.
+    pub fn newest_spec(&self) -> &ServiceSpec {
+        self.pending
+            .as_deref()
+            .filter(|pending| pending.is_open())
+            .map_or(&self.spec, |pending| &pending.spec)
     }
     /// True if the service gets no tasks, because the step of its first release has not succeeded.
     pub fn is_unreleased(&self) -> bool {

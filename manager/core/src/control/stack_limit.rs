@@ -5,16 +5,19 @@
 //! Never:   looks at the command: the result counts, also that of a rollback or of a new version of a secret.
 //! Start:   [`check`].
 
+mod domain_rule;
+
 use std::sync::Arc;
 
 use swarm_types::container::{ContainerNetwork, Mount, MountKind, VolumeMount};
+use swarm_types::cronjob_label;
 use swarm_types::data::{DataKind, DataObject};
+use swarm_types::isolation::Isolation;
 use swarm_types::meta::{Annotations, STACK_LABEL};
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::rights::Rights;
 use swarm_types::security_label::LabelOptions;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::standalone_settings::Isolation;
 use swarm_types::task::TaskSpec;
 use swarm_types::user_namespace::Userns;
 use swarm_types::volume::{LOCAL, Volume};
@@ -147,14 +150,27 @@ fn service(
         !is_visible(draft, rights, Kind::Data(DataKind::Secret), secret).is_ok_and(|is_own| is_own)
     };
     let setting = forbidden(draft, rights, &new.task)
+        .or_else(|| program_of_cluster(new))
         .or_else(|| {
             new.certificates
                 .values()
                 .find(is_foreign)
                 .map(|secret| format!("the secret {secret} from outside of its stack"))
         })
-        .or_else(|| foreign_domain(draft, rights, old, new));
+        .or_else(|| foreign_domain(draft, rights, old, new))
+        .or_else(|| domain_rule::foreign(draft, rights, old, new))
+        .or_else(|| domain_rule::port(draft, rights, old, new));
     setting.map_or(Ok(()), |setting| Err(format!("service {name} may not have {setting}")))
+}
+
+/// Returns the program of a service if managers read the labels of all stacks differently while it is there.
+fn program_of_cluster(spec: &ServiceSpec) -> Option<String> {
+    let programs = [
+        (cronjob_label::has_image(spec), "the image swarm-cronjob"),
+        (label_domain::is_traefik(spec), "the image or the settings of Traefik"),
+    ];
+    let (_, program) = programs.into_iter().find(|(is_set, _)| *is_set)?;
+    Some(format!("{program}, which would change the effect of the labels of all stacks"))
 }
 
 /// Checks the changes that a pending release will make: its step and the release itself run without a user.
