@@ -29,7 +29,10 @@ fn killed_processes_are_replaced() {
         "DNS sockets cannot be preserved",
     ]);
     h.ok("m1", "network create app");
-    h.ok("m1", &format!("service create -d --name web --network app --domain app.example.com --env V=1 {PAGE}"));
+    h.ok(
+        "m1",
+        &format!("service create -d --name web --network app --domain app.example.com --env V=1 {PAGE}"),
+    );
     let task = h.inside_task("m1", &h.until_running("m1", "web", 1)[0]);
     let first = until_working(&h, &task, "at first");
     let dns_sockets = sockets(first[1]);

@@ -166,7 +166,11 @@ pub(crate) fn run_in_foreground() -> io::Result<()> {
 }
 
 /// Sets the nice value and the I/O priority of a thread.
-pub(crate) fn set_priority(thread: libc::c_long, processor: libc::c_long, disk: libc::c_long) -> io::Result<()> {
+pub(crate) fn set_priority(
+    thread: libc::c_long,
+    processor: libc::c_long,
+    disk: libc::c_long,
+) -> io::Result<()> {
     const BY_PROCESS: [libc::c_long; 2] = [0, 1];
     // Not every C library has functions for them, and types differ.
     // SAFETY: no memory is passed.
