@@ -1444,8 +1444,12 @@ pub struct ServiceVersion {
     pub at_ms: u64,
     #[prost(message, optional, tag = "3")]
     pub author: ::core::option::Option<Author>,
+    /// Missing within a Service that has the same one as `spec`, or as `previous_spec`.
     #[prost(message, optional, tag = "4")]
     pub spec: ::core::option::Option<ServiceSpec>,
+    /// True if the missing spec is `previous_spec`.
+    #[prost(bool, tag = "222")]
+    pub is_previous_spec: bool,
 }
 /// User and machine that made a change; both empty: the cluster itself, or unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1471,6 +1475,9 @@ pub struct PendingRelease {
     pub awaits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "5")]
     pub run: ::core::option::Option<StepRun>,
+    /// Reason why it fails once its step has ended; empty: none.
+    #[prost(string, tag = "226")]
+    pub awaited_failure: ::prost::alloc::string::String,
 }
 /// The last pre-deploy step of a service that has succeeded.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5488,7 +5495,7 @@ pub struct DryRunRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DryRunCommand {
-    #[prost(oneof = "dry_run_command::Command", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "dry_run_command::Command", tags = "1, 2, 3, 4, 5, 6, 224")]
     pub command: ::core::option::Option<dry_run_command::Command>,
 }
 /// Nested message and enum types in `DryRunCommand`.
@@ -5509,6 +5516,8 @@ pub mod dry_run_command {
         /// Reference of a node that gets the features of the leader's version.
         #[prost(string, tag = "6")]
         UpgradeNode(::prost::alloc::string::String),
+        #[prost(message, tag = "224")]
+        RunService(super::RunServiceRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -22673,6 +22682,9 @@ pub mod key {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Change {
+    /// Of `put_service`: number of the newest stored versions that stay, before those in it.
+    #[prost(uint64, tag = "222")]
+    pub kept_versions: u64,
     #[prost(oneof = "change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub change: ::core::option::Option<change::Change>,
 }

@@ -20,7 +20,14 @@ use crate::store::{Draft, View};
 
 fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
     let run = Run { since: now, message: "waits for the pre-deploy step".into(), ..Run::default() };
-    Box::new(PendingRelease { spec, is_first, has_step, awaits: Vec::new(), run })
+    Box::new(PendingRelease {
+        spec,
+        is_first,
+        has_step,
+        awaits: Vec::new(),
+        awaited_failure: String::new(),
+        run,
+    })
 }
 
 /// Returns the pending release of a new service; none if it has no step.
@@ -55,16 +62,16 @@ pub(super) fn defer(service: &mut Service, spec: &ServiceSpec, now: Timestamp) -
 fn amend(service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
     let Some(pending) = &mut service.pending else { return Ok(false) };
     let rest = |of: &ServiceSpec| ServiceSpec { mode: spec.mode, ..without_sent(of) };
-    if rest(spec) == rest(&service.spec) {
-        if spec.mode != service.spec.mode {
-            pending.spec.mode = spec.mode;
-            service.spec.mode = spec.mode;
-        }
+    // An update to the present spec is refused below: the pending release would undo it.
+    if rest(spec) == rest(&service.spec) && spec.mode != service.spec.mode {
+        pending.spec.mode = spec.mode;
+        service.spec.mode = spec.mode;
         return Ok(true);
     }
     // Each deploy of a stack has another number in the labels.
     if rest(spec) == (ServiceSpec { annotations: spec.annotations.clone(), ..rest(&pending.spec) }) {
         pending.spec = spec.clone();
+        pending.awaited_failure.clear();
         if pending.is_first {
             service.spec = spec.clone();
         }
@@ -140,15 +147,22 @@ pub(crate) fn abandon(service: &mut Service, state: RunState, mut message: Strin
     pending.run = Run { state, task: pending.run.task, since: now, message };
 }
 
-/// Lets a template refer to the newest versions of its secrets and configs, which may have changed since its admission.
+/// Lets a template of the service refer to the versions of its secrets and configs that were created since its admission.
+/// An older version that the user has chosen, as by `rollback --to`, stays otherwise.
 ///
 /// # Errors
 /// Fails if one of them was removed.
-pub(crate) fn refresh_data(view: &View, task: &mut TaskSpec) -> Result<(), Denied> {
+pub(crate) fn refresh_data(view: &View, service: &Service, task: &mut TaskSpec) -> Result<(), Denied> {
+    // A change of scale adds a version with the same template.
+    let same = service.versions.iter().rev().take_while(|version| *version.spec.task == *task);
+    let admitted_at = same.last().map_or(Timestamp::ZERO, |version| version.at);
     for reference in &mut task.container.data {
+        let chosen = view.data_object(&reference.id);
+        let newest = view.data_by_name(reference.kind, &reference.name);
+        let is_unchanged = newest.is_some_and(|newest| newest.meta.created_at < admitted_at);
         let found = match reference.is_pinned {
-            true => view.data_object(&reference.id),
-            false => view.data_by_name(reference.kind, &reference.name),
+            true => chosen,
+            false => chosen.filter(|_| is_unchanged).or(newest),
         };
         let missing = || Denied::not_found(reference.kind.as_str(), &reference.name);
         reference.id = found.ok_or_else(missing)?.id;
@@ -165,7 +179,7 @@ pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, D
     let Some(mut pending) = service.pending.take().filter(|pending| !pending.is_first) else {
         return Ok(service);
     };
-    refresh_data(draft, Arc::make_mut(&mut pending.spec.task))?;
+    refresh_data(draft, &service, Arc::make_mut(&mut pending.spec.task))?;
     admission::admit(draft, &service.id, &mut pending.spec)?;
     let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
     replace_spec(&mut service, pending.spec.clone());
@@ -243,8 +257,7 @@ fn dependencies(view: &View, id: &ServiceId) -> BTreeSet<ServiceId> {
     let (mut found, mut next) = (BTreeSet::new(), vec![*id]);
     while let Some(id) = next.pop() {
         let Some(service) = view.service(&id) else { continue };
-        let pending = service.pending.as_deref().filter(|pending| pending.is_open());
-        for dependency in &pending.map_or(&service.spec, |pending| &pending.spec).depends_on {
+        for dependency in &service.newest_spec().depends_on {
             let other = view.service_by_name(&dependency.service).map(|other| other.id);
             next.extend(other.filter(|other| found.insert(*other)));
         }

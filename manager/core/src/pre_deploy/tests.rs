@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::id::{IdSource, Seed};
+use swarm_types::meta::{Annotations, Labels};
 use swarm_types::policy::FailureAction;
 use swarm_types::pre_deploy::PreDeploy;
 use swarm_types::rollout::Rollout;
@@ -46,8 +48,13 @@ fn deploy(world: &mut Testbed, specs: Vec<ServiceSpec>) -> Result<(), Denied> {
         }
     };
     let commands: Vec<Command> = specs.into_iter().map(command).collect();
+    submit(world, &commands)
+}
+
+/// Runs the commands in one transaction, and lets a minute pass.
+fn submit(world: &mut Testbed, commands: &[Command]) -> Result<(), Denied> {
     let (mut draft, mut ids) = (Draft::new(world.view(), world.now), IdSource::new(Seed(world.now.0)));
-    apply(&mut draft, &commands, &mut Context { now: world.now, ids: &mut ids })?;
+    apply(&mut draft, commands, &mut Context { now: world.now, ids: &mut ids })?;
     world.commit(&draft.into_transaction());
     world.settle(MINUTE);
     Ok(())
@@ -99,6 +106,7 @@ fn released() -> Testbed {
 fn tasks_are_replaced_after_one_run_whatever_the_leader() {
     let mut world = released();
     deploy(&mut world, vec![web("web:2")]).unwrap();
+    assert_eq!(stored(&world, "web").newest_spec().task.container.image, "web:2");
     let step = live_steps(&world)[0].id;
     world.loops = Loops::restore(&world.view());
     deploy(&mut world, vec![web("web:2")]).unwrap();
@@ -157,8 +165,10 @@ fn a_step_that_hangs_is_stopped() {
 fn a_pending_release_allows_scaling_and_a_rollback_cancels_it() {
     let mut world = released();
     deploy(&mut world, vec![web("web:2")]).unwrap();
-    let denied = deploy(&mut world, vec![web("web:3")]).unwrap_err().to_string();
-    assert!(denied.contains("has a pending release"), "{denied}");
+    for image in ["web:3", "web:1"] {
+        let denied = deploy(&mut world, vec![web(image)]).unwrap_err().to_string();
+        assert!(denied.contains("has a pending release"), "{denied}");
+    }
     deploy(&mut world, vec![ServiceSpec { mode: Mode::Replicated { replicas: 3 }, ..web("web:1") }]).unwrap();
     assert_eq!((live_steps(&world).len(), running(&world, "web", "web:1")), (1, 3));
     roll_back(&mut world);
@@ -217,4 +227,72 @@ fn the_step_is_removed_with_its_service() {
     world.loops = Loops::restore(&world.view());
     world.settle(MINUTE);
     assert_eq!(world.view().tasks().count(), 0);
+}
+
+#[test]
+fn on_rollback_does_not_follow_the_step_of_a_later_release() {
+    let mut world = released();
+    deploy(&mut world, vec![web("web:2")]).unwrap();
+    end_step(&mut world, TaskState::Complete);
+    let mut service = Service::clone(&stored(&world, "web"));
+    service.migration.as_mut().unwrap().undo = Some(Run::default());
+    for (state, is_due) in
+        [(RunState::Succeeded, false), (RunState::Waiting, false), (RunState::Failed, true)]
+    {
+        let run = Run { state, ..Run::default() };
+        service.pending = Some(Box::new(PendingRelease { has_step: true, run, ..PendingRelease::default() }));
+        assert_eq!(is_undo_due(&world.view(), &service), is_due, "{state:?}");
+    }
+}
+
+#[test]
+fn a_first_release_that_has_failed_is_no_previous_spec() {
+    let mut world = Testbed::new(&["a", "b"]);
+    deploy(&mut world, vec![web("web:0")]).unwrap();
+    end_step(&mut world, TaskState::Failed);
+    deploy(&mut world, vec![web("web:1")]).unwrap();
+    end_step(&mut world, TaskState::Complete);
+    assert_eq!(running(&world, "web", "web:1"), 2);
+    assert_eq!(stored(&world, "web").previous_spec, None);
+}
+
+#[test]
+fn a_new_secret_after_a_failed_step_has_a_result_of_its_own() {
+    let mut world = Testbed::new(&["a", "b"]);
+    let annotations = Annotations { name: "key".into(), ..Annotations::default() };
+    let key = DataSpec { annotations, content: Content::from(b"one".to_vec()), is_template: false };
+    submit(&mut world, &[Command::CreateData(DataKind::Secret, key)]).unwrap();
+    for (image, end) in [("web:1", TaskState::Complete), ("web:2", TaskState::Failed)] {
+        let mut spec = web(image);
+        let reference =
+            DataReference { name: "key".into(), target: "key".into(), ..DataReference::default() };
+        Arc::make_mut(&mut spec.task).container.data = vec![reference];
+        deploy(&mut world, vec![spec]).unwrap();
+        end_step(&mut world, end);
+    }
+    let update = Command::UpdateData {
+        kind: DataKind::Secret,
+        name: "key".into(),
+        content: Some(Content::from(b"two".to_vec())),
+        put_labels: Labels::new(),
+        remove_labels: Vec::new(),
+    };
+    submit(&mut world, &[update]).unwrap();
+    assert_eq!((running(&world, "web", "web:1"), result(&world, "web").as_str()), (2, "succeeded"));
+}
+
+#[test]
+fn a_failure_in_the_deploy_counts_after_its_service_is_changed_again() {
+    let mut world = released();
+    deploy(&mut world, vec![plain("api", "api:1")]).unwrap();
+    let api = ServiceSpec { pre_deploy: web("web:2").pre_deploy, ..plain("api", "api:2") };
+    deploy(&mut world, vec![web("web:2"), api]).unwrap();
+    let step = live_steps(&world).into_iter().find(|task| task.name() == "api.pre-deploy").unwrap();
+    world.set_task(&step, TaskState::Failed);
+    world.settle_now();
+    deploy(&mut world, vec![plain("api", "api:1")]).unwrap();
+    assert_eq!(stored(&world, "api").pending, None);
+    assert_eq!(end_step(&mut world, TaskState::Complete), "web.pre-deploy web:2 up");
+    assert_eq!(running(&world, "web", "web:1"), 2);
+    assert_eq!(end_step(&mut world, TaskState::Complete), "web.on-rollback web:2 down");
 }
