@@ -1,0 +1,201 @@
+//! The pool of a node: its size, and the snapshots to remove.
+//!
+//! Reads:   usage of the pool and of its disk, the node's snapshots.
+//! Writes:  nothing.
+//! Never:   takes the reserve of the disk, shrinks the pool, or selects a standby copy.
+//! Start:   [`Usage::grown`], [`to_remove`].
+
+use swarm_types::time::Timestamp;
+use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+/// Every size of a pool is a multiple of this. XFS does not use a last allocation group that is very small.
+pub const UNIT_BYTES: u64 = 64 * MIB;
+/// Size of the smallest pool.
+pub const SMALLEST_BYTES: u64 = 512 * MIB;
+const FIRST_BYTES: u64 = 2 * GIB;
+/// A pool grows to a multiple of this, so that it does not grow with each write.
+const STEP_BYTES: u64 = 256 * MIB;
+
+/// Size and free space of a file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Space {
+    /// Size in bytes.
+    pub size_bytes: u64,
+    /// Free bytes.
+    pub free_bytes: u64,
+}
+
+impl Space {
+    /// Returns the bytes of a disk that stay free for images, logs and the state of the node: 5 %, at most 2 GiB.
+    fn reserve(self) -> u64 {
+        (self.size_bytes / 20).min(2 * GIB)
+    }
+
+    /// Returns the bytes of a disk that a pool may take.
+    pub fn spare(self) -> u64 {
+        self.free_bytes.saturating_sub(self.reserve()) / UNIT_BYTES * UNIT_BYTES
+    }
+
+    /// True if snapshots that are on this disk itself must make room.
+    pub fn is_short(self) -> bool {
+        self.free_bytes < self.reserve()
+    }
+
+    /// Returns the size in bytes of a new pool on this disk; none if the disk has no room for one.
+    pub fn first_size(self) -> Option<u64> {
+        Some(self.spare().min(FIRST_BYTES)).filter(|size| *size >= SMALLEST_BYTES)
+    }
+}
+
+/// Usage of a pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Usage {
+    /// The pool; its size is that of its file.
+    pub pool: Space,
+    /// The disk with that file.
+    pub disk: Space,
+}
+
+impl Usage {
+    /// Returns the bytes in use, with those of the file system itself.
+    pub fn used(self) -> u64 {
+        self.pool.size_bytes.saturating_sub(self.pool.free_bytes)
+    }
+
+    /// Returns the free bytes, with those by which the pool can still grow.
+    pub fn available(self) -> u64 {
+        self.pool.free_bytes.saturating_add(self.disk.spare())
+    }
+
+    /// Returns the size in bytes at which 1 GiB and a quarter of the pool are free after `coming` more bytes, as far as
+    /// the disk allows. None: the size stays, also if those bytes cannot fit, because the space would never be returned.
+    pub fn grown(self, coming: u64) -> Option<u64> {
+        if coming > self.available() {
+            return None;
+        }
+        let used = self.used().saturating_add(coming);
+        let needed = used.saturating_add(GIB.max(used / 3));
+        let largest = self.pool.size_bytes.saturating_add(self.disk.spare());
+        let size = needed.div_ceil(STEP_BYTES).saturating_mul(STEP_BYTES).min(largest);
+        (needed > self.pool.size_bytes && size > self.pool.size_bytes).then_some(size)
+    }
+
+    /// True if snapshots must make room. The limits are half those of the alert, which therefore comes first.
+    pub fn is_short(self) -> bool {
+        self.available() < (self.pool.size_bytes / 20).clamp(UNIT_BYTES, GIB / 2)
+    }
+}
+
+/// Returns the snapshots to remove now: those whose time is over, or else the oldest one if space is short. Only one,
+/// because the space that it frees is not known before. The caller leaves out those that are being read.
+pub fn to_remove(snapshots: &[VolumeSnapshot], now: Timestamp, is_short: bool) -> Vec<&VolumeSnapshot> {
+    let removable = || snapshots.iter().filter(|snapshot| snapshot.kind != SnapshotKind::Standby);
+    let is_over = |snapshot: &&VolumeSnapshot| (1..=now.0).contains(&snapshot.kept_until.0);
+    let over: Vec<&VolumeSnapshot> = removable().filter(is_over).collect();
+    if !over.is_empty() || !is_short {
+        return over;
+    }
+    removable()
+        .min_by_key(|&one| (one.taken_at.0, one.id.as_str(), one.volume.as_str()))
+        .into_iter()
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use swarm_types::id::SnapshotId;
+
+    use super::*;
+
+    /// Returns a disk with a reserve of 1 GiB.
+    fn disk(free_mib: u64) -> Space {
+        Space { size_bytes: 20 * GIB, free_bytes: free_mib * MIB }
+    }
+
+    fn usage(size_mib: u64, free_mib: u64, disk_free_mib: u64) -> Usage {
+        let pool = Space { size_bytes: size_mib * MIB, free_bytes: free_mib * MIB };
+        Usage { pool, disk: disk(disk_free_mib) }
+    }
+
+    #[test]
+    fn a_new_pool_leaves_the_disk_its_reserve() {
+        for (free, size) in
+            [(10_000, Some(2048)), (2100, Some(1024)), (1536, Some(512)), (1535, None), (0, None)]
+        {
+            assert_eq!(disk(free).first_size(), size.map(|mib| mib * MIB), "{free}");
+        }
+        assert!(disk(1023).is_short() && !disk(1024).is_short());
+        assert!(!Space { size_bytes: 1000 * GIB, free_bytes: 2 * GIB }.is_short());
+    }
+
+    #[test]
+    fn a_pool_grows_before_it_is_full() {
+        for (pool, coming, size) in [
+            (usage(2048, 1024, 10_000), 0, None),
+            (usage(2048, 1023, 10_000), 0, Some(2304)),
+            (usage(8192, 2048, 10_000), 0, None),
+            (usage(8192, 2000, 10_000), 0, Some(8448)),
+            (usage(2048, 2048, 10_000), 6144, Some(8192)),
+            (usage(2048, 100, 1160), 0, Some(2176)),
+            (usage(2048, 100, 1050), 0, None),
+            (usage(2048, 2048, 10_000), 12_000, None),
+        ] {
+            assert_eq!(pool.grown(coming * MIB), size.map(|mib| mib * MIB), "{pool:?} {coming}");
+        }
+    }
+
+    #[test]
+    fn a_pool_is_short_only_if_it_cannot_grow() {
+        assert!(!usage(2048, 0, 10_000).is_short());
+        assert!(usage(2048, 100, 1024).is_short() && !usage(2048, 103, 1024).is_short());
+        assert!(usage(16_384, 511, 0).is_short() && !usage(16_384, 512, 0).is_short());
+    }
+
+    #[test]
+    fn expired_snapshots_go_first_and_standby_copies_never() {
+        let snapshot = |id: &str, kind, taken_at, kept_until| VolumeSnapshot {
+            id: SnapshotId::new(id),
+            kind,
+            taken_at: Timestamp(taken_at),
+            kept_until: Timestamp(kept_until),
+            ..VolumeSnapshot::default()
+        };
+        let all = [
+            snapshot("new", SnapshotKind::Requested, 30, 50),
+            snapshot("old", SnapshotKind::Deploy, 20, 90),
+            snapshot("unlimited", SnapshotKind::Replaced, 25, 0),
+            snapshot("copy", SnapshotKind::Standby, 10, 11),
+        ];
+        let ids = |snapshots: &[VolumeSnapshot], now, is_short| -> String {
+            let going = to_remove(snapshots, Timestamp(now), is_short);
+            going.iter().map(|one| one.id.as_str()).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(ids(&all, 49, false), "");
+        assert_eq!(ids(&all, 49, true), "old");
+        assert_eq!(ids(&all, 50, true), "new");
+        assert_eq!(ids(&all, 90, false), "new old");
+        assert_eq!(ids(&all[3..], 90, true), "");
+    }
+
+    proptest! {
+        #[test]
+        fn growth_stays_within_the_disk_and_ends(
+            units in 8..4000u64, percent in 0..=100u64, disk_free in 0..20_000u64, coming in 0..20 * GIB,
+        ) {
+            let before = usage(units * 64, units * 64 * percent / 100, disk_free);
+            if let Some(size) = before.grown(coming) {
+                let more = size - before.pool.size_bytes;
+                let after = Usage {
+                    pool: Space { size_bytes: size, free_bytes: before.pool.free_bytes + more },
+                    disk: Space { free_bytes: before.disk.free_bytes - more, ..before.disk },
+                };
+                prop_assert_eq!(size % UNIT_BYTES, 0);
+                prop_assert!(!after.disk.is_short() && after.pool.free_bytes >= coming);
+                prop_assert_eq!(after.grown(coming), None);
+            }
+        }
+    }
+}
