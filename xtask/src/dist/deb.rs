@@ -90,7 +90,7 @@ impl Pack {
         let size = size.split_whitespace().next().context("the size of the files")?;
         Ok(format!(
             "Package: swarmd\nVersion: {}\nArchitecture: {architecture}\nMaintainer: swarmd <root@localhost>\n\
-             Installed-Size: {size}\nDepends: passwd\nRecommends: apparmor\nSuggests: ca-certificates\nSection: admin\nPriority: optional\n\
+             Installed-Size: {size}\nDepends: passwd\nRecommends: apparmor, xfsprogs\nSuggests: ca-certificates\nSection: admin\nPriority: optional\n\
              Description: container orchestrator with Docker Swarm's commands\n \
              Runs services on a cluster of hosts: replicas, rolling updates, jobs, stack files,\n \
              secrets, volumes, encrypted networks, published ports. Does not need Docker.\n",

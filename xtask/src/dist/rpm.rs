@@ -20,6 +20,7 @@ Requires(pre): coreutils grep
 Requires(post): coreutils grep sed shadow-utils
 Recommends: (apparmor-parser if apparmor-abstractions)
 Recommends: (container-selinux if selinux-policy-targeted)
+Recommends: xfsprogs
 
 %description
 Runs services on a cluster of hosts: replicas, rolling updates, jobs, stack files, secrets, volumes, encrypted
