@@ -13,6 +13,7 @@ use nix::sched::{CloneFlags, unshare};
 use swarm_sys::error::chain;
 use swarm_worker_network_node::missing_features;
 use swarm_worker_runtime::cgroup::Controllers;
+use swarm_worker_runtime::volume::missing_for_pool;
 
 /// Folder that exists everywhere, and is covered by an empty file system during the check.
 const SCRATCH: &str = "/tmp";
@@ -29,7 +30,7 @@ pub(crate) fn main() -> ExitCode {
     };
     if missing.is_empty() {
         let _closed = writeln!(std::io::stdout(), "this machine has everything that swarmd needs");
-        for line in crate::security_module::describe() {
+        for line in crate::security_module::describe().into_iter().chain(pool()) {
             let _closed = writeln!(std::io::stdout(), "{line}");
         }
         return ExitCode::SUCCESS;
@@ -42,6 +43,17 @@ pub(crate) fn main() -> ExitCode {
         "A newer kernel of the distribution usually has it; so does Linux 5.16 or later with the usual modules."
     );
     ExitCode::FAILURE
+}
+
+/// Describes what the pool lacks. The daemon runs without one.
+fn pool() -> Vec<String> {
+    let missing = missing_for_pool();
+    if missing.is_empty() {
+        return vec!["snapshots of volumes: a pool can be created".to_owned()];
+    }
+    let line =
+        |one: &String| format!("snapshots of volumes, unless the state folder is on XFS or Btrfs: {one}");
+    missing.iter().map(line).collect()
 }
 
 fn missing() -> anyhow::Result<Vec<String>> {

@@ -273,6 +273,57 @@ pub(crate) fn limit_project(dir: BorrowedFd<'_>, project: u32, bytes: u64) -> io
     quotactl(dir, SET, project, &mut quota)
 }
 
+/// Calls ioctl(2) with a structure in a buffer that is larger than that of each caller. `words`: its first fields, which
+/// are followed by zeros. Returns the result and the structure.
+fn control(file: BorrowedFd<'_>, request: u32, words: &[u64]) -> io::Result<(libc::c_long, [u64; 40])> {
+    let mut data = [0_u64; 40];
+    data[..words.len()].copy_from_slice(words);
+    let request = libc::c_ulong::from(request);
+    // SAFETY: the structures of the requests below have no pointers, and fit into the buffer.
+    let result = unsafe { libc::syscall(libc::SYS_ioctl, file.as_raw_fd(), request, data.as_mut_ptr()) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok((result, data)) }
+}
+
+/// Returns the number of a free loop device (`LOOP_CTL_GET_FREE`).
+pub(crate) fn free_loop_device(loop_control: BorrowedFd<'_>) -> io::Result<libc::c_long> {
+    control(loop_control, 0x4c82, &[]).map(|(number, _)| number)
+}
+
+/// Attaches a file to a loop device, with direct I/O, until the last user closes the device (`LOOP_CONFIGURE`).
+pub(crate) fn configure_loop(device: BorrowedFd<'_>, file: BorrowedFd<'_>) -> io::Result<()> {
+    const AUTOCLEAR_AND_DIRECT_IO: u64 = 4 | 16;
+    // `struct loop_config` in little endian: the descriptor is at byte 0, the flags at byte 60.
+    let file = u64::from(file.as_raw_fd().cast_unsigned());
+    control(device, 0x4c0a, &[file, 0, 0, 0, 0, 0, 0, AUTOCLEAR_AND_DIRECT_IO << 32]).map(drop)
+}
+
+/// Returns device and inode of the file of a loop device (`LOOP_GET_STATUS64`).
+pub(crate) fn loop_file(device: BorrowedFd<'_>) -> io::Result<(u64, u64)> {
+    control(device, 0x4c05, &[]).map(|(_, status)| (status[0], status[1]))
+}
+
+/// Gives a loop device the size of its file (`LOOP_SET_CAPACITY`).
+pub(crate) fn resize_loop(device: BorrowedFd<'_>) -> io::Result<()> {
+    control(device, 0x4c07, &[]).map(drop)
+}
+
+/// Returns the size of an XFS in blocks (`XFS_IOC_FSGEOMETRY`).
+pub(crate) fn xfs_blocks(root: BorrowedFd<'_>) -> io::Result<u64> {
+    control(root, 0x8100_587e, &[]).map(|(_, geometry)| geometry[4])
+}
+
+/// Sets the size of an XFS in blocks, of which inodes may take 100 % (`XFS_IOC_FSGROWFSDATA`).
+pub(crate) fn grow_xfs(root: BorrowedFd<'_>, blocks: u64) -> io::Result<()> {
+    control(root, 0x4010_586e, &[blocks, 100]).map(drop)
+}
+
+/// Opens a type of file system, whose module the kernel loads if needed (fsopen(2)).
+pub(crate) fn open_file_system(kind: &std::ffi::CStr) -> io::Result<OwnedFd> {
+    const CLOEXEC: libc::c_long = 1;
+    // SAFETY: the name is a C string.
+    descriptor(unsafe { libc::syscall(libc::SYS_fsopen, kind.as_ptr(), CLOEXEC) })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,14 +7,18 @@
 //! DIR/.making-…         a volume that is being created or removed
 //! DIR/.reserve.tmp      reserved space for changing a record on a full disk
 //! ```
+//!
+//! `DIR/NAME` is a link into the pool if the volume needs reflinks, and `DIR` has none.
 
 mod attributes;
 mod copy;
 mod digest;
+mod directory;
 mod entry;
 mod generation;
 mod mount;
 mod pack;
+mod pool;
 mod record;
 pub mod saved;
 mod sent;
@@ -26,7 +30,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use swarm_sys::{file, lock, tree};
@@ -34,11 +38,14 @@ use swarm_types::container::VolumeMount;
 use swarm_types::container_volume::DATA_DIR;
 use swarm_types::meta::Labels;
 use swarm_types::time::Clock;
-use swarm_worker_shim::record::{Durability, read, write};
+use swarm_worker_shim::record::{Durability, read};
 
 pub(crate) use copy::Arriving;
 pub use generation::Outdated;
 use mount::{Mounting, is_mounted, unmount};
+pub(crate) use pool::Watch;
+pub use pool::missing_for_pool;
+use pool::{Pool, discard_link, is_pooled};
 pub use record::{ContainerKind, Record, Use};
 pub(crate) use sent::Sent;
 pub use turn::Turn;
@@ -58,6 +65,7 @@ pub struct Volumes {
     made: Arc<AtomicU64>,
     turns: Turns,
     mounting: Mounting,
+    pool: Arc<Pool>,
     /// Locked while a record is changed.
     changes: Arc<Mutex<()>>,
     /// Locked while a volume is removed: a command and the leader may request the same removal.
@@ -143,6 +151,7 @@ impl Volumes {
     pub fn open(dir: PathBuf, program: PathBuf, clock: Arc<dyn Clock>) -> io::Result<Volumes> {
         fs::create_dir_all(&dir)?;
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o711))?;
+        let pool = Arc::new(Pool::open(&dir));
         for entry in fs::read_dir(&dir)?.flatten() {
             if entry.file_name().to_string_lossy().starts_with(MAKING) {
                 let path = entry.path();
@@ -158,10 +167,11 @@ impl Volumes {
             made: Arc::default(),
             turns: Turns::default(),
             mounting: Mounting::default(),
+            pool,
             changes: Arc::default(),
             removing: Arc::default(),
         };
-        volumes.reserve();
+        reserve(&volumes.dir.join(file::RESERVE));
         Ok(volumes)
     }
 
@@ -171,13 +181,14 @@ impl Volumes {
     /// If the volume cannot be created or mounted.
     pub async fn ready(&self, name: &str, mount: &VolumeMount, owner: &str) -> Result<Ready, VolumeError> {
         let place = self.dir.join(name);
-        if !place.exists() {
+        if !self.exists(name).map_err(|source| disk("read", name, source))? {
             let record = Record {
                 options: mount.options.clone(),
                 labels: mount.labels.clone(),
                 owner: owner.to_owned(),
                 created_at_ms: self.clock.wall().0,
                 generation: Some(mount.generation),
+                needs_reflinks: mount.needs_reflinks && mount.options.is_empty(),
                 ..Record::default()
             };
             let is_new = !mount.no_copy && record.options.is_empty();
@@ -208,7 +219,7 @@ impl Volumes {
         options: &BTreeMap<String, String>,
         labels: &Labels,
     ) -> Result<BTreeMap<String, String>, VolumeError> {
-        if !self.dir.join(name).exists() {
+        if !self.exists(name).map_err(|source| disk("read", name, source))? {
             let (options, labels) = (options.clone(), labels.clone());
             let is_new = options.is_empty();
             let created_at_ms = self.clock.wall().0;
@@ -225,55 +236,32 @@ impl Volumes {
         Ok(self.record(name).map_err(|source| disk("read", name, source))?.options)
     }
 
-    fn reserve(&self) {
-        let reserve = self.dir.join(file::RESERVE);
-        if !reserve.exists() {
-            // Fails on a full disk; the next call tries again.
-            let _full = file::reserve(&reserve, RESERVE_BYTES);
-        }
-    }
-
-    /// Creates a complete volume with one rename. If another task has just created it, that one is used.
-    fn make(&self, name: &str, record: &Record, is_new: bool) -> io::Result<()> {
-        let making = self.prepare(name, record, is_new)?;
-        match fs::rename(&making, self.dir.join(name)) {
-            Err(_) if self.dir.join(name).exists() => fs::remove_dir_all(making),
-            other => other,
-        }
-    }
-
-    /// Returns an unused path for a volume that is being created or removed.
-    fn aside(&self, name: &str) -> PathBuf {
-        let number = self.made.fetch_add(1, Ordering::Relaxed);
-        self.dir.join(format!("{MAKING}{number}-{name}"))
-    }
-
-    /// Creates the directory of a volume under a temporary name.
-    fn prepare(&self, name: &str, record: &Record, is_new: bool) -> io::Result<PathBuf> {
-        let making = self.aside(name);
-        fs::create_dir_all(making.join(DATA_DIR))?;
-        fs::set_permissions(&making, fs::Permissions::from_mode(0o711))?;
-        fs::set_permissions(making.join(DATA_DIR), fs::Permissions::from_mode(0o755))?;
-        write(&making.join("volume.json"), record, Durability::Synced)?;
-        if is_new {
-            fs::write(making.join("new"), "")?;
-        }
-        Ok(making)
-    }
-
     fn record(&self, name: &str) -> io::Result<Record> {
+        if !self.exists(name)? {
+            return Ok(Record::default());
+        }
         Ok(read(&self.dir.join(name).join("volume.json"))?.unwrap_or_default())
     }
 
     /// Returns all volumes of this node, ordered by name.
     ///
     /// # Errors
-    /// If the directory cannot be read.
+    /// If the directory cannot be read, or a volume is in a pool that does not mount.
     pub fn list(&self) -> io::Result<Vec<(String, Record)>> {
+        self.list_where(|_| true)
+    }
+
+    /// Returns the volumes without those that the pool does not give now, so that other containers come and go as ever.
+    pub(crate) fn list_reachable(&self) -> io::Result<Vec<(String, Record)>> {
+        self.list_where(|name| self.dir.join(name).exists())
+    }
+
+    /// Returns the volumes with some names; the others need not be readable.
+    pub(crate) fn list_where(&self, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<(String, Record)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
-            if !name.starts_with('.') {
+            if !name.starts_with('.') && is_wanted(&name) {
                 let record = self.record(&name)?;
                 found.push((name, record));
             }
@@ -295,7 +283,7 @@ impl Volumes {
     pub fn remove(&self, name: &str) -> Result<(), VolumeError> {
         let remove = || -> io::Result<()> {
             let place = self.dir.join(name);
-            if !place.exists() {
+            if !self.exists(name)? {
                 return Ok(());
             }
             unmount(&place.join(DATA_DIR))?;
@@ -312,7 +300,7 @@ impl Volumes {
     /// # Errors
     /// If their files cannot be read.
     pub fn of(&self, owner: &str) -> Result<Vec<String>, VolumeError> {
-        let all = self.list().map_err(|source| disk("read", owner, source))?;
+        let all = self.list_reachable().map_err(|source| disk("read", owner, source))?;
         Ok(all.into_iter().filter(|(_, record)| record.owner == owner).map(|(name, _)| name).collect())
     }
 
@@ -340,12 +328,12 @@ impl Volumes {
             change(&mut record);
             let text = serde_json::to_vec(&record).map_err(io::Error::other)?;
             // The reserved space allows this on a full disk, where removing a container needs it and frees space.
-            let reserve = self.dir.join(file::RESERVE);
-            file::replace_with(&place.join("volume.json"), &text, Durability::Synced, &reserve)?;
-            self.reserve();
+            let reserved = self.reserve_of(&place);
+            file::replace_with(&place.join("volume.json"), &text, Durability::Synced, &reserved)?;
+            reserve(&reserved);
             Ok(())
         };
-        if !place.exists() {
+        if !self.exists(name).map_err(|source| disk("change", name, source))? {
             return Ok(());
         }
         changed().map_err(|source| disk("change", name, source))
@@ -358,8 +346,19 @@ impl Volumes {
     }
 }
 
-/// Removes the directory of a volume; of data that is mounted from elsewhere, only the mount.
+fn reserve(path: &Path) {
+    if !path.exists() {
+        // Fails on a full disk; the next call tries again.
+        let _full = file::reserve(path, RESERVE_BYTES);
+    }
+}
+
+/// Removes the directory of a volume, also behind a link into the pool; of data that is mounted from elsewhere, only the
+/// mount.
 fn discard(dir: &Path) -> io::Result<()> {
+    if is_pooled(dir) {
+        return discard_link(dir);
+    }
     let data = dir.join("_data");
     if data.exists() {
         unmount(&data)?;

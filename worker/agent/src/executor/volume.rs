@@ -40,6 +40,10 @@ pub trait VolumeService: Send + Sync {
     fn free_bytes(&self) -> u64 {
         0
     }
+    /// Returns the state of the pool; `None` if this node has none.
+    fn pool(&self) -> Option<PoolState> {
+        None
+    }
     /// Returns the access to copies in repositories.
     fn saved(&self) -> &dyn SavedVolumes {
         &NoSavedVolumes
@@ -92,6 +96,19 @@ pub struct VolumeInfo {
     pub containers: Vec<String>,
     /// True if a user of this node created it, and no task has used it since.
     pub is_local: bool,
+    /// True if its data can have snapshots.
+    pub has_reflinks: bool,
+}
+
+/// State of the file system with reflinks that a node has in a file.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PoolState {
+    /// Bytes in use.
+    pub used_bytes: u64,
+    /// Free bytes, with those by which it can still grow.
+    pub free_bytes: u64,
+    /// Reason why it is not mounted; empty: it is.
+    pub error: String,
 }
 
 /// Request to remove a volume from this node.

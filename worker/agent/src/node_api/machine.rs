@@ -37,6 +37,10 @@ pub(super) async fn state(
         cert_life_ms: u64::try_from(life.as_millis()).unwrap_or(u64::MAX),
         cdi_devices: executor.cdi_devices(),
         certificates: certificates.collect(),
-        pool: None,
+        pool: executor.volumes().pool().map(|pool| v1::PoolState {
+            used_bytes: pool.used_bytes,
+            free_bytes: pool.free_bytes,
+            error: pool.error,
+        }),
     })
 }

@@ -45,7 +45,7 @@ fn info_out(volume: VolumeInfo) -> v1::OwnVolume {
         path: volume.path.to_string_lossy().into_owned(),
         containers: volume.containers,
         local: volume.is_local,
-        reflinks: false,
+        reflinks: volume.has_reflinks,
     }
 }
 

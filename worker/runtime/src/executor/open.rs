@@ -78,6 +78,9 @@ pub enum ExecutorError {
     /// The permissions of a private directory cannot be set.
     #[error("close the folder {0} to other users")]
     Close(PathBuf, #[source] std::io::Error),
+    /// The thread that watches the pool cannot be started.
+    #[error("start the thread for the pool of volumes")]
+    Watch(#[source] std::io::Error),
 }
 
 /// Denies other users of this machine access to images and containers, which have set-user-ID programs and logs, even
@@ -109,6 +112,7 @@ impl RuntimeExecutor {
         let dir = settings.dir.join(VOLUMES_DIR);
         let volumes = Volumes::open(dir.clone(), settings.shim.clone(), clock.clone());
         let volumes = volumes.map_err(|e| ExecutorError::Folder(dir, e))?;
+        let watch = volumes.watch().map_err(ExecutorError::Watch)?;
         let dir = settings.dir.join("volume-backups");
         open_folder(&dir).map_err(|e| ExecutorError::Folder(dir.clone(), e))?;
         let node = Arc::new(RwLock::new(NodeId::default()));
@@ -121,7 +125,7 @@ impl RuntimeExecutor {
             cgroup_parent: builder.cgroup_parent().to_owned(),
             next: Arc::default(),
         };
-        let volumes = NodeVolumes::new(volumes, containers.clone(), saving);
+        let volumes = NodeVolumes::new(volumes, containers.clone(), saving, watch);
         let images = NodeImages::new(images, builder, containers.clone(), settings.image_rules, clock);
         close_folders(&settings.dir)?;
         let data = DataFiles::new(settings.dir.join("secrets"));

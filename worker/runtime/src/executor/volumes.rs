@@ -18,7 +18,7 @@ use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeSpec;
 use swarm_worker_agent::executor::saved_volume::SavedVolumes;
-use swarm_worker_agent::executor::volume::{VolumeContent, VolumeReader, VolumeWriter};
+use swarm_worker_agent::executor::volume::{PoolState, VolumeContent, VolumeReader, VolumeWriter};
 use swarm_worker_agent::executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 use swarm_worker_agent::standalone::Refusal;
 use swarm_worker_core::container::ContainerPlan;
@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use super::containers::NodeContainers;
 use super::{fatal, temporary};
 use crate::volume::saved::Saving;
-use crate::volume::{Outdated, Ready, Record, VolumeError, Volumes};
+use crate::volume::{Outdated, Ready, Record, VolumeError, Volumes, Watch};
 use crate::walk::size;
 use copy::{Reader, Writer};
 
@@ -48,12 +48,14 @@ pub(super) struct NodeVolumes {
     still: watch::Sender<BTreeSet<String>>,
     /// Commands after backups, which go on without the call of the backup.
     endings: Arc<std::sync::Mutex<JoinSet<()>>>,
+    /// Lets the pool grow, and removes snapshots.
+    _watch: Watch,
 }
 
 impl NodeVolumes {
-    pub(super) fn new(store: Volumes, containers: NodeContainers, saving: Saving) -> Self {
+    pub(super) fn new(store: Volumes, containers: NodeContainers, saving: Saving, watch: Watch) -> Self {
         let (freezing, still, endings) = (Arc::default(), watch::Sender::default(), Arc::default());
-        NodeVolumes { store, containers, saving, freezing, still, endings }
+        NodeVolumes { store, containers, saving, freezing, still, endings, _watch: watch }
     }
 
     /// Prepares the volumes of a container. `wanted`: paths at which its image declares a volume.
@@ -111,7 +113,7 @@ impl NodeVolumes {
     /// Removes the volumes that belong to a removed container, except for those that other containers use meanwhile;
     /// volumes that were removed from the cluster, once no container uses them; and data that was replaced long ago.
     pub(super) fn remove_of(&self, id: &str) -> Result<(), ExecError> {
-        let all = self.store.list().map_err(temporary)?;
+        let all = self.store.list_reachable().map_err(temporary)?;
         // Volumes without an owner are kept.
         let goes = |record: &Record| {
             record.is_removed || self.store.is_over(record) || (!id.is_empty() && record.owner == id)
@@ -134,15 +136,14 @@ impl NodeVolumes {
     /// Removes the volumes of containers whose removal was interrupted by the end of the daemon. `all`: existing
     /// containers.
     pub(super) fn keep_only(&self, all: &BTreeSet<String>) -> Result<(), ExecError> {
-        let volumes = self.store.list().map_err(temporary)?;
+        let volumes = self.store.list_reachable().map_err(temporary)?;
         let owners: BTreeSet<String> = volumes.into_iter().map(|(_, record)| record.owner).collect();
         owners.iter().filter(|owner| !all.contains(*owner)).try_for_each(|owner| self.remove_of(owner))
     }
 
     /// Returns the volumes, with the tasks whose containers use them.
     fn list(&self, only: Option<&str>, measures: bool) -> Result<Vec<VolumeInfo>, ExecError> {
-        let mut all = self.store.list().map_err(temporary)?;
-        all.retain(|(name, _)| only.is_none_or(|only| name == only));
+        let all = self.store.list_where(|name| only.is_none_or(|only| name == only)).map_err(temporary)?;
         let users = self.users()?;
         let info = |(name, record): (String, Record)| {
             let data = self.store.data(&name);
@@ -160,6 +161,7 @@ impl NodeVolumes {
                 written: Timestamp(record.written_at_ms),
                 path: data,
                 is_local: record.is_local,
+                has_reflinks: self.store.has_reflinks(&name),
                 labels: record.labels,
                 options: record.options,
                 last_use: record.last_use.map(|last| VolumeUse {
@@ -183,7 +185,7 @@ impl NodeVolumes {
     /// it is removed with the last task that runs with it.
     fn remove(&self, wanted: &RemoveVolume) -> Result<(), ExecError> {
         let RemoveVolume { name, generation } = wanted;
-        let found = self.store.list().map_err(temporary)?.into_iter().find(|(known, _)| known == name);
+        let found = self.store.list_where(|known| known == name.as_str()).map_err(temporary)?.pop();
         let Some((_, record)) = found else { return Ok(()) };
         let is_newer = *generation > 0 && record.generation.unwrap_or(0) > *generation;
         if is_newer {
@@ -267,6 +269,9 @@ impl VolumeService for NodeVolumes {
     }
     fn free_bytes(&self) -> u64 {
         self.store.free_bytes().unwrap_or(0)
+    }
+    fn pool(&self) -> Option<PoolState> {
+        self.store.pool_state()
     }
     fn saved(&self) -> &dyn SavedVolumes {
         self

@@ -25,7 +25,7 @@ impl Volumes {
     /// # Errors
     /// If its files cannot be read.
     pub fn outdated(&self, name: &str, mount: &VolumeMount) -> Result<Option<Outdated>, VolumeError> {
-        if !self.dir.join(name).exists() {
+        if !self.exists(name).map_err(|source| disk("read", name, source))? {
             return Ok(None);
         }
         let record = self.record(name).map_err(|source| disk("read", name, source))?;

@@ -33,6 +33,8 @@ pub struct Record {
     pub is_local: bool,
     /// Time at which the volume is removed, in milliseconds since 1970, because it has what a restore has replaced; 0: it stays.
     pub kept_until_ms: u64,
+    /// True if the volume was created on a file system with reflinks on request.
+    pub needs_reflinks: bool,
 }
 
 /// Use of a volume by a container. Times are in milliseconds since 1970.

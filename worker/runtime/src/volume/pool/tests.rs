@@ -1,0 +1,204 @@
+//! Tests with a real pool. Its disk is a tmpfs, which has no reflinks on any machine, and a size that a test can change.
+
+use std::fs::File;
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
+use std::sync::Arc;
+
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use swarm_sys::error::chain;
+use swarm_types::container::VolumeMount;
+use swarm_types::id::SnapshotId;
+use swarm_types::time::{Clock, Timestamp};
+use swarm_types::volume_snapshot::SnapshotKind;
+
+use super::*;
+use crate::volume::{Record, Volumes};
+
+const MIB: u64 = 1 << 20;
+const NONE: Option<&str> = None;
+
+struct Noon;
+impl Clock for Noon {
+    fn now(&self) -> Timestamp {
+        Timestamp(12)
+    }
+}
+
+/// State folder, in a mount namespace of the test's thread.
+struct Disk(tempfile::TempDir);
+
+impl Disk {
+    fn new(mib: u64) -> Disk {
+        unshare(CloneFlags::CLONE_NEWNS).unwrap();
+        mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE).unwrap();
+        let disk = Disk(tempfile::tempdir().unwrap());
+        disk.mount(MsFlags::empty(), mib);
+        disk
+    }
+
+    fn mount(&self, flags: MsFlags, mib: u64) {
+        mount(Some("tmpfs"), self.0.path(), Some("tmpfs"), flags, Some(&*format!("size={mib}m"))).unwrap();
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn open(&self) -> Volumes {
+        Volumes::open(self.path("volumes"), "/none".into(), Arc::new(Noon)).unwrap()
+    }
+
+    /// Unmounts the pool, and waits until its loop device is detached.
+    fn unmount_pool(&self) {
+        umount2(&self.path(DIR), MntFlags::MNT_DETACH).unwrap();
+        File::open(self.path(IMAGE)).unwrap().lock().unwrap();
+    }
+
+    fn directories(&self) -> usize {
+        let names = fs::read_dir(self.path(DIR)).unwrap().map(|entry| entry.unwrap().file_name());
+        names.filter(|name| !name.to_string_lossy().starts_with('.')).count()
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        umount2(self.0.path(), MntFlags::MNT_DETACH).ok();
+    }
+}
+
+fn pooled() -> VolumeMount {
+    VolumeMount { needs_reflinks: true, ..VolumeMount::default() }
+}
+
+#[tokio::test]
+async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
+    let disk = Disk::new(400);
+    let volumes = disk.open();
+    volumes.ready("plain", &VolumeMount::default(), "").await.unwrap();
+    assert_eq!((volumes.pool_state(), volumes.existing_reflink_root().unwrap()), (None, None));
+    let refused = chain(&volumes.ready("db", &pooled(), "").await.unwrap_err());
+    assert!(refused.contains("it needs 512 MiB"), "{refused}");
+
+    disk.mount(MsFlags::MS_REMOUNT, 560);
+    let ready = volumes.ready("db", &pooled(), "").await.unwrap();
+    assert!(ready.new.is_some_and(|new| new.exists()));
+    fs::write(ready.data.join("row"), "1").unwrap();
+    volumes.make("db", &Record { needs_reflinks: true, ..Record::default() }, true).unwrap();
+    assert!(ready.data.join("row").exists(), "a second task that creates it gets the first one");
+    volumes.ready("plain", &pooled(), "").await.unwrap();
+    assert_eq!(["db", "plain", "none"].map(|name| volumes.has_reflinks(name)), [true, false, false]);
+
+    // A daemon has ended in the middle of a copy. A directory without a link is not known to be useless.
+    volumes.prepare("half", &Record { needs_reflinks: true, ..Record::default() }, false).unwrap();
+    symlink("../pool/never-created", disk.path("volumes/.making-9-early")).unwrap();
+    fs::create_dir(disk.path("pool/unknown")).unwrap();
+    assert_eq!(disk.directories(), 3);
+    // A container has the file system, while its mount is gone.
+    let held = File::open(ready.data.join("row")).unwrap();
+    umount2(&disk.path(DIR), MntFlags::MNT_DETACH).unwrap();
+    let volumes = disk.open();
+    assert_eq!(fs::metadata(&ready.data).unwrap().dev(), held.metadata().unwrap().dev(), "one device");
+    assert_eq!(disk.directories(), 2);
+    assert!(!disk.path("volumes/.making-9-early").is_symlink());
+    drop(held);
+
+    volumes.remove("db").unwrap();
+    volumes.pool.remove_if_empty(Duration::ZERO).unwrap();
+    fs::remove_dir(disk.path("pool/unknown")).unwrap();
+    volumes.reflink_root().unwrap();
+    volumes.pool.remove_if_empty(Duration::from_secs(3600)).unwrap();
+    assert!(disk.path(IMAGE).exists(), "a volume is about to be created");
+    volumes.pool.remove_if_empty(Duration::ZERO).unwrap();
+    assert!(!disk.path(IMAGE).exists() && !disk.path(DIR).exists());
+}
+
+#[tokio::test]
+async fn a_pool_grows_and_a_full_one_loses_its_oldest_snapshot() {
+    let disk = Disk::new(560);
+    let volumes = disk.open();
+    let data = volumes.ready("db", &pooled(), "").await.unwrap().data;
+    for (id, kind, at) in [
+        ("copy", SnapshotKind::Standby, 1),
+        ("read", SnapshotKind::Base, 2),
+        ("old", SnapshotKind::Deploy, 3),
+        ("new", SnapshotKind::Requested, 4),
+    ] {
+        volumes.take_snapshot("db", SnapshotId::new(id), kind, Timestamp(at)).unwrap();
+    }
+    let _read = volumes.pin_snapshot("db", &SnapshotId::new("read")).unwrap();
+    assert_eq!(volumes.measure().unwrap(), Some(false));
+
+    let (table, mut end) = (File::create(data.join("table")).unwrap(), 0);
+    for piece in [1 << 24, 1 << 18, 1 << 12] {
+        while fallocate(&table, FallocateFlags::empty(), end, piece).is_ok() {
+            end += piece;
+        }
+    }
+    assert_eq!(volumes.measure().unwrap(), Some(true), "{:?}", volumes.pool_state());
+    volumes.clean(true).unwrap();
+    let left: Vec<String> = volumes.snapshots("db").unwrap().iter().map(|one| one.id.to_string()).collect();
+    assert_eq!(left, ["new", "read", "copy"]);
+
+    // A daemon has ended after it has made the file longer, with a hole as `fstrim` leaves them.
+    disk.mount(MsFlags::MS_REMOUNT, 630);
+    let image = File::options().write(true).open(disk.path(IMAGE)).unwrap();
+    image.set_len(576 * MIB).unwrap();
+    let free = volumes.room(true, 0).unwrap();
+    assert!((48 * MIB..80 * MIB).contains(&free), "{free}");
+    assert!(image.metadata().unwrap().blocks() * 512 >= 576 * MIB, "never sparse");
+
+    disk.mount(MsFlags::MS_REMOUNT, 700);
+    assert!(volumes.room(true, u64::MAX).unwrap() < 200 * MIB);
+    assert_eq!(image.metadata().unwrap().len(), 576 * MIB, "no growth for what cannot fit");
+    assert_eq!(volumes.measure().unwrap(), Some(false));
+    assert_eq!(image.metadata().unwrap().len(), 640 * MIB);
+    fallocate(&table, FallocateFlags::empty(), end, 80 << 20).unwrap();
+}
+
+#[tokio::test]
+async fn a_pool_that_does_not_mount_gives_no_empty_volume() {
+    let disk = Disk::new(560);
+    let volumes = disk.open();
+    fs::write(volumes.ready("db", &pooled(), "").await.unwrap().data.join("row"), "1").unwrap();
+    volumes.ready("plain", &VolumeMount::default(), "task").await.unwrap();
+    disk.unmount_pool();
+    let image = File::options().write(true).open(disk.path(IMAGE)).unwrap();
+    image.write_all_at(b"none", 0).unwrap();
+
+    let volumes = disk.open();
+    let errors = [
+        chain(&volumes.ready("db", &pooled(), "").await.unwrap_err()),
+        chain(&volumes.ready("other", &pooled(), "").await.unwrap_err()),
+        chain(&volumes.outdated("db", &pooled()).unwrap_err()),
+        chain(&volumes.remove("db").unwrap_err()),
+        chain(&volumes.list().unwrap_err()),
+        volumes.pool_state().unwrap().error,
+    ];
+    assert!(errors.iter().all(|error| error.contains("xfs_repair")), "{errors:?}");
+    assert_eq!(volumes.of("task").unwrap(), ["plain"], "other containers can be removed");
+
+    fs::rename(disk.path(IMAGE), disk.path("away")).unwrap();
+    let missing = chain(&volumes.ready("db", &pooled(), "").await.unwrap_err());
+    assert!(missing.contains("is missing") && !disk.path(IMAGE).exists(), "{missing}");
+    fs::rename(disk.path("away"), disk.path(IMAGE)).unwrap();
+
+    image.write_all_at(b"XFSB", 0).unwrap();
+    // As when the time for the next attempt has come.
+    lock(&volumes.pool.state).failure = None;
+    let data = volumes.ready("db", &pooled(), "").await.unwrap().data;
+    assert_eq!(fs::read_to_string(data.join("row")).unwrap(), "1");
+    assert_eq!(volumes.pool_state().unwrap().error, "");
+}
+
+#[test]
+fn only_links_into_the_pool_are_followed_by_a_removal() {
+    let dir = tempfile::tempdir().unwrap();
+    let targets = ["../pool/12-0", "/mnt/pool/db", "../pool", "../pool/..", "../pool/a/b"];
+    for (number, target) in targets.into_iter().enumerate() {
+        let link = dir.path().join(number.to_string());
+        symlink(target, &link).unwrap();
+        assert_eq!(is_pooled(&link), number == 0, "{target}");
+    }
+}
