@@ -275,12 +275,19 @@ impl Volumes {
         self.dir.join(name).join(DATA_DIR)
     }
 
-    /// Removes a volume with its data; of data that is mounted from elsewhere, only the mount. Succeeds if there is
-    /// none.
+    /// Removes a volume with its data and snapshots; of data that is mounted from elsewhere, only the mount. Succeeds
+    /// if there is none.
     ///
     /// # Errors
     /// If its files cannot be removed.
     pub fn remove(&self, name: &str) -> Result<(), VolumeError> {
+        let generation = self.record(name).unwrap_or_default().generation.unwrap_or(0);
+        // The standby copy of a later volume of this name stays.
+        match self.remove_snapshots(name, generation.max(1)) {
+            Err(e) if self.has_reflinks(name) => return Err(e),
+            // A pool that does not mount must not keep the volumes outside of it.
+            _ => {}
+        }
         let remove = || -> io::Result<()> {
             let place = self.dir.join(name);
             if !self.exists(name)? {

@@ -16,6 +16,7 @@ use swarm_types::container::{MountKind, VolumeMount};
 use swarm_types::container_volume::named;
 use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
+use swarm_types::valid::volume_name;
 use swarm_types::volume::VolumeSpec;
 use swarm_worker_agent::executor::saved_volume::SavedVolumes;
 use swarm_worker_agent::executor::volume::{PoolState, VolumeContent, VolumeReader, VolumeWriter};
@@ -186,7 +187,11 @@ impl NodeVolumes {
     fn remove(&self, wanted: &RemoveVolume) -> Result<(), ExecError> {
         let RemoveVolume { name, generation } = wanted;
         let found = self.store.list_where(|known| known == name.as_str()).map_err(temporary)?.pop();
-        let Some((_, record)) = found else { return Ok(()) };
+        let remove_snapshots = || self.store.remove_snapshots(name, *generation).map_err(temporary);
+        // A standby node has only snapshots.
+        let Some((_, record)) = found else {
+            return if volume_name(name).is_ok() { remove_snapshots() } else { Ok(()) };
+        };
         let is_newer = *generation > 0 && record.generation.unwrap_or(0) > *generation;
         if is_newer {
             return Ok(());
@@ -203,9 +208,11 @@ impl NodeVolumes {
         }
         let _turn = self.store.hold_for_copy(name).map_err(temporary)?;
         match self.running_with(name, false)?.is_empty() {
-            true => self.store.remove(name).map_err(temporary),
-            false => self.store.mark_removed(name).map_err(temporary),
+            true => self.store.remove(name).map_err(temporary)?,
+            false => self.store.mark_removed(name).map_err(temporary)?,
         }
+        // The directory may be older than a standby copy.
+        if *generation > record.generation.unwrap_or(0) { remove_snapshots() } else { Ok(()) }
     }
 }
 

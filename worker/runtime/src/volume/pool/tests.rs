@@ -104,7 +104,9 @@ async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
     assert!(!disk.path("volumes/.making-9-early").is_symlink());
     drop(held);
 
+    volumes.take_snapshot("db", SnapshotId::new("one"), SnapshotKind::Requested, Timestamp(1)).unwrap();
     volumes.remove("db").unwrap();
+    assert!(volumes.snapshots("db").unwrap().is_empty());
     volumes.pool.remove_if_empty(Duration::ZERO).unwrap();
     fs::remove_dir(disk.path("pool/unknown")).unwrap();
     volumes.reflink_root().unwrap();
@@ -178,6 +180,7 @@ async fn a_pool_that_does_not_mount_gives_no_empty_volume() {
     ];
     assert!(errors.iter().all(|error| error.contains("xfs_repair")), "{errors:?}");
     assert_eq!(volumes.of("task").unwrap(), ["plain"], "other containers can be removed");
+    volumes.remove("plain").unwrap();
 
     fs::rename(disk.path(IMAGE), disk.path("away")).unwrap();
     let missing = chain(&volumes.ready("db", &pooled(), "").await.unwrap_err());

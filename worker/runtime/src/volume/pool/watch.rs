@@ -1,13 +1,11 @@
 //! [`Watch`]: a thread that lets the pool grow, and has snapshots removed when their time is over or space is short.
 
-use std::fs;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use swarm_sys::error::chain;
-use swarm_sys::file;
 use swarm_worker_agent::executor::volume::PoolState;
 use swarm_worker_core::pool::to_remove;
 
@@ -93,20 +91,10 @@ impl Volumes {
         started.inspect_err(|error| tracing::warn!(%error, "old snapshots cannot be removed yet")).ok()
     }
 
-    /// Removes the snapshots whose time is over; if there are none and space is short, the oldest one.
+    /// Removes unfinished snapshots and those whose time is over; if none is over and space is short, the oldest one.
     pub(super) fn clean(&self, is_short: bool) -> io::Result<()> {
-        let Some(root) = self.existing_reflink_root()? else { return Ok(()) };
-        let mut all = Vec::new();
-        for entry in file::if_exists(fs::read_dir(root.join(SNAPSHOTS)))?.into_iter().flatten() {
-            let name = entry?.file_name().to_string_lossy().into_owned();
-            if name.starts_with('.') {
-                continue;
-            }
-            match self.snapshots(&name) {
-                Ok(found) => all.extend(found),
-                Err(e) => tracing::warn!(volume.name = name, error = chain(&e), "snapshots cannot be listed"),
-            }
-        }
+        let swept = self.remove_unfinished_snapshots();
+        let all = self.unpinned_snapshots()?;
         for snapshot in to_remove(&all, self.clock.wall(), is_short) {
             let (name, id) = (snapshot.volume.as_str(), snapshot.id.as_str());
             match self.remove_snapshot(name, &snapshot.id) {
@@ -121,6 +109,6 @@ impl Volumes {
                 }
             }
         }
-        Ok(())
+        swept
     }
 }
