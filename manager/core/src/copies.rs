@@ -19,6 +19,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeCopy};
 
 use crate::context::Context;
+use crate::control::standby::failover::is_superseded;
 use crate::control::volume::undefined;
 use crate::control::volume_left::drop_lost;
 use crate::control_loop::{ControlLoop, Wake};
@@ -118,6 +119,10 @@ fn note(plan: &mut Plan, task: &Task, name: &str, mount: &VolumeMount, known: Op
         None if task.is_live() && mount.options.is_empty() => undefined(plan, name, mount),
         None => return,
     };
+    // Its node may report its start only after the failover, which would make the data of that node the newest again.
+    if is_superseded(&volume, task) {
+        return;
+    }
     // A task that ended before this volume was created used an earlier volume of the same name.
     let had_another = is_known && volume.meta.created_at > task.status.running_since && !task.is_live();
     if volume.spec.is_shared()

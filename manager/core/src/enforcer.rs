@@ -320,10 +320,12 @@ pub(crate) fn leave(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, wh
             let start = match why {
                 // The task had not started yet: its replacement waits for the same time.
                 _ if task.desired_state == TaskState::Ready => Start::After(task.start_after),
-                Unfit::Removed | Unfit::Down | Unfit::Left => Start::Now,
-                Unfit::Drained | Unfit::Constraints | Unfit::Resources | Unfit::VolumeMoves => {
-                    Start::After(ctx.now)
-                }
+                Unfit::Removed | Unfit::Down | Unfit::Left | Unfit::FailedOver => Start::Now,
+                Unfit::Drained
+                | Unfit::Constraints
+                | Unfit::Resources
+                | Unfit::VolumeMoves
+                | Unfit::NoLease => Start::After(ctx.now),
             };
             let service = handover::proven(plan, task, service);
             replace(plan, ctx, &service, &old, start, task.attempt, reason);

@@ -36,6 +36,7 @@ use crate::pre_deploy::Steps;
 use crate::reaper::Reaper;
 use crate::restart::Restart;
 use crate::scheduler::Scheduler;
+use crate::standby::Standbys;
 use crate::store::{Event, View};
 use crate::update::Update;
 
@@ -53,6 +54,8 @@ pub type Restore = fn(&View) -> Box<dyn ControlLoop + Send>;
 pub const LOOPS: &[(&str, Restore)] = &[
     // First, so that the use of a volume is recorded before another loop deletes the task.
     ("copies", |view| Box::new(Copies::restore(view))),
+    // Before the scheduler, so that the tasks that it places have leases.
+    ("standby", |view| Box::new(Standbys::restore(view))),
     ("exposure", |view| Box::new(Exposure::restore(view))),
     ("enforcer", |view| Box::new(Enforcer::restore(view))),
     ("pre-deploy", |view| Box::new(Steps::restore(view))),

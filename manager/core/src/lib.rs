@@ -15,11 +15,13 @@ pub mod copies;
 pub mod enforcer;
 pub mod exposure;
 pub mod job_run;
+pub mod lease;
 pub mod orchestrator;
 pub mod pre_deploy;
 pub mod restart;
 pub mod rollout;
 pub mod rules;
+pub mod standby;
 pub mod update;
 
 pub mod absence;

@@ -252,6 +252,7 @@ fn latest(view: &View, events: &[Event]) -> Vec<Event> {
 fn check_loops(world: &Testbed) {
     let Loops {
         copies,
+        standbys,
         exposure,
         enforcer,
         steps,
@@ -264,6 +265,7 @@ fn check_loops(world: &Testbed) {
         reaper,
     } = &world.loops;
     check_loop::<Copies>("copies", copies, world);
+    check_loop::<crate::standby::Standbys>("standby", standbys, world);
     check_loop::<Exposure>("exposure", exposure, world);
     check_loop::<Enforcer>("enforcer", enforcer, world);
     check_loop::<crate::pre_deploy::Steps>("pre-deploy", steps, world);

@@ -61,6 +61,8 @@ pub enum Reason {
     // Volumes.
     VolumeUsed,
     VolumeMoves,
+    Standby,
+    NeedsLease,
     // Nodes.
     NodeRegistered,
     NodeSilent,
@@ -118,6 +120,8 @@ impl Reason {
             Reason::ContainersPlaced => "its containers' places on networks",
             Reason::VolumeUsed => "a task runs with it, or did",
             Reason::VolumeMoves => "its volume is being moved, saved or restored",
+            Reason::Standby => "its leases or its standby copy",
+            Reason::NeedsLease => "its volume has got a standby copy",
             Reason::NodeRegistered => "node registered",
             Reason::NodeSilent => "heartbeat failure",
             Reason::NodeLeft => "node left",

@@ -18,6 +18,7 @@ use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::context::Context;
+use crate::control::standby::failover::has_failed_over;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::enforcer::handover;
 use crate::orchestrator::dirty::is_dirty;
@@ -217,5 +218,5 @@ fn start(plan: &mut Plan, ctx: &Context<'_>, slot: &Slot, task: &Task) -> Option
 
 fn may_still_run(view: &View, task: &Task) -> bool {
     let reachable = view.node(&task.node).is_some_and(|n| n.status.state != NodeState::Down);
-    task.is_live() && task.status.state >= TaskState::Assigned && reachable
+    task.is_live() && task.status.state >= TaskState::Assigned && reachable && !has_failed_over(view, task)
 }

@@ -34,6 +34,10 @@ pub enum Unfit {
     Resources,
     /// The data of a volume of the task is being moved to another node.
     VolumeMoves,
+    /// The task runs without a lease, and one of its volumes has got a standby copy.
+    NoLease,
+    /// The node was lost, and the standby copy of a volume of the task has taken the place of its data.
+    FailedOver,
 }
 
 impl fmt::Display for Unfit {
@@ -46,6 +50,8 @@ impl fmt::Display for Unfit {
             Unfit::Constraints => "assigned node no longer meets constraints",
             Unfit::Resources => "assigned node no longer has the reserved resources",
             Unfit::VolumeMoves => "its volume is being moved, saved or restored",
+            Unfit::NoLease => "its volume has got a standby copy, so it needs a lease",
+            Unfit::FailedOver => "node was lost, and its volume has failed over to the standby copy",
         })
     }
 }
@@ -55,7 +61,8 @@ impl Unfit {
     pub(crate) fn reason(self) -> Reason {
         match self {
             Unfit::Removed => Reason::NodeGone,
-            Unfit::Down | Unfit::Left => Reason::NodeDown,
+            Unfit::Down | Unfit::Left | Unfit::FailedOver => Reason::NodeDown,
+            Unfit::NoLease => Reason::NeedsLease,
             Unfit::Drained => Reason::NodeDrained,
             Unfit::Constraints | Unfit::Resources => Reason::NodeUnfit,
             Unfit::VolumeMoves => Reason::VolumeMoves,

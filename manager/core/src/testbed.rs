@@ -32,6 +32,7 @@ use crate::pre_deploy::Steps;
 use crate::reaper::Reaper;
 use crate::restart::Restart;
 use crate::scheduler::Scheduler;
+use crate::standby::Standbys;
 use crate::store::{Draft, Event, Refused, Store, Transaction, View};
 use crate::update::Update;
 
@@ -39,6 +40,7 @@ use crate::update::Update;
 #[derive(Debug, Clone)]
 pub(crate) struct Loops {
     pub(crate) copies: Copies,
+    pub(crate) standbys: Standbys,
     pub(crate) exposure: Exposure,
     pub(crate) enforcer: Enforcer,
     pub(crate) steps: Steps,
@@ -55,6 +57,7 @@ impl Loops {
     pub(crate) fn restore(view: &View) -> Loops {
         Loops {
             copies: Copies::restore(view),
+            standbys: Standbys::restore(view),
             exposure: Exposure::restore(view),
             enforcer: Enforcer::restore(view),
             steps: Steps::restore(view),
@@ -74,6 +77,7 @@ impl Loops {
 
     fn each(&mut self, mut f: impl FnMut(&mut dyn Loop)) {
         f(&mut self.copies);
+        f(&mut self.standbys);
         f(&mut self.exposure);
         f(&mut self.enforcer);
         f(&mut self.steps);

@@ -134,6 +134,10 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     let mut cluster = get(draft)?;
     in_sequence(cluster.meta.version, 0, version)?;
     super::user_namespace::change_setting(draft, &cluster.spec, &mut spec)?;
+    spec.volume_pool = spec.volume_pool.or(cluster.spec.volume_pool);
+    if spec.volume_pool == Some(true) && cluster.spec.volume_pool != Some(true) {
+        super::all_managers_know(draft, swarm_types::volume_snapshot::LEVEL)?;
+    }
     valid::cluster(&spec)?;
     if spec.annotations.name != cluster.spec.annotations.name {
         return Err(Denied::Unsupported("renaming the cluster is not supported"));

@@ -34,6 +34,7 @@ pub mod restore;
 pub mod service;
 pub mod site;
 pub mod stack_limit;
+pub mod standby;
 mod traefik;
 pub mod unlock_key;
 mod user_namespace;

@@ -24,6 +24,7 @@ use swarm_types::valid;
 use swarm_types::volume::{LOCAL, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
 use swarm_types::volume_backup::VolumeBackups;
 
+use super::standby::{self, Settings, failover};
 use super::volume_backup;
 use super::volume_left::drop_lost;
 use super::{Denied, all_managers_know, resolve};
@@ -31,7 +32,8 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::store::{Draft, View};
 
-/// Defines a volume. If an equal one exists, its id is returned, as in Docker.
+/// Defines a volume. If an equal one exists, its id is returned, as in Docker; its snapshots and its standby copy are
+/// turned on if the spec has them, and never off.
 ///
 /// # Errors
 /// Fails if the spec is invalid, another volume has this name, or a manager is too old to store it.
@@ -41,6 +43,10 @@ pub fn create(draft: &mut Draft, mut spec: VolumeSpec) -> Result<VolumeId, Denie
     if spec.driver.is_empty() {
         spec.driver = LOCAL.into();
     }
+    let settings = Settings {
+        snapshots: std::mem::take(&mut spec.snapshots).then_some(true),
+        standby: Some(std::mem::take(&mut spec.standby)).filter(|copies| *copies > 0),
+    };
     let name = &spec.annotations.name;
     if let Some(other) = draft.volume_by_name(name) {
         let (id, is_equal) = (other.id, other.spec.options == spec.options);
@@ -50,7 +56,7 @@ pub fn create(draft: &mut Draft, mut spec: VolumeSpec) -> Result<VolumeId, Denie
         if let Some(policy) = spec.backup {
             volume_backup::set_policy(draft, &id, policy)?;
         }
-        return Ok(id);
+        return standby::update(draft, &id, settings).map(|_| id);
     }
     if let Some(policy) = &spec.backup {
         all_managers_know(draft, volume_backup::level(policy))?;
@@ -58,7 +64,7 @@ pub fn create(draft: &mut Draft, mut spec: VolumeSpec) -> Result<VolumeId, Denie
     let (id, generation) = (id_of(name), draft.version() + 1);
     let backups = VolumeBackups { since: draft.now(), ..VolumeBackups::default() };
     draft.put_volume(Volume { id, spec, generation, backups, ..Volume::default() });
-    Ok(id)
+    standby::update(draft, &id, settings).map(|_| id)
 }
 
 /// Returns a volume that a mount names and that is not defined yet, such as that of a single slot.
@@ -98,7 +104,7 @@ fn differs(there: &VolumeSpec) -> String {
 }
 
 /// Removes a volume's definition, and marks its data for removal on nodes: those in `holders`, those that the volume
-/// lists, and all that are not Ready.
+/// lists, its standby node, and all that are not Ready.
 ///
 /// # Errors
 /// Fails if there is no such volume, or a service uses it.
@@ -111,8 +117,12 @@ pub fn remove(draft: &mut Draft, id: &VolumeId, holders: &BTreeSet<NodeId>) -> R
     }
     // A volume created after this has a higher generation.
     let gone = draft.version() + 1;
+    let standby_node = volume.standby.as_ref().map(|standby| standby.node);
     let may_have = |node: &&Arc<Node>| {
-        node.status.state != NodeState::Ready || volume.nodes.contains(&node.id) || holders.contains(&node.id)
+        node.status.state != NodeState::Ready
+            || standby_node == Some(node.id)
+            || volume.nodes.contains(&node.id)
+            || holders.contains(&node.id)
     };
     let nodes: Vec<Node> = draft.nodes().filter(may_have).map(|node| Node::clone(node)).collect();
     for mut node in nodes {
@@ -177,6 +187,9 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
         let node = draft.node_name(&node);
         return Err(Denied::Precondition(format!("node {node} has no copy of volume {name}")));
     }
+    if let Choice::Of(node) = choice {
+        cancel_renaming(draft, &mut volume, &node)?;
+    }
     let users = users(draft, &name);
     let answers =
         |task: &&Arc<Task>| draft.node(&task.node).is_some_and(|node| node.status.state != NodeState::Down);
@@ -209,7 +222,24 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
         // A task that starts at this very moment has a newer copy.
         Choice::Empty => volume.emptied_at = newest.max(Timestamp(1)),
     }
+    standby::data_replaced(&mut volume, draft.now());
     draft.put_volume(volume);
+    Ok(())
+}
+
+/// Lets a node that was lost in a failover keep its data under the volume's name.
+fn cancel_renaming(view: &View, volume: &mut Volume, node: &NodeId) -> Result<(), Denied> {
+    if failover::has_returned(view, volume, node) {
+        let name = &volume.spec.annotations.name;
+        return Err(Denied::Precondition(format!(
+            "node {} is renaming its data of volume {name} after a failover: `swarmctl volume inspect --pretty {name}` \
+             shows the new name",
+            view.node_name(node)
+        )));
+    }
+    if failover::awaits_return(volume, node) {
+        volume.failovers.remove(node);
+    }
     Ok(())
 }
 
@@ -306,6 +336,7 @@ pub(super) fn define(draft: &mut Draft, spec: &mut ServiceSpec) -> Result<(), De
         if mount.source.is_empty() || mount.source.contains("{{") {
             continue;
         }
+        standby::refuse_global(draft, spec, &mount.source)?;
         let known = draft.volume_by_name(&mount.source).map(|known| known.spec.options.clone());
         match known {
             Some(options) if volume.options.is_empty() && !options.is_empty() => settled.push((at, options)),

@@ -24,6 +24,7 @@ use swarm_types::data::{DataObject, DataReference};
 use swarm_types::id::{DataId, NodeId, SessionId, TaskId};
 use swarm_types::task::Task;
 use swarm_types::task_state::TaskState;
+use swarm_types::template::task as template;
 
 use crate::store::{Event, Object, View};
 
@@ -223,19 +224,24 @@ impl Assignments {
 }
 
 /// Adds the generations of its volumes to a task: they show a node which data should have been removed while it was
-/// away.
+/// away. Also sets whether the volumes need reflinks and leases.
 fn with_generations(view: &View, mut task: Arc<Task>) -> Arc<Task> {
-    let newest = |mount: &Mount| view.volume_by_name(&mount.source).map_or(0, |volume| volume.generation);
-    let is_current = |mount: &Mount| match &mount.kind {
-        MountKind::Volume(volume) => volume.generation == newest(mount),
-        MountKind::Bind { .. } | MountKind::Tmpfs { .. } => true,
-    };
-    if !task.spec.container.mounts.iter().all(is_current) {
-        for mount in &mut Arc::make_mut(&mut Arc::make_mut(&mut task).spec).container.mounts {
-            let generation = newest(mount);
-            if let MountKind::Volume(volume) = &mut mount.kind {
-                volume.generation = generation;
-            }
+    let has_pool = view.cluster().is_some_and(|cluster| cluster.spec.volume_pool == Some(true));
+    for at in 0..task.spec.container.mounts.len() {
+        let mount = &task.spec.container.mounts[at];
+        let MountKind::Volume(volume) = &mount.kind else { continue };
+        let generation = view.volume_by_name(&mount.source).map_or(0, |known| known.generation);
+        let name = template::name(&mount.source, &task.service, &task.service_annotations, task.slot);
+        let known = name.and_then(|name| view.volume_by_name(&name));
+        let by_default = has_pool && !mount.source.is_empty() && volume.options.is_empty();
+        let needs_reflinks = known.map_or(by_default, |known| known.spec.needs_reflinks(has_pool));
+        let values = (generation, needs_reflinks, known.is_some_and(|known| known.standby.is_some()));
+        if values == (volume.generation, volume.needs_reflinks, volume.needs_lease) {
+            continue;
+        }
+        let mount: &mut Mount = &mut Arc::make_mut(&mut Arc::make_mut(&mut task).spec).container.mounts[at];
+        if let MountKind::Volume(volume) = &mut mount.kind {
+            (volume.generation, volume.needs_reflinks, volume.needs_lease) = values;
         }
     }
     task

@@ -86,9 +86,13 @@ pub(super) fn next_step(view: &View, task: &Task, why: Option<Unfit>, now: Times
         (Some(why), relief) => match why {
             Unfit::Down if task.status.state == TaskState::Running => lose(view, task, relief),
             Unfit::Drained | Unfit::Constraints => make_way(view, task, why, relief, now),
-            Unfit::Down | Unfit::Left | Unfit::Removed | Unfit::Resources | Unfit::VolumeMoves => {
-                Step::Leave(why)
-            }
+            Unfit::Down
+            | Unfit::Left
+            | Unfit::Removed
+            | Unfit::Resources
+            | Unfit::VolumeMoves
+            | Unfit::NoLease
+            | Unfit::FailedOver => Step::Leave(why),
         },
     }
 }

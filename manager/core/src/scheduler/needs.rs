@@ -16,12 +16,14 @@ use swarm_types::task::{Task, TaskSpec};
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeMove;
+use swarm_types::volume_snapshot;
 
 use super::advice::{minute, state};
 use super::cache;
 use super::filter::FilterReason;
 use super::volume::{Company, Home, home};
 use crate::control::encryption::encrypts;
+use crate::control::standby::failover;
 use crate::store::View;
 
 /// Requirements of a task for its node.
@@ -105,6 +107,10 @@ impl Needs {
             volumes: volume_needs(view, spec, owner, is_global),
             ..NONE.clone()
         };
+        let mut known = needs.volumes.iter().filter_map(|volume| view.volume_by_name(&volume.name));
+        if known.any(|volume| volume.spec.needs_reflinks(false)) {
+            needs.level = needs.level.max(volume_snapshot::LEVEL);
+        }
         let ingress = if spec.gateway { view.ingress_network() } else { None };
         let on = spec.networks.iter().filter_map(|a| view.network(&a.network)).chain(ingress);
         for network in on {
@@ -197,14 +203,17 @@ impl Needs {
     }
 
     /// Returns a notice for the user if a volume of a task on this node has its newest data elsewhere, with the copy that
-    /// the task uses; otherwise empty.
+    /// the task uses, or if it lacks the last seconds after a failover; otherwise empty.
     pub(super) fn notice(&self, view: &View, node: &NodeId) -> String {
         let elsewhere = self.volumes.iter().find_map(|volume| match &volume.home {
             Home::On(nodes) if !nodes.contains(node) => Some((volume, nodes)),
             Home::Unknown(nodes) if !nodes.contains(node) => Some((volume, nodes)),
             Home::On(_) | Home::Anywhere | Home::NotOn(_) | Home::Unknown(_) => None,
         });
-        let Some((volume, nodes)) = elsewhere else { return String::new() };
+        let Some((volume, nodes)) = elsewhere else {
+            let mut known = self.volumes.iter().filter_map(|volume| view.volume_by_name(&volume.name));
+            return known.find_map(|volume| failover::notice(view, volume, node)).unwrap_or_default();
+        };
         let place = |id: &NodeId| format!("{}{}", view.node_name(id), state(view, id));
         let places: Vec<String> = nodes.iter().take(3).map(place).collect();
         let known = view.volume_by_name(&volume.name);
@@ -283,6 +292,7 @@ fn volume_needs(view: &View, spec: &TaskSpec, owner: Owner<'_>, is_global: bool)
             nodes: known.map(|volume| volume.nodes.clone()).unwrap_or_default(),
             moving: known.and_then(|volume| volume.moving),
             tie: match wanted.mount.follow.waits()
+                || known.is_some_and(|volume| volume.standby.is_some())
                 || cache::is_data_of_others(view, owner.service, &wanted.name)
             {
                 _ if is_global => Tie::None,

@@ -130,3 +130,15 @@ fn a_node_that_cannot_follow_keeps_the_authority() {
     assert!(refused.contains("upgrade it before"), "{refused}");
     assert!(draft.cluster().unwrap().next_root.is_none());
 }
+
+#[test]
+fn a_change_without_the_volume_pool_keeps_it() {
+    let mut draft = founded();
+    for (given, expected) in
+        [(None, None), (Some(true), Some(true)), (None, Some(true)), (Some(false), Some(false))]
+    {
+        let version = draft.cluster().unwrap().meta.version;
+        update(&mut draft, version, ClusterSpec { volume_pool: given, ..ClusterSpec::default() }).unwrap();
+        assert_eq!(draft.cluster().unwrap().spec.volume_pool, expected);
+    }
+}

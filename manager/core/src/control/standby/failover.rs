@@ -1,0 +1,205 @@
+//! Failover: when the standby copy takes the place of a lost node's data, and what becomes of that data.
+//!
+//! Reads:   volumes, the services and tasks that use them, nodes.
+//! Writes:  Volume: the newest copy, the holder of the leases, `failovers`.
+//! Never:   looks at leases: [`Leases::fail_over`](crate::lease::Leases::fail_over) waits for their end.
+//! Start:   [`due`], [`returned`].
+
+use std::sync::Arc;
+
+use swarm_types::id::{NodeId, SnapshotId, TaskId, VolumeId};
+use swarm_types::policy::RestartCondition;
+use swarm_types::standby::Failover;
+use swarm_types::task::Task;
+use swarm_types::task_volume::{Owner, volumes};
+use swarm_types::time::Timestamp;
+use swarm_types::volume::{MoveStep, Volume, VolumeCopy};
+
+use super::group::{self, Group};
+use super::{edited, is_ready, name_of, newest_node, set_error, uses};
+use crate::control::volume::users;
+use crate::control::volume_move::choose;
+use crate::store::{Draft, View};
+
+/// Volumes of a lost node whose tasks can continue with the standby copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailoverJob {
+    /// Names of the volumes, sorted; not empty.
+    pub volumes: Vec<String>,
+    /// Lost node.
+    pub from: NodeId,
+    /// Standby node.
+    pub to: NodeId,
+    /// Snapshot that the standby node has of all of them.
+    pub snapshot: SnapshotId,
+}
+
+/// Returns the failovers that only wait for the end of leases.
+pub fn due(view: &View) -> Vec<FailoverJob> {
+    let is_lost = |volume: &Arc<Volume>| {
+        volume.standby.as_ref().is_some_and(|standby| !is_ready(view, &standby.holder))
+    };
+    if !view.volumes().any(is_lost) {
+        return Vec::new();
+    }
+    group::all(view).iter().filter_map(|group| job(view, group)?.ok()).collect()
+}
+
+/// Returns the failover of a group, or the reason why there can be none; none if the group needs none.
+pub(crate) fn job(view: &View, group: &Group) -> Option<Result<FailoverJob, String>> {
+    if is_ready(view, &group.holder) {
+        return None;
+    }
+    let tasks = waiting_tasks(view, group);
+    (!tasks.is_empty()).then(|| check(view, group, &tasks))
+}
+
+/// Returns the tasks that would run, or be replaced by ones that run, after a failover.
+fn waiting_tasks<'a>(view: &'a View, group: &Group) -> Vec<&'a Arc<Task>> {
+    let services = view
+        .services()
+        .filter(|service| group.names().any(|name| service.spec.uses_volume(&service.id, name)));
+    let tasks = services.flat_map(|service| view.tasks_of_service(&service.id));
+    let waits = |task: &&Arc<Task>| {
+        task.is_wanted()
+            && task.is_live()
+            && (task.node.is_empty() || task.spec.restart.condition != RestartCondition::None)
+            && group.names().any(|name| uses(task, name))
+    };
+    tasks.filter(waits).collect()
+}
+
+fn check(view: &View, group: &Group, tasks: &[&Arc<Task>]) -> Result<FailoverJob, String> {
+    let (Some(to), Some(copy)) = (group.node(), group.copy()) else {
+        return Err("there is no complete standby copy".into());
+    };
+    if !view.node(&to).is_some_and(|node| group.fits(view, node)) {
+        return Err(format!("node {} with the standby copy cannot take its tasks", view.node_name(&to)));
+    }
+    for volume in &group.volumes {
+        if let Some(moving) = volume.moving.filter(|moving| moving.step != MoveStep::Copying) {
+            return Err(format!("volume {} is being {}", name_of(volume), moving.purpose.as_str()));
+        }
+    }
+    for task in tasks {
+        for other in volumes(&task.spec, Owner::of(task)).filter(|other| !group.has(&other.name)) {
+            let Some(known) = view.volume_by_name(&other.name) else { continue };
+            let is_followed = other.mount.follow.waits() || known.standby.is_some();
+            if is_followed && !known.spec.is_shared() && newest_node(known).is_some_and(|node| node != to) {
+                let (task, node) = (task.name(), view.node_name(&to));
+                return Err(format!(
+                    "task {task} also waits for volume {}, which has no copy on {node}",
+                    other.name
+                ));
+            }
+        }
+    }
+    let volumes = group.names().map(str::to_owned).collect();
+    Ok(FailoverJob { volumes, from: group.holder, to, snapshot: copy.snapshot })
+}
+
+/// Makes the restored standby copy the newest data, and its node the holder. `silent_at`: when the lost node fell silent.
+pub(crate) fn carry_out(draft: &mut Draft, volume: &Volume, job: &FailoverJob, silent_at: Timestamp) {
+    let copy = volume.standby.as_ref().and_then(|standby| standby.copy).unwrap_or_default();
+    let now = draft.now();
+    let mut volume = edited(volume, |standby| {
+        (standby.holder, standby.node, standby.copy) = (job.to, NodeId::default(), None);
+        (standby.since, standby.extended_until) = (now, Timestamp::ZERO);
+        standby.error.clear();
+    });
+    if let Some(old) = volume.copies.get_mut(&job.from).filter(|old| old.ended_at.is_zero()) {
+        old.ended_at = silent_at.max(old.started_at);
+    }
+    // A move from the lost node cannot go on.
+    volume.moving = None;
+    volume.nodes.insert(job.to);
+    let restored = VolumeCopy { task: TaskId::default(), started_at: now, ended_at: copy.taken_at };
+    choose(draft, &mut volume, job.to, restored);
+    let at = volume.copies.get(&job.to).map_or(now, |copy| copy.started_at);
+    volume
+        .failovers
+        .insert(job.from, Failover { to: job.to, at, missing: copy.lag(silent_at), kept_as: None });
+    draft.put_volume(volume);
+}
+
+/// Records why the standby node could not restore its copy.
+pub fn failed(draft: &mut Draft, job: &FailoverJob, why: &str) {
+    if due(draft).contains(job) {
+        set_error(draft, &job.volumes, job.to, why);
+    }
+}
+
+/// Returns the notice for a task that is the first to start on `node` after a failover.
+pub(crate) fn notice(view: &View, volume: &Volume, node: &NodeId) -> Option<String> {
+    let (_, copy) = volume.newest().filter(|(newest, _)| newest == node)?;
+    let is_its_origin = |failover: &Failover| failover.to == *node && failover.at == copy.started_at;
+    let (from, failover) = volume.failovers.iter().find(|(_, failover)| is_its_origin(failover))?;
+    Some(format!(
+        "started with the standby copy of volume {} from {}: at most {} s are missing",
+        name_of(volume),
+        view.node_name(from),
+        failover.missing.as_millis().div_ceil(1000)
+    ))
+}
+
+/// True if the node was lost with the volume, and its data has not been renamed yet.
+pub(crate) fn awaits_return(volume: &Volume, node: &NodeId) -> bool {
+    volume.failovers.get(node).is_some_and(|failover| failover.kept_as.is_none())
+}
+
+/// True if the task is from before a failover of the volume from its node: it has no lease, and its data does not count.
+pub(crate) fn is_superseded(volume: &Volume, task: &Task) -> bool {
+    volume.failovers.get(&task.node).is_some_and(|failover| task.meta.created_at <= failover.at)
+        && newest_node(volume) != Some(task.node)
+}
+
+/// True if the task [is superseded](is_superseded) for one of its volumes.
+pub(crate) fn has_failed_over(view: &View, task: &Task) -> bool {
+    let mut own = volumes(&task.spec, Owner::of(task));
+    own.any(|volume| view.volume_by_name(&volume.name).is_some_and(|known| is_superseded(known, task)))
+}
+
+/// Data that a node had before a failover, and that it can rename now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Returned {
+    /// Id of the volume.
+    pub volume: VolumeId,
+    /// Name of the volume.
+    pub name: String,
+    /// Node that has returned.
+    pub node: NodeId,
+    /// Time of the failover.
+    pub at: Timestamp,
+}
+
+/// Returns the data of nodes that are back after a failover.
+pub fn returned(view: &View) -> Vec<Returned> {
+    let mut found = Vec::new();
+    for volume in view.volumes() {
+        for (node, failover) in volume.failovers.iter().filter(|(node, _)| has_returned(view, volume, node)) {
+            let name = name_of(volume).to_owned();
+            found.push(Returned { volume: volume.id, name, node: *node, at: failover.at });
+        }
+    }
+    found
+}
+
+/// True if a node is back after a failover, and has reported the end of its tasks with the volume.
+pub(crate) fn has_returned(view: &View, volume: &Volume, node: &NodeId) -> bool {
+    awaits_return(volume, node)
+        && is_ready(view, node)
+        && newest_node(volume) != Some(*node)
+        && users(view, name_of(volume)).iter().all(|task| task.node != *node)
+}
+
+/// Records that a node has renamed its data to the volume `kept_as`; empty: it had none.
+pub fn set_aside(draft: &mut Draft, returned: &Returned, kept_as: &str) {
+    let Some(known) = draft.volume(&returned.volume) else { return };
+    let mut volume = Volume::clone(known);
+    let failover = volume.failovers.get_mut(&returned.node).filter(|failover| failover.at == returned.at);
+    let Some(failover) = failover.filter(|failover| failover.kept_as.is_none()) else { return };
+    failover.kept_as = Some(kept_as.to_owned());
+    volume.copies.remove(&returned.node);
+    volume.nodes.remove(&returned.node);
+    draft.put_volume(volume);
+}

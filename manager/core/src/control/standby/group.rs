@@ -1,0 +1,138 @@
+//! Group: volumes with standby copies that tasks use together. They have one snapshot and one standby node.
+//!
+//! Reads:   volumes, the services and tasks that use them, nodes.
+//! Writes:  nothing.
+//! Never:   includes a volume without data, or one whose newest data is not on its holder.
+//! Start:   [`all`], [`Group::choose_node`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use swarm_types::container::MountKind;
+use swarm_types::id::NodeId;
+use swarm_types::node::{Availability, Node, NodeState};
+use swarm_types::service::Service;
+use swarm_types::standby::{Standby, StandbyCopy};
+use swarm_types::task_volume::{Owner, volumes};
+use swarm_types::volume::Volume;
+use swarm_types::volume_snapshot::LEVEL;
+
+use super::failover::awaits_return;
+use super::{is_ready, name_of, newest_node};
+use crate::control::volume_move::services_allow;
+use crate::store::View;
+
+/// Volumes that are copied and fail over together.
+#[derive(Debug, Clone)]
+pub(crate) struct Group {
+    /// Node that has their newest data and their leases.
+    pub(crate) holder: NodeId,
+    /// Sorted by name; not empty.
+    pub(crate) volumes: Vec<Arc<Volume>>,
+}
+
+/// Returns all groups, sorted by the name of their first volume.
+pub(crate) fn all(view: &View) -> Vec<Group> {
+    let alone = |volume: &Arc<Volume>| {
+        let holder = volume.standby.as_ref()?.holder;
+        (newest_node(volume) == Some(holder)).then(|| Group { holder, volumes: vec![volume.clone()] })
+    };
+    let mut groups: Vec<Group> = view.volumes().filter_map(alone).collect();
+    if groups.len() > 1 {
+        for names in view.services().flat_map(|service| used_together(view, service)) {
+            groups = merged(groups, &names);
+        }
+    }
+    for group in &mut groups {
+        group.volumes.sort_by(|a, b| name_of(a).cmp(name_of(b)));
+    }
+    groups.sort_by(|a, b| a.names().cmp(b.names()));
+    groups
+}
+
+/// Returns the names of the volumes of a service's template, and of each of its tasks, where there are several.
+fn used_together(view: &View, service: &Service) -> Vec<Vec<String>> {
+    let mounts = service.spec.task.container.mounts.iter();
+    if mounts.filter(|mount| matches!(mount.kind, MountKind::Volume(_))).count() < 2 {
+        return Vec::new();
+    }
+    let owner = Owner { service: &service.id, annotations: &service.spec.annotations, slot: 0 };
+    let tasks = view.tasks_of_service(&service.id).filter(|task| task.is_live());
+    let specs = tasks.map(|task| (&task.spec, Owner::of(task))).chain([(&service.spec.task, owner)]);
+    specs.map(|(spec, owner)| volumes(spec, owner).map(|volume| volume.name.into_owned()).collect()).collect()
+}
+
+/// Joins the groups that have one of these volumes and the same holder.
+fn merged(groups: Vec<Group>, names: &[String]) -> Vec<Group> {
+    let (touched, mut others): (Vec<Group>, Vec<Group>) =
+        groups.into_iter().partition(|group| names.iter().any(|name| group.has(name)));
+    let mut by_holder: BTreeMap<NodeId, Vec<Arc<Volume>>> = BTreeMap::new();
+    for group in touched {
+        by_holder.entry(group.holder).or_default().extend(group.volumes);
+    }
+    others.extend(by_holder.into_iter().map(|(holder, volumes)| Group { holder, volumes }));
+    others
+}
+
+/// True if a node can get a standby copy of the volume, and could run its tasks.
+pub(super) fn fits(view: &View, volume: &Volume, node: &Node) -> bool {
+    node.status.state == NodeState::Ready
+        && node.spec.availability == Availability::Active
+        && node.description.container_level >= LEVEL
+        && !awaits_return(volume, &node.id)
+        && services_allow(view, name_of(volume), &node.id).is_ok()
+}
+
+impl Group {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.volumes.iter().map(|volume| name_of(volume))
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.names().any(|own| own == name)
+    }
+
+    pub(crate) fn states(&self) -> impl Iterator<Item = &Standby> {
+        self.volumes.iter().filter_map(|volume| volume.standby.as_deref())
+    }
+
+    /// Returns the standby node, if all volumes have the same.
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        let node = self.states().next()?.node;
+        (!node.is_empty() && self.states().all(|standby| standby.node == node)).then_some(node)
+    }
+
+    /// Returns the copy of the first volume, if all volumes have the same snapshot on the same node.
+    pub(crate) fn copy(&self) -> Option<StandbyCopy> {
+        let first = self.node().and(self.states().next()?.copy)?;
+        let is_same = |standby: &Standby| standby.copy.is_some_and(|copy| copy.snapshot == first.snapshot);
+        self.states().all(is_same).then_some(first)
+    }
+
+    /// True if a node can get a standby copy of all volumes.
+    pub(crate) fn fits(&self, view: &View, node: &Node) -> bool {
+        node.id != self.holder && self.volumes.iter().all(|volume| fits(view, volume, node))
+    }
+
+    /// Returns the node that is to have the standby copy; empty: none fits.
+    pub(crate) fn choose_node(&self, view: &View) -> NodeId {
+        let known = self.states().filter(|standby| standby.node != self.holder);
+        let known = known.filter_map(|standby| Some((view.node(&standby.node)?, standby.copy.is_some())));
+        let present = known.min_by_key(|(node, has_copy)| (!*has_copy, node.id));
+        let with_copy = present.filter(|(_, has_copy)| *has_copy).map(|(node, _)| node);
+        // No other node could get a copy from a lost holder, and a daemon that restarts is back sooner than a new copy.
+        let is_kept =
+            |node: &&Arc<Node>| !is_ready(view, &self.holder) || node.status.state == NodeState::Unknown;
+        // A failover would replace the older copy of a node.
+        let rank = |node: &&Arc<Node>| {
+            let has_data = self.volumes.iter().any(|volume| volume.nodes.contains(&node.id));
+            (has_data, view.tasks_on_node(&node.id).count(), node.id)
+        };
+        let chosen = with_copy
+            .filter(is_kept)
+            .or_else(|| present.map(|(node, _)| node).filter(|node| self.fits(view, node)))
+            .or_else(|| view.nodes().filter(|node| self.fits(view, node)).min_by_key(rank))
+            .or(with_copy);
+        chosen.map(|node| node.id).unwrap_or_default()
+    }
+}

@@ -1,0 +1,200 @@
+//! Standby: keeps the holder of the leases with the newest data of a volume, and chooses the node for its standby copy.
+//!
+//! Reads:   volumes with a standby copy or a failover, the services and tasks that use them, nodes.
+//! Writes:  Volume.standby, except a new copy; Task.desired_state SHUTDOWN of tasks that run without a lease or were lost
+//!          in a failover, and replacements in their slots.
+//! Never:   takes the leases from a node that has not reported the end of its tasks: see [`crate::lease`].
+//! Start:   [`Standbys::plan`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarm_types::container::MountKind;
+use swarm_types::id::{NodeId, VolumeId};
+use swarm_types::policy::RestartCondition;
+use swarm_types::pre_deploy::Step;
+use swarm_types::standby::Standby;
+use swarm_types::task::Task;
+use swarm_types::time::Timestamp;
+use swarm_types::volume::Volume;
+
+use crate::context::Context;
+use crate::control::standby::group::{self, Group};
+use crate::control::standby::{due_holder, edited, failover, is_ready, longest_needed, name_of};
+use crate::control::volume::users;
+use crate::control_loop::{ControlLoop, Wake};
+use crate::enforcer::leave;
+use crate::plan::Plan;
+use crate::reason::Reason;
+use crate::rules::Unfit;
+use crate::store::{Event, Object, View};
+
+/// The control loop. Few volumes have a standby copy, so it checks all of them after a change that may concern one.
+#[derive(Debug, Clone, Default)]
+pub struct Standbys {
+    /// Volumes with a standby copy, or with a node that has not returned after a failover.
+    volumes: BTreeSet<VolumeId>,
+    is_dirty: bool,
+}
+
+impl ControlLoop for Standbys {
+    fn restore(view: &View) -> Standbys {
+        let volumes = view.volumes().filter(|volume| is_watched(volume)).map(|volume| volume.id).collect();
+        Standbys { volumes, is_dirty: true }
+    }
+
+    fn observe(&mut self, event: &Event) {
+        match event.latest() {
+            Object::Volume(volume) => {
+                self.volumes.extend(is_watched(volume).then_some(volume.id));
+                self.is_dirty = true;
+            }
+            Object::Task(task) => {
+                let mut mounts = task.spec.container.mounts.iter();
+                self.is_dirty |= mounts.any(|mount| matches!(mount.kind, MountKind::Volume(_)));
+            }
+            Object::Node(_) | Object::Service(_) => self.is_dirty = true,
+            Object::Cluster(_) | Object::Network(_) | Object::Data(_) => {}
+        }
+    }
+
+    fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
+        self.volumes.retain(|id| plan.volume(id).is_some_and(|volume| is_watched(volume)));
+        if !self.is_dirty || self.volumes.is_empty() {
+            return Wake::Never;
+        }
+        for id in &self.volumes {
+            if plan.is_full() {
+                return Wake::Now;
+            }
+            let Some(known) = plan.volume(id) else { continue };
+            let volume = updated(plan, known, ctx.now);
+            plan.put_volume(volume.clone(), Reason::Standby);
+            if !replace_tasks(plan, ctx, &volume) {
+                return Wake::Now;
+            }
+        }
+        for group in group::all(plan) {
+            if plan.is_full() {
+                return Wake::Now;
+            }
+            place(plan, &group);
+        }
+        self.is_dirty = false;
+        Wake::Never
+    }
+}
+
+fn is_watched(volume: &Volume) -> bool {
+    volume.standby.is_some() || volume.failovers.values().any(|failover| failover.kept_as.is_none())
+}
+
+/// Returns the volume with the state that follows from its tasks and services.
+fn updated(view: &View, volume: &Volume, now: Timestamp) -> Volume {
+    let users = users(view, name_of(volume));
+    let mut changed = edited(volume, |standby| {
+        if standby.longest.is_zero() {
+            // Not when standby is turned on: a plan in flight may give the volume to another task before that is applied.
+            standby.unleased = users.iter().map(|task| task.id).collect();
+        }
+        standby.unleased.retain(|id| users.iter().any(|task| task.id == *id));
+        standby.longest = standby.longest.max(longest_needed(view, name_of(volume)));
+        if let Some(copy) = &mut standby.copy {
+            copy.is_current &= users.is_empty();
+        }
+        let holder = standby.holder;
+        let is_free =
+            holder.is_empty() || (is_ready(view, &holder) && users.iter().all(|task| task.node != holder));
+        if let Some(node) = due_holder(view, volume).filter(|node| is_free && *node != holder) {
+            (standby.holder, standby.since) = (node, standby.since.max(now));
+        }
+        if standby.node == standby.holder {
+            (standby.node, standby.copy) = (NodeId::default(), None);
+        }
+    });
+    for (node, failover) in &mut changed.failovers {
+        if view.node(node).is_none() {
+            // Its data has left the cluster with it.
+            failover.kept_as.get_or_insert_default();
+        }
+    }
+    changed
+}
+
+/// True if a task that runs without a lease can be stopped for a successor. The others are left to end by themselves.
+pub(crate) fn is_replaceable(task: &Task) -> bool {
+    task.spec.restart.condition != RestartCondition::None
+        && !task.spec.job
+        && Step::of(&task.service).is_none()
+}
+
+/// Replaces the tasks that may not go on; returns false if the plan was full before the last.
+fn replace_tasks(plan: &mut Plan, ctx: &mut Context<'_>, volume: &Volume) -> bool {
+    for id in users(plan, name_of(volume)).iter().map(|task| task.id) {
+        // Read again, because the replacement of another task may have changed it.
+        let Some(task) = plan.task(&id).filter(|task| task.is_wanted()).cloned() else { continue };
+        let is_unleased = volume.standby.as_ref().is_some_and(|standby| standby.unleased.contains(&id));
+        let why = if failover::is_superseded(volume, &task) {
+            Unfit::FailedOver
+        } else if is_unleased && is_replaceable(&task) {
+            Unfit::NoLease
+        } else {
+            continue;
+        };
+        if plan.is_full() {
+            return false;
+        }
+        leave(plan, ctx, &task, why);
+    }
+    true
+}
+
+/// Sets the standby node of a group, and the reason why it gets no copy or no failover.
+fn place(plan: &mut Plan, group: &Group) {
+    let node = group.choose_node(plan);
+    let with_node = |volume: &Arc<Volume>| {
+        Arc::new(edited(volume, |standby| {
+            if standby.node != node {
+                (standby.node, standby.copy) = (node, None);
+                standby.error.clear();
+            }
+        }))
+    };
+    let group = Group { holder: group.holder, volumes: group.volumes.iter().map(with_node).collect() };
+    let (obstacle, is_reachable) = (obstacle(plan, &group), is_ready(plan, &group.holder));
+    for volume in &group.volumes {
+        let with_error = |standby: &mut Standby| {
+            if let Some(obstacle) = &obstacle {
+                standby.error.clone_from(obstacle);
+            } else if is_reachable && standby.copy.is_some_and(|copy| copy.is_current) {
+                // No further copy is made, which would clear it.
+                standby.error.clear();
+            }
+        };
+        plan.put_volume(edited(volume, with_error), Reason::Standby);
+    }
+}
+
+fn obstacle(view: &View, group: &Group) -> Option<String> {
+    if let Some(job) = failover::job(view, group) {
+        return job
+            .err()
+            .map(|why| format!("no failover from node {}: {why}", view.node_name(&group.holder)));
+    }
+    if let Some(task) = group.states().flat_map(|standby| &standby.unleased).find_map(|id| view.task(id)) {
+        return Some(format!(
+            "no copy is made until task {} has ended: it runs without a lease",
+            task.name()
+        ));
+    }
+    match group.node().and_then(|node| view.node(&node)) {
+        None => Some("no other node is ready, active, new enough and allowed by the constraints".into()),
+        Some(node) if group.fits(view, node) => None,
+        Some(node) => {
+            Some(format!("node {} with the standby copy cannot take its tasks", node.display_name()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
