@@ -325,11 +325,11 @@ impl v1::control_server::Control for ControlApi {
     async fn use_volume(&self, r: Request<v1::UseVolumeRequest>) -> Answer<v1::UseVolumeResponse> {
         answer(volume::use_copy(&self.shared, r.into_inner()).await)
     }
-    async fn update_volume(&self, _: Request<v1::UpdateVolumeRequest>) -> Answer<v1::UpdateVolumeResponse> {
-        Err(Status::unimplemented("UpdateVolume"))
+    async fn update_volume(&self, r: Request<v1::UpdateVolumeRequest>) -> Answer<v1::UpdateVolumeResponse> {
+        answer(volume::update(&self.shared, r.into_inner()).await)
     }
-    async fn extend_leases(&self, _: Request<v1::ExtendLeasesRequest>) -> Answer<v1::ExtendLeasesResponse> {
-        Err(Status::unimplemented("ExtendLeases"))
+    async fn extend_leases(&self, r: Request<v1::ExtendLeasesRequest>) -> Answer<v1::ExtendLeasesResponse> {
+        answer(crate::lease::extend_all(&self.shared, r.into_inner()).await)
     }
     async fn move_volume(&self, r: Request<v1::MoveVolumeRequest>) -> Answer<MoveStream> {
         let over = self.shared.leader.over();

@@ -153,9 +153,10 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
 
     async fn renew_leases(
         &self,
-        _: Request<v1::RenewLeasesRequest>,
+        request: Request<v1::RenewLeasesRequest>,
     ) -> Result<Response<v1::RenewLeasesResponse>, Status> {
-        Err(Status::unimplemented("RenewLeases"))
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        crate::lease::renew(&self.shared, node, request.into_inner()).await.map(Response::new)
     }
 
     async fn update_task_status(

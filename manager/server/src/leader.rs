@@ -95,6 +95,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     }
     tracing::info!("this manager leads");
     let (view, events) = shared.state.attach_leader();
+    crate::lease::begin(shared, term, &view);
     let inputs = shared.leader.open(term);
     shared.begin_time();
     let core = Leader::new(&view, shared.now(), shared.new_seed()).after(former(shared));
@@ -121,6 +122,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
         () = driver.run(inputs, events) => {}
         () = crate::domain_certificates::run(shared) => {}
         () = crate::volume_backup::run(shared) => {}
+        () = Box::pin(crate::failover::run(shared.clone())) => {}
     }
 }
 

@@ -37,6 +37,7 @@ use crate::image_relay;
 use crate::images::Transfers;
 use crate::leader::LeaderLine;
 use crate::leadership::Leadership;
+use crate::lease::TermLeases;
 use crate::network_problems::NetworkProblems;
 use crate::node_calls::NodeProxy;
 use crate::own_backups;
@@ -170,6 +171,7 @@ impl Manager {
             reason_threads: Arc::new(Semaphore::new(2)),
             sent_images: SentImages::default(),
             leader: line,
+            leases: TermLeases::default(),
             ports_in_use: PortsInUse::default(),
             ids: Mutex::new(IdSource::new(settings.seed)),
             pace: Mutex::default(),

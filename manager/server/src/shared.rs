@@ -27,6 +27,7 @@ use crate::commands::CommandHub;
 use crate::images::Transfers;
 use crate::leader::LeaderLine;
 use crate::leadership::{Leadership, Target, not_leader};
+use crate::lease::TermLeases;
 use crate::network_problems::NetworkProblems;
 use crate::node_calls::NodeCalls;
 use crate::released_nodes::SentImages;
@@ -67,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) passing: TransientStatus,
     pub(crate) network_problems: NetworkProblems,
     pub(crate) leader: LeaderLine,
+    pub(crate) leases: TermLeases,
     pub(crate) ports_in_use: PortsInUse,
     pub(crate) ids: Mutex<IdSource>,
     pub(crate) pace: Mutex<ClusterClock>,

@@ -1,11 +1,13 @@
 //! Volumes: the managers store their definitions, the nodes their data.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_manager_core::control;
+use swarm_manager_core::control::standby::Settings;
 use swarm_manager_core::control::volume::Choice;
-use swarm_manager_core::store::View;
+use swarm_manager_core::store::{Draft, View};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -17,6 +19,9 @@ use v1::node_api_client::NodeApiClient;
 use crate::removed_volumes;
 use crate::shared::Shared;
 use crate::status::{denied, malformed};
+
+/// Longest wait for the answer of a node on whether a volume has reflinks.
+const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
 
 fn entry(view: &View, volume: &Volume) -> v1::VolumeEntry {
     let name = |id: &NodeId| view.node(id).map_or(id.to_string(), |node| node.display_name().to_owned());
@@ -36,6 +41,40 @@ pub(super) async fn create(
     let id = shared.write(|draft, _| control::volume::create(draft, spec.clone())).await?;
     tracing::info!(volume.name = spec.annotations.name, "volume created");
     Ok(v1::CreateVolumeResponse { volume_id: id.to_string() })
+}
+
+pub(super) async fn update(
+    shared: &Shared,
+    request: v1::UpdateVolumeRequest,
+) -> Result<v1::UpdateVolumeResponse, Status> {
+    shared.barrier().await?;
+    let view = shared.state.view();
+    let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
+    let name = &volume.spec.annotations.name;
+    let settings = Settings { snapshots: request.snapshots, standby: request.standby };
+    let mut warnings = if request.dry_run {
+        let mut draft = Draft::new(view.clone(), shared.now());
+        control::standby::update(&mut draft, &volume.id, settings).map_err(|e| denied(&e))?
+    } else {
+        let warnings = shared.write(|draft, _| control::standby::update(draft, &volume.id, settings)).await?;
+        tracing::info!(volume.name = name, "volume updated");
+        warnings
+    };
+    let mut needs_move_on = String::new();
+    let needs_reflinks = request.snapshots == Some(true) || request.standby.is_some_and(|copies| copies > 0);
+    if let Some((node, _)) = volume.newest().filter(|_| needs_reflinks) {
+        let found = tokio::time::timeout(LOOKUP_WITHIN, find_on(shared, node, name)).await;
+        let node = view.node_name(&node);
+        match found.unwrap_or_else(|_| Err(Status::deadline_exceeded("it does not answer"))) {
+            Ok(Some(own)) if !own.reflinks => needs_move_on = node,
+            Ok(_) => {}
+            Err(e) => warnings.push(format!(
+                "check whether volume {name} can have snapshots on node {node}: {}; repeat the command when the node is ready",
+                e.message()
+            )),
+        }
+    }
+    Ok(v1::UpdateVolumeResponse { warnings, needs_move_on })
 }
 
 pub(super) fn list(view: &View) -> v1::ListVolumesResponse {

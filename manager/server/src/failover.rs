@@ -1,0 +1,190 @@
+//! Lets the tasks of a lost node continue with standby copies, and has the node rename its data when it is back.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, try_join_all};
+use futures::stream::{FuturesUnordered, StreamExt};
+use swarm_manager_core::control::standby::failover::{self, FailoverJob, Returned};
+use swarm_proto::v1;
+use swarm_types::id::NodeId;
+use swarm_types::node::NodeState;
+use tonic::Status;
+use v1::node_api_client::NodeApiClient;
+
+use crate::lease;
+use crate::shared::Shared;
+
+/// Time between two checks while a volume has a standby copy.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+/// Time between two checks otherwise.
+const IDLE_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Pause before a failed request to a node is repeated.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// Names of volumes, each with the node that is called about it.
+type Calls = Vec<(String, NodeId)>;
+
+/// Runs as long as this manager leads.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let shared = &*shared;
+    let mut running: FuturesUnordered<BoxFuture<'_, Calls>> = FuturesUnordered::new();
+    running.push(Box::pin(maintain(shared)));
+    let mut busy: BTreeSet<(String, NodeId)> = BTreeSet::new();
+    loop {
+        let (jobs, returned, pause) = work(shared);
+        for job in jobs {
+            let calls: Calls = job.volumes.iter().map(|name| (name.clone(), job.to)).collect();
+            if calls.iter().all(|call| !busy.contains(call)) {
+                busy.extend(calls.iter().cloned());
+                running.push(Box::pin(async move {
+                    fail_over(shared, &job).await;
+                    calls
+                }));
+            }
+        }
+        for data in returned {
+            let call = (data.name.clone(), data.node);
+            if busy.insert(call.clone()) {
+                running.push(Box::pin(async move {
+                    set_aside(shared, &data).await;
+                    vec![call]
+                }));
+            }
+        }
+        tokio::select! {
+            Some(calls) = running.next() => busy.retain(|call| !calls.contains(call)),
+            () = tokio::time::sleep(pause) => {}
+        }
+    }
+}
+
+/// Returns the failovers and the renamings that can begin, and the time until the next check.
+fn work(shared: &Shared) -> (Vec<FailoverJob>, Vec<Returned>, Duration) {
+    let view = shared.state.view();
+    // The restore takes its time while the leases run out, unless only the daemon is silent: that is often back at once.
+    let may_begin = |job: &FailoverJob| {
+        view.node(&job.from).is_none_or(|node| node.status.state == NodeState::Down)
+            || lease::with(shared, |leases, view, uptime| leases.have_ended(view, job, uptime)) == Some(true)
+    };
+    let jobs = failover::due(&view).into_iter().filter(may_begin).collect();
+    (jobs, failover::returned(&view), check_every(shared))
+}
+
+fn has_standby(shared: &Shared) -> bool {
+    shared.state.view().volumes().any(|volume| volume.standby.is_some())
+}
+
+fn check_every(shared: &Shared) -> Duration {
+    if has_standby(shared) { CHECK_EVERY } else { IDLE_CHECK_EVERY }
+}
+
+/// Writes the changes that wait for the end of leases. Never returns.
+async fn maintain(shared: &Shared) -> Calls {
+    loop {
+        tokio::time::sleep(check_every(shared)).await;
+        if !has_standby(shared) {
+            continue;
+        }
+        let written = shared.write(|draft, _| {
+            lease::with(shared, |leases, _, uptime| leases.maintain(draft, uptime));
+            Ok(())
+        });
+        if let Err(e) = written.await {
+            tracing::debug!(error = e.message(), "state of leases was not written, will retry");
+        }
+    }
+}
+
+async fn fail_over(shared: &Shared, job: &FailoverJob) {
+    let names = job.volumes.join(", ");
+    let done = match try_join_all(job.volumes.iter().map(|name| restore(shared, job, name))).await {
+        Ok(_) => change_holder(shared, job).await,
+        Err(e) => Err(e),
+    };
+    match done {
+        Ok(true) => tracing::warn!(
+            volume.name = names,
+            node.id = %job.from,
+            standby.node.id = %job.to,
+            "node is lost: its tasks continue with the standby copy"
+        ),
+        Ok(false) => tracing::info!(volume.name = names, node.id = %job.from, "failover is not due any more"),
+        Err(e) => {
+            tracing::warn!(volume.name = names, error = e.message(), "failover has failed, will retry");
+            let why =
+                format!("fail over to node {}: {}", shared.state.view().node_name(&job.to), e.message());
+            let written = shared.write(|draft, _| {
+                failover::failed(draft, job, &why);
+                Ok(())
+            });
+            // The log has the reason, and the next attempt writes it again.
+            drop(written.await);
+            tokio::time::sleep(AGAIN).await;
+        }
+    }
+}
+
+/// Lets the standby node make a volume of its snapshot.
+async fn restore(shared: &Shared, job: &FailoverJob, name: &str) -> Result<(), Status> {
+    let volume = shared.state.view().volume_by_name(name).cloned();
+    let volume = volume.ok_or_else(|| Status::not_found(format!("volume {name} was removed")))?;
+    let request = v1::RestoreOwnSnapshotRequest {
+        volume: name.to_owned(),
+        snapshot_id: job.snapshot.to_string(),
+        name: name.to_owned(),
+        labels: volume.spec.annotations.labels.clone(),
+        generation: volume.generation,
+        replaced_id: shared.new_id(),
+        replaced_at_ms: shared.now().as_millis(),
+    };
+    let mut client = NodeApiClient::new(shared.node_channel(job.to).await?);
+    client.restore_own_snapshot(request).await.map(drop)
+}
+
+/// Waits for the end of the leases and writes the failover. Returns false if it has ceased to be due.
+async fn change_holder(shared: &Shared, job: &FailoverJob) -> Result<bool, Status> {
+    while failover::due(&shared.state.view()).contains(job) {
+        let written = shared.write(|draft, _| {
+            Ok(lease::with(shared, |leases, _, uptime| leases.fail_over(draft, job, uptime)) == Some(true))
+        });
+        if written.await? {
+            return Ok(true);
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+    Ok(false)
+}
+
+async fn set_aside(shared: &Shared, data: &Returned) {
+    match rename(shared, data).await {
+        Ok(kept_as) => tracing::info!(
+            volume.name = data.name,
+            node.id = %data.node,
+            kept_as,
+            "node is back after a failover: its data is kept as another volume"
+        ),
+        Err(e) => {
+            tracing::warn!(
+                volume.name = data.name,
+                node.id = %data.node,
+                error = e.message(),
+                "data from before a failover cannot be renamed, will retry"
+            );
+            tokio::time::sleep(5 * AGAIN).await;
+        }
+    }
+}
+
+async fn rename(shared: &Shared, data: &Returned) -> Result<String, Status> {
+    let mut client = NodeApiClient::new(shared.node_channel(data.node).await?);
+    let request = v1::SetOwnVolumeAsideRequest { name: data.name.clone(), at_ms: data.at.as_millis() };
+    let kept_as = client.set_own_volume_aside(request).await?.into_inner().kept_as;
+    let written = shared.write(|draft, _| {
+        failover::set_aside(draft, data, &kept_as);
+        Ok(())
+    });
+    written.await?;
+    Ok(kept_as)
+}
