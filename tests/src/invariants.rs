@@ -10,6 +10,7 @@ pub mod no_container_twice;
 pub mod no_status_lost;
 pub mod node_not_oversubscribed;
 pub mod one_leader_per_term;
+pub mod one_node_per_standby_volume;
 pub mod one_writer_per_volume;
 pub mod ports_are_unique;
 pub mod quorum_never_given_away;

@@ -11,6 +11,7 @@ pub mod event;
 pub mod faults;
 pub mod host;
 pub mod known;
+pub mod lease;
 pub mod manager;
 pub mod net;
 mod networks;
@@ -104,6 +105,7 @@ pub struct Sim {
     /// Number of reports that a task waits for an earlier one with the same volume.
     pub waits_for_volume: u64,
     pub faults: faults::Faults,
+    pub leases: lease::NodeLeases,
     /// Record the trace as text.
     pub is_told: bool,
     story: VecDeque<String>,
@@ -137,6 +139,7 @@ impl Sim {
             waits_for_volume: 0,
             resyncs: 0,
             faults: faults::Faults::default(),
+            leases: lease::NodeLeases::default(),
             is_told: false,
             story: VecDeque::new(),
             queue: BinaryHeap::new(),
@@ -244,6 +247,7 @@ impl Sim {
             What::Resend { from, to, conn, tries } => self.resend(from, to, conn, tries),
             What::Fault => self.next_fault(),
             What::Idea => self.next_idea(),
+            What::LeaseTick => self.lease_tick(),
         }
     }
 
@@ -309,6 +313,10 @@ impl Sim {
                 self.write(to, Some((from, ask)), command, 0);
                 self.pump(to);
             }
+            Body::RenewLeases { conn, session, sent_ms, tasks } => {
+                self.take_renewal(to, from, (conn, session, sent_ms), tasks);
+            }
+            Body::LeasesRenewed { sent_ms, leases } => self.leases_renewed(to, sent_ms, leases),
             Body::Answer { .. } => {}
             Body::JoinGroup { raft_id } => self.join_group(to, from, raft_id),
             Body::Outside { raft_id } => self.outside(to, raft_id),
@@ -531,6 +539,7 @@ fn meant_for(what: &What) -> Option<(Host, u64)> {
         | What::Break { .. }
         | What::Resend { .. }
         | What::Fault
+        | What::LeaseTick
         | What::Idea => None,
     }
 }

@@ -5,6 +5,7 @@ use swarm_types::assignment::AssignmentsMessage;
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network_set::{NetworkReport, NetworksMessage};
 use swarm_types::node::NodeDescription;
+use swarm_types::standby::Lease;
 use swarm_types::task::TaskStatus;
 use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
@@ -59,6 +60,8 @@ pub enum What {
     Fault,
     /// The user sends another command.
     Idea,
+    /// Leases are renewed or end, and leaders look at standby copies.
+    LeaseTick,
 }
 
 /// Answer that an agent waits for.
@@ -111,6 +114,10 @@ pub enum Body {
     Report { conn: u64, session: SessionId, n: u64, statuses: Vec<(TaskId, TaskStatus)> },
     /// The task report was accepted.
     Reported { conn: u64, n: u64, states: Vec<(TaskId, TaskState)> },
+    /// An agent requests leases; `sent_ms` is the time from which it counts them.
+    RenewLeases { conn: u64, session: SessionId, sent_ms: u64, tasks: Vec<TaskId> },
+    /// Answer to the request that was sent at `sent_ms`.
+    LeasesRenewed { sent_ms: u64, leases: Vec<(TaskId, Lease)> },
     /// Command of a user.
     Ask { ask: u64, command: Box<Command> },
     /// Result of a command.

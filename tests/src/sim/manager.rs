@@ -3,12 +3,14 @@
 mod consensus;
 mod leading;
 mod sessions;
+mod standby;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use swarm_manager_core::cluster_clock::ClusterClock;
 use swarm_manager_core::leader::{Input, Leader};
+use swarm_manager_core::lease::Leases;
 use swarm_manager_core::store::Store;
 use swarm_manager_raft::Core;
 use swarm_manager_raft::core::{CoreSettings, Ready, Restored};
@@ -38,6 +40,8 @@ pub enum Waiter {
     Own(u64),
     /// A command with its sender, its number, and the number of decisions so far.
     Write { from: Option<(Host, u64)>, command: Box<Command>, attempts: u32 },
+    /// A driver that decides again at its next tick.
+    Driver,
 }
 
 /// Agent that requests a session.
@@ -68,6 +72,9 @@ pub struct Leading {
     /// Session of each node: its id, its connection and its host.
     pub sessions: BTreeMap<NodeId, (SessionId, u64, Host)>,
     role_step: bool,
+    leases: Leases,
+    /// Requests for leases, by the read that confirms the leader.
+    renewals: BTreeMap<u64, standby::Renewal>,
 }
 
 /// Running process of a manager.

@@ -253,6 +253,12 @@ impl Sim {
         self.working(host)?.conn.filter(|c| c.id == conn)
     }
 
+    /// Returns the manager, the connection and the id of the agent's session.
+    pub(super) fn session_of(&mut self, host: Host) -> Option<(Host, u64, SessionId)> {
+        let conn = self.working(host)?.conn?;
+        Some((conn.manager, conn.id, conn.session?))
+    }
+
     /// Returns the manager that a former manager names to agents.
     pub fn way_from(&self, host: Host) -> Option<Host> {
         let state = &self.hosts[host];
@@ -398,6 +404,7 @@ impl Sim {
     }
 
     fn operate(&mut self, host: Host, task: &Arc<Task>, op: Op) {
+        self.supervise(host, task);
         let number = self.new_conn();
         let life = self.hosts[host].life;
         let image = task.spec.container.image.clone();
@@ -428,12 +435,16 @@ impl Sim {
     /// An operation has ended.
     pub fn op_done(&mut self, host: Host, task: TaskId, number: u64) {
         let now = self.local_now(host);
+        let (life, lacks_lease) = (self.hosts[host].life, self.lacks_lease(host, task));
         let worker = &mut self.hosts[host].worker;
         let Some(running) = &mut worker.running else { return };
         let Some(op) = running.ops.get(&task).filter(|o| o.number == number).cloned() else { return };
+        if op.op == Op::Start && lacks_lease && !op.cancelled {
+            return self.after(super::lease::TICK_MS, What::OpDone { host, life, task, op: number });
+        }
         running.ops.remove(&task);
         // A cancelled start may still succeed.
-        let done = (!op.cancelled || (op.op == Op::Start && self.dice.below(2) == 0))
+        let done = (!op.cancelled || (op.op == Op::Start && !lacks_lease && self.dice.below(2) == 0))
             .then(|| worker.containers.perform(task, op.op, &op.image, now, &mut self.dice));
         let started = op.op == Op::Start && matches!(done, Some(Outcome::Started(_)));
         if started {

@@ -156,10 +156,14 @@ impl Sim {
         let Some(running) = self.running(host) else { return };
         running.core.advance(ready);
         for read in reads {
-            note_read(running, read);
+            match running.leading.as_mut().and_then(|leading| leading.renewals.get_mut(&read.ctx)) {
+                Some(renewal) => renewal.index = Some(read.index),
+                None => note_read(running, read),
+            }
         }
         self.look_at_role(host);
         self.grant(host);
+        self.grant_leases(host);
         let Some(running) = self.running(host) else { return };
         if running.core.is_removed() {
             self.note(|| format!("{host} is no longer a manager"));

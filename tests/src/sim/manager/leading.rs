@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_manager_core::dispatcher::HostAddrs;
 use swarm_manager_core::leader::{Effect, Input, Leader};
+use swarm_manager_core::lease::Leases;
 use swarm_manager_core::role::{Member as RoleMember, RoleStep, keeps_quorum, next_step};
 use swarm_manager_raft::{Change, Core, Member, MemberRole, Role as RaftRole};
 use swarm_manager_server::codec;
@@ -63,6 +64,7 @@ impl Sim {
         }
         let now = self.manager_now(host);
         let seed = Seed(self.dice.next_u64());
+        let uptime = Duration::from_millis(self.now_ms);
         let Some(running) = self.running(host) else { return };
         let followed = running.core.followed();
         let former = followed.and_then(|(id, ticks)| {
@@ -72,9 +74,18 @@ impl Sim {
         let Some(running) = self.running(host) else { return };
         running.barrier = None;
         let core = Leader::new(&running.store.view(), now, seed).after(former);
+        let leases = Leases::new(&running.store.view(), uptime);
         let inputs = VecDeque::from([Input::Tick]);
-        running.leading =
-            Some(Leading { core, term, inputs, wake: None, sessions: BTreeMap::new(), role_step: false });
+        running.leading = Some(Leading {
+            core,
+            term,
+            inputs,
+            wake: None,
+            sessions: BTreeMap::new(),
+            role_step: false,
+            leases,
+            renewals: BTreeMap::new(),
+        });
         self.note(|| format!("{host} leads in term {term}"));
     }
 
