@@ -40,6 +40,10 @@ impl Bundle {
     pub fn node_stops(&self) -> PathBuf {
         self.0.join("node-stops")
     }
+    /// Link written by the daemon, whose target is the container's [lease](crate::lease).
+    pub fn lease(&self) -> PathBuf {
+        self.0.join("lease")
+    }
     /// File written by the daemon once the container's health check has passed.
     pub fn healthy(&self) -> PathBuf {
         self.0.join("healthy")

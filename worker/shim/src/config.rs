@@ -152,6 +152,12 @@ pub struct ContainerConfig {
     /// True for a container that is useless after a reboot: its result is not synced to the disk.
     #[serde(skip_serializing_if = "is_false")]
     pub transient: bool,
+    /// True if the container runs only with a [lease](crate::lease).
+    #[serde(skip_serializing_if = "is_false")]
+    pub has_lease: bool,
+    /// Volume for which it needs the lease, for messages.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub lease_volume: String,
 }
 
 /// Resource limit of a process.
@@ -305,6 +311,8 @@ impl ContainerConfig {
             log_target: LogTarget::File,
             labels: BTreeMap::new(),
             transient: false,
+            has_lease: false,
+            lease_volume: String::new(),
         }
     }
 }
@@ -425,6 +433,8 @@ mod tests {
             "log_target",
             "stop_grace_ms",
             "health",
+            "has_lease",
+            "lease_volume",
         ] {
             assert!(!text.contains(&format!("\"{newer}")), "{text}");
         }

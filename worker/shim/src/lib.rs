@@ -11,6 +11,7 @@
 //! BUNDLE/error.json    StartFailure: the container never ran
 //! BUNDLE/exit.json     Exit: result of the container
 //! BUNDLE/node-stops    written by the daemon: the container is stopped because the node goes down
+//! BUNDLE/lease         written by the daemon: the time until which the container may run, if it needs that
 //! BUNDLE/log/          output of the container
 //! BUNDLE/console       socket for attached clients, if the container has a console
 //! BUNDLE/oci/          bundle of the OCI runtime specification, if the container has hooks
@@ -38,6 +39,7 @@ pub mod devices;
 pub mod enter;
 pub mod files;
 pub mod keep;
+pub mod lease;
 pub mod log;
 mod log_target;
 pub mod mount;

@@ -97,7 +97,7 @@ pub struct Exit {
     pub oom_killed: bool,
     /// Time of the end in milliseconds since 1970.
     pub finished_at_ms: u64,
-    /// Reason for an unknown result: the container never started, or its supervisor was lost.
+    /// Reason if the program did not end by itself: it never started, its supervisor was lost, or its lease has ended.
     pub error: Option<String>,
 }
 

@@ -24,6 +24,7 @@ use crate::config::{CONFIG_VERSION, ContainerConfig, Hook, OLDEST_VERSION};
 use crate::console::Console;
 use crate::hooks::{self, Turn};
 use crate::id_mapping::{self, IdMapping};
+use crate::lease::{self, Lease, Watch};
 use crate::log::{Cutter, Stream, Writer};
 use crate::log_target::Sink;
 use crate::record::{self, Durability, Exit, Process, StartFailure, Started};
@@ -114,6 +115,8 @@ struct Running {
     _stdin: Option<OwnedFd>,
     cgroup: CgroupPlan,
     hooks: Vec<Hook>,
+    /// `None` if the container needs no lease.
+    watch: Option<Watch>,
     /// Effect of a power loss on the record of the end.
     durability: Durability,
 }
@@ -137,6 +140,7 @@ type Held = (File, OwnedFd);
 /// not even SIGKILL ends, and must not be mistaken for a supervisor.
 fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Running, StartFailure> {
     let mut config = read_config(bundle)?;
+    let lease = lease::check(bundle, &config)?;
     let mapping = IdMapping::for_start(&mut config)?;
     let pipe = || pipe2(OFlag::O_CLOEXEC).map_err(|e| StartFailure::setup(format!("create a pipe: {e}")));
     let (stdout, stdout_in) = pipe()?;
@@ -145,10 +149,7 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
     let (status, status_in) = pipe()?;
     let stdin = (config.open_stdin && !config.tty).then(pipe).transpose()?;
     let (stdin_out, stdin) = stdin.unzip();
-    let terminal = config.tty.then(UnixStream::pair).transpose();
-    let terminal = terminal.map_err(|e| StartFailure::setup(format!("create a socket: {e}")))?;
-    let (terminal, terminal_in) =
-        terminal.map(|(ours, its)| (OwnedFd::from(ours), OwnedFd::from(its))).unzip();
+    let (terminal, terminal_in) = config.tty.then(socket_pair).transpose()?.unzip();
     let turns = hooks::write_bundle(bundle, &config).and_then(|()| Turn::pair(&config));
     let (turn, turn_in) = turns.map_err(|e| StartFailure::setup(format!("prepare for hooks: {e}")))?;
     let doors = config.cgroup.make().map_err(|failure| {
@@ -176,26 +177,60 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
         Ok(Some(child)) => child,
     };
     drop((stdout_in, stderr_in, orphaned, status_in, terminal_in, stdin_out, turn_in, doors));
-    let begun = begin(bundle, &config, &child, status, turn, myself);
+    let begun = watch_lease(bundle, &config, &child, lease)
+        .and_then(|watch| Ok((begin(bundle, &config, &child, status, turn, myself)?, watch)));
     // With a terminal, the program's output comes from there, and the pipes are closed.
+    let terminal = terminal.filter(|_| begun.is_ok());
     let stdout = terminal.and_then(|socket| receive_files(&socket).ok()?.pop()).unwrap_or(stdout);
     drop(alive); // only now: for the child, a closed pipe means that the supervisor has ended
     let begun = begun.and_then(|begun| Ok((begun, console(bundle, &config, &stdout, stdin)?)));
     match begun {
-        Ok(((started, log), (console, _stdin))) => {
+        Ok((((started, log), watch), (console, _stdin))) => {
             let log = Sink::new(log, &config.log_target);
             let durability = if config.transient { Durability::ThisBoot } else { Durability::Synced };
             let (cgroup, hooks) = (config.cgroup, config.hooks);
-            Ok(Running { started, child, stdout, stderr, log, console, _stdin, cgroup, hooks, durability })
+            Ok(Running {
+                started,
+                child,
+                stdout,
+                stderr,
+                log,
+                console,
+                _stdin,
+                cgroup,
+                hooks,
+                watch,
+                durability,
+            })
         }
-        Err(failure) => {
-            sys::kill(child.pid);
-            let _ended = waitpid(Pid::from_raw(child.pid), None);
-            clean(&config.cgroup);
-            hooks::stopped(bundle, &config.hooks);
-            Err(failure)
-        }
+        Err(failure) => Err(abandon(bundle, &config, &child, failure)),
     }
+}
+
+fn socket_pair() -> Result<(OwnedFd, OwnedFd), StartFailure> {
+    let (ours, its) = UnixStream::pair().map_err(|e| StartFailure::setup(format!("create a socket: {e}")))?;
+    Ok((ours.into(), its.into()))
+}
+
+/// Ends a container whose start has failed, and returns the failure.
+fn abandon(bundle: &Bundle, config: &ContainerConfig, child: &sys::Child, why: StartFailure) -> StartFailure {
+    sys::kill(child.pid);
+    let _ended = waitpid(Pid::from_raw(child.pid), None);
+    clean(&config.cgroup);
+    hooks::stopped(bundle, &config.hooks);
+    why
+}
+
+/// Begins to enforce the lease, if there is one. This comes after the fork, which allows no other thread, and before all
+/// steps that may hang.
+fn watch_lease(
+    bundle: &Bundle,
+    config: &ContainerConfig,
+    child: &sys::Child,
+    lease: Option<Lease>,
+) -> Result<Option<Watch>, StartFailure> {
+    let watch = lease.map(|lease| Watch::start(bundle, config, child, lease)).transpose();
+    watch.map_err(|e| StartFailure::setup(format!("watch the lease: {e}")))
 }
 
 /// Opens the container's console, if it has one. The console then owns the program's input.
@@ -276,6 +311,7 @@ impl Running {
             WaitStatus::Signaled(_, signal, _) => (128 + signal as i32, Some(signal as i32)),
             other => return Err(io::Error::other(format!("unexpected end: {other:?}"))),
         };
+        let error = self.watch.as_ref().filter(|_| signal == Some(libc::SIGKILL)).and_then(Watch::error);
         // Output written between the last poll and the end. No process is left that could write more.
         for output in &mut outputs {
             output.carry(&mut buffer, &mut self.log, console, true);
@@ -284,7 +320,7 @@ impl Running {
         let oom_killed = self.cgroup.oom_killed();
         clean(&self.cgroup);
         hooks::stopped(bundle, &self.hooks);
-        let exit = Exit { code, signal, oom_killed, finished_at_ms: clock::now_ms(), error: None };
+        let exit = Exit { code, signal, oom_killed, finished_at_ms: clock::now_ms(), error };
         record::write_last(&bundle.exit(), &exit, self.durability)
     }
 }
