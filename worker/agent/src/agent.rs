@@ -20,6 +20,7 @@ use crate::journal::Journal;
 use crate::managers::Managers;
 use crate::network_file;
 use crate::own_tasks::OwnTasks;
+use crate::session::Extension;
 use crate::status::Status;
 
 /// File name of the stored network set, in the agent's directory.
@@ -50,6 +51,7 @@ pub struct Agent {
     pub(crate) tasks: OwnTasks,
     pub(crate) leave: CancellationToken,
     pub(crate) named_leader: NamedLeader,
+    pub(crate) extension: watch::Sender<Extension>,
 }
 
 /// Address of a leader that the daemon has learned from elsewhere, until the agent dials it.
@@ -62,6 +64,7 @@ pub struct Handle {
     tasks: OwnTasks,
     leave: CancellationToken,
     named_leader: NamedLeader,
+    extension: watch::Sender<Extension>,
 }
 
 impl Handle {
@@ -78,6 +81,15 @@ impl Handle {
     /// Makes the agent dial this manager next, `host:port`, if it has no session.
     pub fn name_leader(&self, addr: String) {
         *self.named_leader.lock().unwrap_or_else(PoisonError::into_inner) = Some(addr);
+    }
+
+    /// Requests longer leases for the tasks of this node, because the daemon is about to stop while its containers go on.
+    /// Returns when a manager has answered; the caller sets the timeout.
+    pub async fn extend_leases(&self) {
+        let mut state = self.extension.subscribe();
+        self.extension.send_replace(Extension::Requested);
+        // The channel cannot close: this handle has a sender.
+        drop(state.wait_for(|state| *state == Extension::Answered).await);
     }
 
     /// Makes this node leave the cluster: informs a manager, stops and removes every container.
@@ -100,13 +112,18 @@ impl Agent {
         let leave = CancellationToken::new();
         let tasks = OwnTasks::default();
         let named_leader = NamedLeader::default();
+        let extension = watch::Sender::new(Extension::None);
         let handle = Handle {
             status: watcher,
             tasks: tasks.clone(),
             leave: leave.clone(),
             named_leader: named_leader.clone(),
+            extension: extension.clone(),
         };
-        (Self { settings, dialer, executor, clock, seed, status, tasks, leave, named_leader }, handle)
+        (
+            Self { settings, dialer, executor, clock, seed, status, tasks, leave, named_leader, extension },
+            handle,
+        )
     }
 
     /// Runs until the node has left the cluster, or until `shutdown`: then containers continue to run and

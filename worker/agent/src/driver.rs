@@ -387,6 +387,7 @@ impl Driver {
             dialer: Arc::clone(&self.agent.dialer),
             executor: Arc::clone(&self.agent.executor),
             states: Arc::clone(&self.states),
+            extension: self.agent.extension.clone(),
             others: self.managers.others(&addr),
             addr,
             events: self.events_in.clone(),

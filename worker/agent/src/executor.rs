@@ -16,6 +16,7 @@
 //! | `task_access.rs` | [`TaskAccess`]: files, ports and processes of running containers | [`Executor::tasks`] |
 //! | `exec.rs` | programs that users start in a container | [`Executor::exec`] |
 //! | `log.rs` | output of a container | [`Executor::logs`] |
+//! | `lease.rs` | [`LeaseService`] | [`Executor::leases`] |
 //! | `other_nodes.rs` | [`OtherNodes`], which the agent implements | |
 //!
 //! All steps are idempotent: after a restart of the daemon, the agent repeats the one that was in progress. Each may
@@ -29,6 +30,7 @@ pub mod task_access;
 pub mod volume;
 
 mod exec;
+mod lease;
 mod log;
 mod network;
 mod other_nodes;
@@ -52,6 +54,7 @@ use tokio::sync::watch;
 
 pub use exec::{ExecInput, ExecOutput, ExecSession, ExecStart};
 pub use image::{ArchiveStream, ImageInfo, ImageService, Known};
+pub use lease::LeaseService;
 pub use log::{LogLine, LogOptions, LogStream};
 pub use network::{
     Answered, CertificateState, Connect, Connected, DomainCertificate, NetworkService, NetworkStatus,
@@ -90,7 +93,7 @@ pub trait Executor: Send + Sync + 'static {
     /// (`pid` 0 if it has ended; [`Executor::wait`] then returns the exit code).
     fn start<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<ContainerStatus, ExecError>>;
 
-    /// Returns why a starting container does not count as running yet although its program runs.
+    /// Returns why a starting container does not count as running yet: it has no lease, or its program is not ready.
     fn obstacle(&self, _task: TaskId) -> Option<String> {
         None
     }
@@ -184,6 +187,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns the access to the volumes of this node.
     fn volumes(&self) -> &dyn VolumeService {
         &NoVolumes
+    }
+
+    /// Returns the leases of this node's containers; `None` if this runtime has none.
+    fn leases(&self) -> Option<&dyn LeaseService> {
+        None
     }
 
     /// Returns the properties of the machine: host name, platform, resources, limits that it cannot enforce.

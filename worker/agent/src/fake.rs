@@ -5,6 +5,7 @@
 //! of the daemon.
 
 mod images;
+mod leases;
 mod networks;
 
 use std::collections::BTreeMap;
@@ -25,10 +26,11 @@ use swarm_types::task::{ContainerStatus, Task};
 use tokio::sync::watch;
 
 use crate::executor::{
-    ExecError, Executor, Exit, Found, FoundState, ImageInfo, ImageService, LogLine, LogOptions, LogStream,
-    NetworkService, OtherNodes,
+    ExecError, Executor, Exit, Found, FoundState, ImageInfo, ImageService, LeaseService, LogLine, LogOptions,
+    LogStream, NetworkService, OtherNodes,
 };
 
+pub use leases::FakeLeases;
 pub use networks::FakeNetworks;
 
 /// Behaviour of the tasks of an image. By default, everything succeeds immediately and runs until it is stopped.
@@ -71,6 +73,7 @@ pub struct FakeExecutor {
     inner: Arc<Mutex<Inner>>,
     changes: watch::Sender<u64>,
     networks: FakeNetworks,
+    leases: FakeLeases,
 }
 
 struct Inner {
@@ -109,7 +112,13 @@ impl FakeExecutor {
             inner: Arc::new(Mutex::new(inner)),
             changes: watch::Sender::new(0),
             networks: FakeNetworks::default(),
+            leases: FakeLeases::default(),
         })
+    }
+
+    /// Returns the leases of this node.
+    pub fn fake_leases(&self) -> &FakeLeases {
+        &self.leases
     }
 
     /// Sets the result of a container's health checks.
@@ -433,6 +442,9 @@ impl Executor for FakeExecutor {
         .boxed()
     }
 
+    fn leases(&self) -> Option<&dyn LeaseService> {
+        Some(&self.leases)
+    }
     fn images(&self) -> &dyn ImageService {
         self
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use swarm_types::id::{IdSource, Seed};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::agent::Settings;
 use crate::dial::Dialer;
@@ -41,6 +41,7 @@ pub async fn say_goodbye(
             dialer: Arc::clone(&dialer),
             executor: Arc::clone(&executor),
             states: Arc::default(),
+            extension: watch::Sender::default(),
             addr,
             others,
             events,

@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use crate::executor::{ExecError, Executor, Missing};
 
-/// Channel for the reason why a started program does not count as running yet.
+/// Channel for the reason why a started program does not count as running yet; empty: the last one is over.
 pub(crate) type Waits = mpsc::UnboundedSender<(TaskId, String)>;
 
 /// Interval for querying that reason.
@@ -72,9 +72,9 @@ async fn start(executor: &dyn Executor, task: &Task, waits: &Waits) -> Result<Ou
             Ok(started) => break started?,
             Err(_) => {
                 let why = executor.obstacle(task.id);
-                if let Some(why) = why.as_ref().filter(|_| why != said) {
+                if why != said {
                     // The receiver is closed only when the daemon ends.
-                    let _gone = waits.send((task.id, why.clone()));
+                    let _gone = waits.send((task.id, why.clone().unwrap_or_default()));
                 }
                 said = why;
             }

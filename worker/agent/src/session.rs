@@ -1,9 +1,10 @@
 //! Session: one registration with one manager, from dialling to its end.
 //!
 //! Sends heartbeats at the manager's interval, receives assignments and the network set, reports statuses,
-//! and runs the manager's commands. All its tasks end with it.
+//! renews leases, and runs the manager's commands. All its tasks end with it.
 
 mod call;
+mod lease;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ use v1::dispatcher_client::DispatcherClient;
 use v1::session_message::Message;
 
 use self::call::{heart, period, refused, report, report_networks};
+pub(crate) use self::lease::Extension;
+use self::lease::Renewals;
 use crate::commands;
 use crate::dial::{DIAL_TIMEOUT, DialError, Dialer, first_to_answer};
 use crate::executor::Executor;
@@ -41,6 +44,8 @@ pub(crate) struct Session {
     pub(crate) dialer: Arc<dyn Dialer>,
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) states: Arc<TaskStates>,
+    /// Extension of the leases, for a daemon that stops.
+    pub(crate) extension: watch::Sender<Extension>,
     /// Manager to dial, `host:port`.
     pub(crate) addr: String,
     /// Other managers, and the delay before they are dialled as well.
@@ -136,6 +141,7 @@ impl SessionError {
 /// Result of an async task of the session.
 enum Part {
     Heart(SessionError),
+    Renewals(SessionError),
     Report(Result<Vec<(TaskId, TaskState)>, SessionError>),
     ReportNetworks(Result<(), SessionError>),
     Goodbye,
@@ -175,6 +181,10 @@ impl Session {
         }
         let heart = heart(live.client.clone(), session, self.addr.clone(), period);
         live.parts.spawn(async move { Part::Heart(heart.await) });
+        let (addr, extension) = (self.addr.clone(), self.extension.clone());
+        let renewals = Renewals { client: live.client.clone(), session, addr, extension };
+        let executor = Arc::clone(&self.executor);
+        live.parts.spawn(async move { Part::Renewals(renewals.run(executor).await) });
         self.serve(live, stream).await
     }
 
@@ -220,7 +230,7 @@ impl Session {
                     None => return Err(SessionError::Ended),
                 },
                 Some(part) = live.parts.join_next() => match part {
-                    Ok(Part::Heart(e)) => return Err(e),
+                    Ok(Part::Heart(e) | Part::Renewals(e)) => return Err(e),
                     Ok(Part::Report(states)) => self.tell(Event::Reported(states?)).await?,
                     Ok(Part::ReportNetworks(taken)) => {
                         taken?;

@@ -273,7 +273,7 @@ impl Containers {
         Ok(ids)
     }
 
-    fn bundle(&self, id: &str) -> Bundle {
+    pub(crate) fn bundle(&self, id: &str) -> Bundle {
         Bundle::new(self.shared.settings.root.join(id))
     }
 

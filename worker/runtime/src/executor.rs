@@ -14,6 +14,7 @@
 //! | `containers.rs` | containers of tasks and of `docker run`; `access.rs`: files, ports and processes in them |
 //! | `images.rs` | images: fetched, built, removed when unused |
 //! | `volumes.rs` | volumes, the containers that use them, and copies to other nodes |
+//! | `lease.rs` | leases of containers whose volumes have standby copies |
 //! | `networks.rs` | connections of containers to networks |
 //! | `user_namespace.rs` | user namespaces of containers |
 //! | `health.rs`, `listening.rs` | health checks; open ports, which count as healthy without a check |
@@ -40,6 +41,7 @@ mod exit;
 mod health;
 mod images;
 mod isolation;
+mod lease;
 mod listening;
 mod log_target;
 mod logs;
@@ -75,8 +77,8 @@ use swarm_types::resources::Limits;
 use swarm_types::standalone_settings::StandaloneSettings;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_worker_agent::executor::{
-    ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, LogLine, LogOptions,
-    MachineState, NetworkService, OtherNodes, TaskAccess, VolumeService,
+    ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, LeaseService, LogLine,
+    LogOptions, MachineState, NetworkService, OtherNodes, TaskAccess, VolumeService,
 };
 use swarm_worker_core::template::NodeFacts;
 use tokio::sync::watch;
@@ -87,6 +89,7 @@ use data::DataFiles;
 use etc_files::EtcFiles;
 use health::HealthChecks;
 use images::NodeImages;
+use lease::NodeLeases;
 use networks::NodeNetworks;
 pub use open::{ExecutorError, Settings};
 use path_check::PathChecks;
@@ -108,6 +111,7 @@ pub struct RuntimeExecutor {
     networks: NodeNetworks,
     volumes: NodeVolumes,
     health: HealthChecks,
+    leases: NodeLeases,
     /// `None` if containers get no SELinux labels.
     selinux: Option<security_label::Selinux>,
     /// Secrets and configs.
@@ -148,7 +152,10 @@ impl Executor for RuntimeExecutor {
         Box::pin(self.start(task))
     }
     fn obstacle(&self, task: TaskId) -> Option<String> {
-        self.health.obstacle(task)
+        self.leases.obstacle(task).or_else(|| self.health.obstacle(task))
+    }
+    fn leases(&self) -> Option<&dyn LeaseService> {
+        Some(&self.leases)
     }
     fn wait(&self, task: TaskId) -> BoxFuture<'_, Result<Exit, ExecError>> {
         Box::pin(self.wait(task))

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use swarm_proto::{LEADER_METADATA, v1};
 use swarm_types::id::TaskId;
+use swarm_types::standby::Lease;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::task_state::TaskState;
 use tokio::net::TcpListener;
@@ -39,6 +40,11 @@ pub(crate) struct State {
     pub(crate) networks: Vec<v1::UpdateNetworkStatusRequest>,
     pub(crate) lines: Vec<String>,
     pub(crate) log_ends: Vec<v1::PublishLogsRequest>,
+    /// Answers by task; `None`: the manager does not have the call.
+    pub(crate) leases: Option<BTreeMap<&'static str, Lease>>,
+    /// True to delay those answers.
+    pub(crate) holds_leases: bool,
+    pub(crate) renewals: Vec<v1::RenewLeasesRequest>,
     version: u64,
     out: Option<Out>,
 }
@@ -231,8 +237,15 @@ impl Dispatcher for Manager {
         Ok(Response::new(v1::HeartbeatResponse { period_ms: 20 }))
     }
 
-    async fn renew_leases(&self, _: Request<v1::RenewLeasesRequest>) -> Answer<v1::RenewLeasesResponse> {
-        Err(Status::unimplemented("RenewLeases"))
+    async fn renew_leases(
+        &self,
+        request: Request<v1::RenewLeasesRequest>,
+    ) -> Answer<v1::RenewLeasesResponse> {
+        self.state().renewals.push(request.into_inner());
+        let leases = self.until("leases", |s| (!s.holds_leases).then(|| s.leases.clone())).await;
+        let leases = leases.ok_or_else(|| Status::unimplemented("a manager of a released version"))?;
+        let leases = leases.into_iter().map(|(task, lease)| (task.to_owned(), lease.into())).collect();
+        Ok(Response::new(v1::RenewLeasesResponse { leases }))
     }
 
     async fn update_task_status(

@@ -4,6 +4,7 @@ use swarm_types::id::TaskId;
 use swarm_types::task::ContainerStatus;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::Exit;
+use swarm_worker_shim::lease;
 
 use super::RuntimeExecutor;
 use crate::container::{self, NODE_STOPPED, SUPERVISOR_LOST};
@@ -34,6 +35,7 @@ impl RuntimeExecutor {
             SUPERVISOR_LOST => {
                 Some(format!("swarmd-shim, the parent of this task's program, was killed on node {node}"))
             }
+            why if why.starts_with(lease::ENDED) => Some(why.to_owned()),
             _ => None,
         }
     }

@@ -136,6 +136,7 @@ impl RuntimeExecutor {
             selinux: None,
             node,
             health: HealthChecks::new(containers.clone()),
+            leases: super::NodeLeases::new(containers.tasks.clone()),
             containers,
             images,
             networks: NodeNetworks::new(Arc::new(NoNetworks::default())),

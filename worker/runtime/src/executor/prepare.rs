@@ -8,7 +8,7 @@ use swarm_worker_core::image_config::merge;
 
 use super::config::{config, image_config};
 use super::work::Operation;
-use super::{RuntimeExecutor, fatal, isolation, networks, temporary};
+use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
 use crate::container::State;
 
 impl RuntimeExecutor {
@@ -42,6 +42,9 @@ impl RuntimeExecutor {
         let mut config = config(&plan, process, &image, files, volumes, links).map_err(ExecError::Fatal)?;
         config.user_namespace = user_namespace;
         config.console = task.is_standalone();
+        if !task.is_standalone() {
+            lease::apply(&plan.mounts, &mut config);
+        }
         let kernel_limits = containers.kernel_limits(&task.spec.standalone.kernel_limits);
         config.limits.files = kernel_limits.map_err(ExecError::Fatal)?.0;
         isolation::apply(&self.containers, &task.spec.standalone.isolation, &mut config)?;

@@ -19,6 +19,7 @@ impl RuntimeExecutor {
             tracing::warn!(%error, "remains of an earlier build cannot be removed yet");
         }
         let found = self.containers.tasks.recover().await.map_err(temporary)?;
+        self.leases.recover(&found);
         let others = self.containers.standalone.list().map_err(temporary)?.into_iter().map(|(id, _)| id);
         let ids: BTreeSet<String> = found.iter().map(|f| f.id.clone()).chain(others).collect();
         self.etc_files.keep_only(&ids).map_err(temporary)?;

@@ -12,6 +12,7 @@ impl RuntimeExecutor {
         let work = &self.containers.work;
         let removing = self.containers.with(&id).remove(&id);
         work.time(Operation::Delete, removing).await.map_err(temporary)?;
+        self.leases.forget(task);
         work.time(Operation::Detach, self.networks.detach(task)).await?;
         self.ranges.release(&id).map_err(temporary)?;
         self.etc_files.remove(&id).map_err(temporary)?;

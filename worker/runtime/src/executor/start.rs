@@ -47,6 +47,7 @@ impl RuntimeExecutor {
                 .await_console(&id)
                 .map_err(|e| ExecError::Temporary(format!("note who attaches: {e}")))?;
         }
+        self.leases.until_granted(task.id).await?;
         let turn = self.volumes.hold_for_start(&id).await?;
         let started = self.containers.work.time(Operation::Start, containers.start(&id)).await;
         self.containers.usage.expire();

@@ -27,6 +27,7 @@ impl RuntimeExecutor {
     /// Removes the secrets and the network links of an ended task, as its addresses may soon belong to another one.
     /// After a failure, they are removed with the container or at the next start of the daemon.
     pub(super) async fn release(&self, task: TaskId) {
+        self.leases.forget(task);
         if let Err(e) = self.data.remove(task.as_str()) {
             tracing::warn!(task.id = %task, error = %e, "secrets of a task that has ended cannot be removed yet");
         }
