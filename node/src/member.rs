@@ -2,6 +2,7 @@
 
 mod authority;
 mod data_key;
+mod lease;
 mod successor;
 
 use std::sync::Arc;

@@ -269,7 +269,10 @@ impl Node {
     pub(crate) async fn pause(&self) {
         let phase = std::mem::replace(&mut *self.phase.lock().await, Phase::Inactive);
         match phase {
-            Phase::Member(active) => active.pause(&self.machine).await,
+            Phase::Member(active) => {
+                Box::pin(active.extend_leases(&self.machine)).await;
+                active.pause(&self.machine).await;
+            }
             Phase::Locked(locked) => locked.pause().await,
             Phase::Pending(pending) => pending.stop.cancel(),
             Phase::Inactive | Phase::Failed(_) => {}

@@ -22,7 +22,7 @@ const EXTEND_BY: Duration = Duration::from_secs(30);
 
 /// Stops the containers if the system shuts down; otherwise they keep running.
 pub(crate) async fn stop_containers(executor: &RuntimeExecutor) {
-    if !is_system_stopping(OsStr::new(SYSTEMCTL)).await {
+    if !is_machine_stopping().await {
         tracing::info!("swarmd stopped; containers keep running");
         return;
     }
@@ -35,6 +35,11 @@ pub(crate) async fn stop_containers(executor: &RuntimeExecutor) {
             return;
         }
     }
+}
+
+/// True if the daemon ends because the whole system shuts down.
+pub(crate) async fn is_machine_stopping() -> bool {
+    is_system_stopping(OsStr::new(SYSTEMCTL)).await
 }
 
 /// True if the system shuts down according to `systemctl`. False without systemd, because there is no other way to find
