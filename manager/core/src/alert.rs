@@ -19,6 +19,7 @@ mod remedy;
 mod request;
 mod rule;
 mod service;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod volume_backup;
@@ -64,6 +65,19 @@ pub struct Measured {
     pub network_problems: BTreeMap<NodeId, Vec<NetworkProblem>>,
     /// Reason why the last backup of the cluster was not made, or not copied to the place for backups.
     pub backup_error: Option<String>,
+    /// Pool of volumes of each machine that answers and has one.
+    pub pools: BTreeMap<NodeId, Pool>,
+}
+
+/// State of the pool of volumes on a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Pool {
+    /// Bytes in use.
+    pub used_bytes: u64,
+    /// Free bytes, with those by which it can still grow.
+    pub free_bytes: u64,
+    /// Reason why it is not mounted; empty: it is.
+    pub error: String,
 }
 
 /// State of a machine. A value of 0 is not known.

@@ -42,6 +42,7 @@ pub(super) type Add<'a> = &'a mut dyn FnMut(AlertKind, Duration, String);
 pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Timestamp) -> Found {
     let mut found = Found::new();
     found.extend(volume_backup::conditions(view, now));
+    found.extend(super::standby::conditions(view, measured, now));
     found.extend(backup::condition(measured));
     found.extend(super::admin_certificate::conditions(view, now));
     found.extend(certificate::conditions(view, measured, now));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_identity::server_certificate::ServerCertificate;
-use swarm_manager_core::alert::{Answers, Machine, Measured, OwnCertificate, Served};
+use swarm_manager_core::alert::{Answers, Machine, Measured, OwnCertificate, Pool, Served};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::data::DataKind;
@@ -36,6 +36,9 @@ pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
         measured.machines.insert(node, machine);
         measured.requests.insert(node, requests(&answer));
         measured.served.insert(node, certificates(&answer));
+        if let Some(v1::PoolState { used_bytes, free_bytes, error }) = answer.pool {
+            measured.pools.insert(node, Pool { used_bytes, free_bytes, error });
+        }
     }
     measured
 }
