@@ -90,7 +90,12 @@ fn written(before: Option<&Object>, now: &Object, view: &View, is_by_user: bool)
     if let Object::Volume(new) = now
         && let Some((action, node)) = begun(before, new, view)
     {
-        return Some(Record { action, new: BTreeMap::from([("node".to_owned(), node)]), ..record });
+        let mut values = BTreeMap::from([("node".to_owned(), node)]);
+        if let Some(snapshot) = new.deploy_snapshot.as_deref().filter(|one| one.restoring.is_some()) {
+            values.insert("rollback".to_owned(), snapshot.stack.clone());
+            values.insert("snapshot".to_owned(), snapshot.id.to_string());
+        }
+        return Some(Record { action, new: values, ..record });
     }
     let read = |one: &Object| match one {
         Object::Service(one) => {

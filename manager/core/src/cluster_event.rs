@@ -11,6 +11,7 @@ use swarm_types::cluster::Cluster;
 use swarm_types::node::Node;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
+use swarm_types::volume::Volume;
 
 use crate::store::{Event, Object};
 
@@ -20,7 +21,7 @@ pub struct ClusterEvent {
     /// Type of the object: `service`, `task`, `node`, `network`, `secret`, `config`, `volume` or `cluster`.
     pub kind: &'static str,
     /// `create`, `update` or `remove`; for a task its new state; for a volume `left` when the node with its data is
-    /// drained or removed; for a job with a schedule `run`.
+    /// drained or removed, and `failover` when its tasks change to the standby copy; for a job with a schedule `run`.
     pub action: &'static str,
     /// Id of the object.
     pub id: String,
@@ -72,6 +73,14 @@ pub fn describe(event: &Event) -> Option<ClusterEvent> {
         Object::Network(network) => plain("network", network.id.to_string(), &network.spec.annotations.name),
         Object::Data(data) => plain(data.kind.as_str(), data.id.to_string(), &data.spec.annotations.name),
         Object::Volume(volume) if action == "update" => {
+            if let Some(attributes) = failover(old, volume) {
+                return Some(ClusterEvent {
+                    kind: "volume",
+                    action: "failover",
+                    id: volume.id.to_string(),
+                    attributes,
+                });
+            }
             let left = matches!(old, Some(Object::Volume(old)) if old.left_at != volume.left_at);
             let (node, _) = volume.newest().filter(|_| left)?;
             let mut described = plain("volume", volume.id.to_string(), &volume.spec.annotations.name)?;
@@ -81,6 +90,20 @@ pub fn describe(event: &Event) -> Option<ClusterEvent> {
         }
         Object::Volume(volume) => plain("volume", volume.id.to_string(), &volume.spec.annotations.name),
     }
+}
+
+/// Returns the attributes of a failover that this change of a volume records.
+fn failover(old: Option<&Object>, new: &Volume) -> Option<BTreeMap<String, String>> {
+    let Some(Object::Volume(old)) = old else { return None };
+    let mut all = new.failovers.iter();
+    let (from, one) =
+        all.find(|(from, one)| old.failovers.get(*from).is_none_or(|known| known.at != one.at))?;
+    Some(BTreeMap::from([
+        ("name".to_owned(), new.spec.annotations.name.clone()),
+        ("from".to_owned(), from.to_string()),
+        ("to".to_owned(), one.to.to_string()),
+        ("missing".to_owned(), format!("{}s", one.missing.as_millis().div_ceil(1000))),
+    ]))
 }
 
 /// Returns the event for a new task state; none if only the history of an ended task is deleted.
@@ -207,6 +230,23 @@ mod tests {
         let mut reported = old.clone();
         reported.description.hostname = "other".into();
         assert_eq!(updated(Object::Node(Arc::new(old)), Object::Node(Arc::new(reported))), None);
+    }
+
+    #[test]
+    fn a_failover_is_one_event_and_a_standby_copy_is_none() {
+        let with = |kept_as: Option<String>| {
+            let missing = std::time::Duration::from_millis(3200);
+            let one =
+                swarm_types::standby::Failover { to: "w2".into(), missing, kept_as, ..Default::default() };
+            Object::Volume(Arc::new(Volume { failovers: [("w1".into(), one)].into(), ..Volume::default() }))
+        };
+        let described = updated(Object::Volume(Arc::default()), with(None)).unwrap();
+        let attributes: Vec<_> = described.attributes.iter().map(|(k, v)| format!("{k}={v}")).collect();
+        assert_eq!(described.action, "failover");
+        assert_eq!(attributes, ["from=w1", "missing=4s", "name=", "to=w2"]);
+        assert_eq!(updated(with(None), with(Some("old".into()))), None);
+        let copied = Volume { standby: Some(Box::default()), ..Volume::default() };
+        assert_eq!(updated(Object::Volume(Arc::default()), Object::Volume(Arc::new(copied))), None);
     }
 
     #[test]

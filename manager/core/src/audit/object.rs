@@ -60,6 +60,10 @@ pub(super) fn volume(volume: &Volume, view: &View, is_by_user: bool) -> Fields {
     fields.show("driver", &volume.spec.driver);
     fields.pairs("driver_opts", &volume.spec.options);
     fields.pairs("labels", &volume.spec.annotations.labels);
+    fields.show("x-snapshots", if volume.spec.snapshots { "true" } else { "" });
+    if volume.spec.standby > 0 {
+        fields.show("x-standby", volume.spec.standby);
+    }
     fields.show("emptied", time(volume.emptied_at));
     if let Some((node, _)) = volume.newest().filter(|_| is_by_user) {
         fields.show("node", view.node_name(&node));
@@ -119,6 +123,7 @@ fn settings(fields: &mut Fields, spec: &ClusterSpec) {
     fields.show("node-down-grace", duration::format(spec.node_down_grace));
     fields.show("cert-expiry", duration::format(spec.cert_expiry));
     fields.show("user-namespaces", spec.user_namespaces == Some(true));
+    fields.show("volume-pool", if spec.volume_pool == Some(true) { "on" } else { "" });
     fields.show("snapshot-interval", spec.snapshot_interval);
     fields.show("max-snapshots", spec.max_snapshots);
     fields.show("log-entries-for-slow-followers", spec.slow_follower_entries);

@@ -181,3 +181,21 @@ fn a_secret_that_goes_to_another_stack_is_recorded() {
     let expected = ["- labels.com.docker.stack.namespace: shop", "+ labels.com.docker.stack.namespace: blog"];
     assert_eq!(lines(&updated(of("shop"), of("blog"))[0]), expected);
 }
+
+#[test]
+fn the_settings_of_a_standby_copy_and_a_rollback_are_recorded_but_no_copy() {
+    let with = |change: fn(&mut Volume)| {
+        let mut volume = Volume::default();
+        change(&mut volume);
+        updated(Object::Volume(Arc::default()), Object::Volume(Arc::new(volume)))
+    };
+    let records = with(|volume| (volume.spec.snapshots, volume.spec.standby) = (true, 1));
+    assert_eq!(lines(&records[0]), ["+ x-snapshots: true", "+ x-standby: 1"]);
+    assert!(with(|volume| volume.standby = Some(Box::default())).is_empty());
+    let records = with(|volume| {
+        volume.moving = Some(VolumeMove { purpose: Purpose::Restore, ..VolumeMove::default() });
+        let snapshot = volume.deploy_snapshot.get_or_insert_default();
+        (snapshot.stack, snapshot.restoring) = ("shop".into(), Some("r".into()));
+    });
+    assert_eq!((records[0].action, records[0].new["rollback"].as_str()), ("restore", "shop"));
+}
