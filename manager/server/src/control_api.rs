@@ -43,6 +43,7 @@ use crate::rollout;
 use crate::shared::Shared;
 use crate::volume_backup;
 use crate::volume_move::{self, MoveStream};
+use crate::volume_snapshot;
 use crate::watch::{self, WatchStream};
 
 use served_domains::list_served;
@@ -366,27 +367,27 @@ impl v1::control_server::Control for ControlApi {
     }
     async fn snapshot_volumes(
         &self,
-        _: Request<v1::SnapshotVolumesRequest>,
+        r: Request<v1::SnapshotVolumesRequest>,
     ) -> Answer<v1::SnapshotVolumesResponse> {
-        Err(Status::unimplemented("SnapshotVolumes"))
+        answer(volume_snapshot::create(&self.shared, r.into_inner()).await)
     }
     async fn list_volume_snapshots(
         &self,
-        _: Request<v1::ListVolumeSnapshotsRequest>,
+        r: Request<v1::ListVolumeSnapshotsRequest>,
     ) -> Answer<v1::ListVolumeSnapshotsResponse> {
-        Err(Status::unimplemented("ListVolumeSnapshots"))
+        answer(volume_snapshot::list(&self.shared, r.into_inner()).await)
     }
     async fn remove_volume_snapshot(
         &self,
-        _: Request<v1::RemoveVolumeSnapshotRequest>,
+        r: Request<v1::RemoveVolumeSnapshotRequest>,
     ) -> Answer<v1::RemoveVolumeSnapshotResponse> {
-        Err(Status::unimplemented("RemoveVolumeSnapshot"))
+        answer(volume_snapshot::remove(&self.shared, r.into_inner()).await)
     }
     async fn roll_back_stack_data(
         &self,
-        _: Request<v1::RollBackStackDataRequest>,
+        r: Request<v1::RollBackStackDataRequest>,
     ) -> Answer<v1::RollBackStackDataResponse> {
-        Err(Status::unimplemented("RollBackStackData"))
+        answer(apply::roll_back_with_data(&self.shared, r.into_inner()).await)
     }
     async fn set_backup_target(
         &self,

@@ -101,8 +101,11 @@ fn changed(event: ClusterEvent) -> v1::ClusterEvent {
 pub(crate) fn accessed(access: &v1::TaskAccess) -> v1::ClusterEvent {
     let attributes = [("name", &access.task_name), ("user", &access.user), ("detail", &access.detail)];
     let attributes = attributes.into_iter().filter(|(_, value)| !value.is_empty());
+    // Snapshots are not in the store either, so their changes are in the log as accesses.
+    let is_volume =
+        [crate::volume_snapshot::TAKEN, crate::volume_snapshot::REMOVED].contains(&access.action.as_str());
     v1::ClusterEvent {
-        r#type: "task".into(),
+        r#type: if is_volume { "volume" } else { "task" }.into(),
         action: access.action.clone(),
         id: access.task_id.clone(),
         attributes: attributes.map(|(name, value)| (name.to_owned(), value.clone())).collect(),

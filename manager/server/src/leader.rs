@@ -100,6 +100,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     let core = Leader::new(&view, shared.now(), shared.new_seed()).after(former(shared));
     drop(view);
     let mut probes = JoinSet::new();
+    probes.spawn(crate::stack_data::resume(shared.clone()));
     probes.spawn(volume_move::resume(shared.clone(), shared.now()));
     let driver = Driver {
         shared: shared.clone(),

@@ -47,6 +47,7 @@ mod rollout;
 pub mod serve;
 mod sessions;
 mod shared;
+mod stack_data;
 mod start;
 pub mod state;
 mod status;
@@ -57,6 +58,7 @@ pub mod transport;
 pub mod user_rights;
 mod volume_backup;
 mod volume_move;
+mod volume_snapshot;
 pub mod watch;
 
 pub use manager::{Manager, ManagerError, Settings};

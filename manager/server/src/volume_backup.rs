@@ -5,6 +5,7 @@ mod cluster;
 mod restore;
 mod save;
 mod schedule;
+mod snapshot;
 mod target;
 
 use std::collections::BTreeMap;

@@ -75,6 +75,33 @@ async fn replace_workers(
     (workers.pop().unwrap(), w2)
 }
 
+/// The nodes of this ring have no file system with reflinks.
+#[tokio::test]
+async fn calls_for_snapshots_that_do_not_exist_are_refused_with_the_reason() {
+    let cluster = Cluster::with(1, 1, patient()).await;
+    let mut control = cluster.any().control();
+    use_volume(&mut control).await;
+    let take = |name: &str| v1::SnapshotVolumesRequest { volumes: vec![name.into()], keep_ms: 0 };
+    assert_eq!(control.snapshot_volumes(take("other")).await.unwrap_err().code(), tonic::Code::NotFound);
+    let refused = control.snapshot_volumes(take("data")).await.unwrap_err();
+    assert!(refused.message().starts_with("take a snapshot of volume data: "), "{refused}");
+    let list = v1::ListVolumeSnapshotsRequest { reference: "data".into() };
+    assert!(control.list_volume_snapshots(list).await.unwrap().into_inner().entries.is_empty());
+    let remove = v1::RemoveVolumeSnapshotRequest { reference: "data".into(), snapshot_id: "a".into() };
+    assert_eq!(control.remove_volume_snapshot(remove).await.unwrap_err().code(), tonic::Code::NotFound);
+    let restore = v1::RestoreVolumeRequest {
+        volume: "data".into(),
+        until_ms: 1,
+        snapshots: true,
+        ..Default::default()
+    };
+    let refused = control.restore_volume(restore).await.unwrap_err();
+    assert!(refused.message().starts_with("volume data has no such snapshot"), "{refused}");
+    let back = v1::RollBackStackDataRequest { stack: "shop".into(), revision: 2, ..Default::default() };
+    let refused = control.roll_back_stack_data(back).await.unwrap_err();
+    assert!(refused.message().contains("no volume has a snapshot"), "{refused}");
+}
+
 #[tokio::test]
 async fn a_volume_is_restored_when_its_node_is_lost() {
     let mut cluster = Cluster::with(1, 2, patient()).await;

@@ -33,6 +33,7 @@ pub mod resolve;
 pub mod restore;
 pub mod service;
 pub mod site;
+pub mod stack_data;
 pub mod stack_limit;
 mod traefik;
 pub mod unlock_key;
@@ -42,6 +43,7 @@ pub mod volume_backup;
 pub mod volume_left;
 pub mod volume_move;
 mod volume_shared;
+pub mod volume_snapshot;
 mod way_out;
 
 use std::sync::Arc;

@@ -326,8 +326,20 @@ pub fn begin_restore(
 /// Returns the node on which a backup is restored. `wanted`: see [`begin_restore`].
 ///
 /// # Errors
-/// No node is ready, or a service that uses the volume may not run there.
+/// No node is ready, a service that uses the volume may not run there, or the node still has the data from before a failover.
 pub fn place(view: &View, name: &str, wanted: Option<NodeId>) -> Result<NodeId, Denied> {
+    let node = ready_node(view, name, wanted)?;
+    let failover = view.volume_by_name(name).and_then(|volume| volume.failovers.get(&node));
+    if failover.is_some_and(|failover| failover.kept_as.is_none()) {
+        return Err(Denied::Precondition(format!(
+            "restore volume {name}: node {} has not set aside its data from before the failover yet: try again in a moment",
+            view.node_name(&node)
+        )));
+    }
+    Ok(node)
+}
+
+fn ready_node(view: &View, name: &str, wanted: Option<NodeId>) -> Result<NodeId, Denied> {
     let newest = view.volume_by_name(name).and_then(|volume| volume.newest()).map(|(node, _)| node);
     let is_ready = |id: &NodeId| view.node(id).is_some_and(|node| node.status.state == NodeState::Ready);
     match wanted {
@@ -359,6 +371,7 @@ pub fn restored(draft: &mut Draft, restore: &Restore) -> Result<(), Denied> {
     volume.moving = None;
     let used = VolumeCopy { ended_at: draft.now(), ..VolumeCopy::default() };
     choose(draft, &mut volume, restore.moving.to, used);
+    super::standby::data_replaced(&mut volume, draft.now());
     draft.put_volume(volume);
     Ok(())
 }

@@ -1,48 +1,65 @@
 //! Applies several changes in one transaction.
 
-use swarm_manager_core::context::Context;
+use std::sync::Arc;
+
 use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, apply};
 use swarm_manager_core::control::label_domain::middleware::closing;
+use swarm_manager_core::control::stack_data::rollback;
 use swarm_manager_core::control::{admission, network};
-use swarm_manager_core::store::{Draft, View};
+use swarm_manager_core::store::View;
 use swarm_proto::convert::data_kind;
 use swarm_proto::v1;
 use swarm_types::data::Content;
-use swarm_types::id::IdSource;
+use swarm_types::id::SnapshotId;
 use tonic::Status;
 use v1::cluster_change::Change;
 
 use super::service::keep_newer_fields;
 use crate::domain_certificates::check_own;
 use crate::shared::Shared;
-use crate::status::{denied, malformed};
+use crate::stack_data;
+use crate::status::malformed;
 
 pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1::ApplyResponse, Status> {
     shared.barrier().await?;
+    let commands = commands(shared, request.changes)?;
+    if request.dry_run {
+        return stack_data::try_out(shared, |draft, context| {
+            let applied = apply(draft, &commands, context)?;
+            Ok(answer(applied, draft, &commands, closing(draft.base(), draft)))
+        });
+    }
+    let (applied, warnings) = Box::pin(stack_data::deploy(shared, &commands)).await?;
+    tracing::info!(changes = applied.iter().filter(|applied| applied.changed).count(), "changes applied");
+    Ok(answer(applied, &shared.state.view(), &commands, warnings))
+}
+
+/// Applies the changes that undo a deploy, and restores the snapshots from before it.
+pub(super) async fn roll_back_with_data(
+    shared: &Arc<Shared>,
+    request: v1::RollBackStackDataRequest,
+) -> Result<v1::RollBackStackDataResponse, Status> {
+    shared.barrier().await?;
+    let v1::RollBackStackDataRequest { stack, revision, changes, dry_run } = request;
+    let (commands, replaced) = (commands(shared, changes)?, SnapshotId::new(shared.new_id()));
+    let request = rollback::Request { stack, revision, commands: commands.clone(), replaced };
+    let checked = Box::pin(stack_data::check(shared, &request, dry_run)).await?;
+    let ((applied, warnings), volumes) =
+        if dry_run { checked } else { Box::pin(stack_data::roll_back(shared, request)).await? };
+    let applied = Some(answer(applied, &shared.state.view(), &commands, warnings));
+    Ok(v1::RollBackStackDataResponse { applied, volumes })
+}
+
+fn commands(shared: &Shared, changes: Vec<v1::ClusterChange>) -> Result<Vec<Command>, Status> {
     let view = shared.state.view();
-    let changes = request.changes.into_iter().map(|change| command(&view, change));
+    let changes = changes.into_iter().map(|change| command(&view, change));
     let commands: Vec<Command> = changes.collect::<Result<_, Status>>()?;
     for command in &commands {
         if let Command::CreateService(named) | Command::UpdateService { spec: named, .. } = command {
             check_own(shared, &named.spec.certificates)?;
         }
     }
-    if request.dry_run {
-        let mut draft = Draft::new(shared.state.view(), shared.now());
-        let mut ids = IdSource::new(shared.new_seed());
-        let mut context = Context { now: draft.now(), ids: &mut ids };
-        let applied = apply(&mut draft, &commands, &mut context).map_err(|e| denied(&e))?;
-        crate::user_rights::check_changes(&draft)?;
-        return Ok(answer(applied, &draft, &commands, closing(draft.base(), &draft)));
-    }
-    let (applied, closed) = shared
-        .write(|draft, context| {
-            let applied = apply(draft, &commands, context)?;
-            Ok((applied, closing(draft.base(), draft)))
-        })
-        .await?;
-    tracing::info!(changes = applied.iter().filter(|applied| applied.changed).count(), "changes applied");
-    Ok(answer(applied, &shared.state.view(), &commands, closed))
+    Ok(commands)
 }
 
 pub(super) fn answer(

@@ -16,7 +16,6 @@ use swarm_manager_core::store::Draft;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeSpec, Role};
-use swarm_types::time::Timestamp;
 use tokio::sync::oneshot;
 use tonic::{Request, Status};
 use v1::dry_run_command::Command as Wire;
@@ -96,8 +95,8 @@ fn simulate(
             return Err(Status::resource_exhausted("the dry run is too large: try it with fewer objects"));
         }
         if let Command::RestoreVolume(restore) = &command {
-            let (id, taken_at) = (&restore.copy.snapshot_id, Timestamp(restore.copy.taken_at_ms));
-            response.notes.push(format!("Volume {} would get backup {id} of {taken_at}.", restore.name));
+            response.notes.push(format!("Volume {} would get {}.", restore.name, restore.describe()));
+            response.warnings.extend(restore.warnings.iter().cloned());
         }
         let warnings = run.write(|draft, context| write(draft, context, command)).map_err(|e| denied(&e))?;
         response.warnings.extend(warnings);

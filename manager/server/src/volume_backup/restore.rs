@@ -1,4 +1,4 @@
-//! Restores volumes from their backups.
+//! Restores volumes from their backups and snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use tonic::Status;
 use v1::node_api_client::NodeApiClient;
 use v1::volume_backup_progress::Step;
 
+use super::snapshot::{self, Source};
 use super::{BackupStream, Report, copies, followed, message, next, repository, unused};
 use crate::shared::Shared;
 use crate::status::denied;
@@ -26,23 +27,35 @@ pub(crate) async fn start(
     shared: &Arc<Shared>,
     request: v1::RestoreVolumeRequest,
 ) -> Result<BackupStream, Status> {
-    let CheckedRestore { name, node, is_new, copy } = check(shared, request).await?;
+    let CheckedRestore { name, node, is_new, source, warnings } = Box::pin(check(shared, request)).await?;
     let restore = shared.write(|draft, _| volume_backup::begin_restore(draft, &name, node, is_new)).await?;
-    Ok(followed(shared, move |shared, report| run(shared, report, restore, name, copy)))
+    Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, restore, name, source, warnings))))
 }
 
-/// A restore whose backup exists, and fits on the node.
+/// A restore whose backup or snapshot exists, and fits on the node.
 pub(crate) struct CheckedRestore {
     /// Name of the volume that gets the data.
     pub(crate) name: String,
-    /// Node that the user has named.
+    /// Node that the user has named, or that has the snapshot.
     pub(crate) node: Option<NodeId>,
     /// True if the volume must not exist yet.
     pub(crate) is_new: bool,
-    pub(crate) copy: v1::SavedVolume,
+    source: Source,
+    /// Places that may have nearer data, and do not answer.
+    pub(crate) warnings: Vec<String>,
 }
 
-/// Finds the backup, and checks that it can be restored. Changes nothing.
+impl CheckedRestore {
+    /// Returns the kind, id and time of the data, for users.
+    pub(crate) fn describe(&self) -> String {
+        match &self.source {
+            Source::Backup(copy) => format!("backup {} of {}", copy.snapshot_id, Timestamp(copy.taken_at_ms)),
+            Source::Snapshot((_, one)) => format!("snapshot {} of {}", one.id, one.taken_at),
+        }
+    }
+}
+
+/// Finds the backup or snapshot, and checks that it can be restored. Changes nothing.
 pub(crate) async fn check(
     shared: &Arc<Shared>,
     request: v1::RestoreVolumeRequest,
@@ -52,10 +65,16 @@ pub(crate) async fn check(
         "" => None,
         node => Some(resolve::node(&shared.state.view(), node).map_err(|e| denied(&e))?.id),
     };
-    let copy = find(shared, &request).await?;
+    let (source, warnings) = Box::pin(snapshot::find(shared, &request, node)).await?;
     let (name, is_new) = match request.new_name.is_empty() {
         true => (request.volume, false),
         false => (request.new_name, true),
+    };
+    let copy = match source {
+        Source::Backup(copy) => copy,
+        Source::Snapshot((node, _)) => {
+            return Ok(CheckedRestore { name, node: Some(node), is_new, source, warnings });
+        }
     };
     if copy.method() == v1::SaveMethod::Dumped
         && !is_new
@@ -67,11 +86,14 @@ pub(crate) async fn check(
         )));
     }
     has_room(shared, &name, node, &copy).await?;
-    Ok(CheckedRestore { name, node, is_new, copy })
+    Ok(CheckedRestore { name, node, is_new, source: Source::Backup(copy), warnings })
 }
 
 /// Returns the copy that a user has named, or the newest one of this cluster.
-async fn find(shared: &Arc<Shared>, request: &v1::RestoreVolumeRequest) -> Result<v1::SavedVolume, Status> {
+pub(super) async fn find(
+    shared: &Arc<Shared>,
+    request: &v1::RestoreVolumeRequest,
+) -> Result<v1::SavedVolume, Status> {
     let v1::RestoreVolumeRequest { volume, snapshot_id, until_ms, new_name, .. } = request;
     if let Some(at) = replaced_at(snapshot_id) {
         if !new_name.is_empty() {
@@ -128,24 +150,45 @@ async fn has_room(
     )))
 }
 
-async fn run(shared: Arc<Shared>, report: Report, restore: Restore, name: String, copy: v1::SavedVolume) {
+async fn run(
+    shared: Arc<Shared>,
+    report: Report,
+    restore: Restore,
+    name: String,
+    source: Source,
+    warnings: Vec<String>,
+) {
     let place = shared.state.view().node_name(&restore.moving.to);
-    let fetched = fetch(&shared, &report, &restore, &name, &copy, &place).await;
+    for warning in warnings {
+        // The tasks are stopping, and must not wait for a caller that does not read.
+        report.progress(v1::VolumeBackupProgress { warning, node: place.clone(), ..Default::default() });
+    }
+    let (taken_at, fetched) = match source {
+        Source::Backup(copy) => {
+            let fetched = fetch(&shared, &report, &restore, &name, &copy, &place).await;
+            let taken_at = Timestamp(copy.taken_at_ms);
+            let backup = Some(message(&shared, *copy, &BTreeMap::new()));
+            (
+                taken_at,
+                fetched.map(|replaced| v1::VolumeBackupProgress { backup, replaced, ..Default::default() }),
+            )
+        }
+        Source::Snapshot(one) => {
+            (one.1.taken_at, snapshot::put_back(&shared, &report, &restore, &name, &one).await)
+        }
+    };
     let done = match fetched {
-        Ok(replaced) => {
+        Ok(done) => {
             let restored = shared.write(|draft, _| volume_backup::restored(draft, &restore)).await;
-            restored.map(|()| replaced)
+            restored.map(|()| done)
         }
         Err(e) => Err(e),
     };
     let e = match done {
-        Ok(replaced) => {
-            let taken_at = Timestamp(copy.taken_at_ms);
+        Ok(done) => {
             tracing::info!(volume.name = name, node.id = %restore.moving.to, %taken_at, "volume restored");
-            let (step, backup) = (Step::Done.into(), Some(message(&shared, copy, &BTreeMap::new())));
-            let (volume, node) = (name, place);
             let done =
-                v1::VolumeBackupProgress { step, volume, node, backup, replaced, ..Default::default() };
+                v1::VolumeBackupProgress { step: Step::Done.into(), volume: name, node: place, ..done };
             return report.send(Ok(done)).await;
         }
         Err(e) => e,
@@ -177,13 +220,14 @@ async fn fetch(
 ) -> Result<String, Status> {
     let view = shared.state.view();
     let labels = view.volume(&restore.id).map(|volume| volume.spec.annotations.labels.clone());
+    let by_default = view.cluster().is_some_and(|cluster| cluster.spec.volume_pool == Some(true));
     let request = v1::RestoreSavedVolumeRequest {
         repository: Some(repository(&view)?),
         snapshot_id: copy.snapshot_id.clone(),
         name: name.to_owned(),
         labels: labels.unwrap_or_default(),
         generation: restore.generation,
-        needs_reflinks: false,
+        needs_reflinks: view.volume(&restore.id).is_some_and(|volume| volume.spec.needs_reflinks(by_default)),
     };
     let names = [name.to_owned()];
     if !volume_backup::running_users(&view, name).is_empty() {

@@ -171,3 +171,15 @@ fn another_place_has_no_copies_yet_and_the_same_password() {
     assert_eq!(newest(&world), Timestamp::ZERO);
     assert_eq!(world.view().cluster().unwrap().backup_target.password, "secret");
 }
+
+#[test]
+fn a_restore_leaves_the_data_from_before_a_failover_alone() {
+    let (world, _, id, node) = world();
+    let other = NodeId::new(if node.as_str() == "a" { "b" } else { "a" });
+    let mut draft = Draft::new(world.view(), world.now);
+    let mut volume = Volume::clone(draft.volume(&id).unwrap());
+    volume.failovers.insert(other, swarm_types::standby::Failover::default());
+    draft.put_volume(volume);
+    assert!(place(&draft, "data", Some(other)).unwrap_err().to_string().contains("has not set aside"));
+    assert_eq!(place(&draft, "data", None), Ok(node));
+}

@@ -1,0 +1,138 @@
+//! The restore of a volume from a snapshot on a node, where that is nearer than a backup.
+
+use std::sync::Arc;
+
+use swarm_manager_core::control::volume_backup::{Restore, running_users};
+use swarm_manager_core::control::volume_snapshot::{Located, chosen};
+use swarm_proto::v1;
+use swarm_types::id::NodeId;
+use swarm_types::time::Timestamp;
+use tonic::{Code, Status};
+use v1::volume_backup_progress::Step;
+
+use super::{Report, repository, restore, unused};
+use crate::shared::Shared;
+use crate::status::denied;
+use crate::volume_snapshot::{listed, restore_on};
+
+/// Length of an id as tables show it. No backup begins with as many characters of a snapshot's id.
+const SHORT_ID: usize = 12;
+
+/// Data that a restore brings back.
+pub(super) enum Source {
+    Backup(Box<v1::SavedVolume>),
+    Snapshot(Located),
+}
+
+/// Returns the snapshot or backup that a request means, and a warning for each place that may have a nearer one. `node`: the
+/// one that the user has named.
+pub(super) async fn find(
+    shared: &Arc<Shared>,
+    request: &v1::RestoreVolumeRequest,
+    node: Option<NodeId>,
+) -> Result<(Source, Vec<String>), Status> {
+    let (name, id, until) = (&request.volume, &request.snapshot_id, Timestamp(request.until_ms));
+    let volume = shared.state.view().volume_by_name(name).cloned();
+    let Some(volume) = volume.filter(|_| request.snapshots && !(id.is_empty() && until.is_zero())) else {
+        return Ok((Source::Backup(Box::new(restore::find(shared, request).await?)), Vec::new()));
+    };
+    let (mut snapshots, mut warnings) = listed(shared, &volume).await;
+    snapshots.retain(|(holder, _)| !id.is_empty() || node.is_none_or(|node| node == *holder));
+    let snapshot = chosen(&snapshots, id, until).map_err(|e| denied(&e))?.cloned();
+    let has_target = repository(&shared.state.view()).is_ok();
+    let Some(snapshot) = snapshot else {
+        return match restore::find(shared, request).await {
+            Ok(backup) => Ok((Source::Backup(Box::new(backup)), warnings)),
+            Err(e) => {
+                let first = format!(
+                    "volume {name} has no such snapshot (`swarmctl volume history {name}` lists them)"
+                );
+                warnings.insert(0, format!("{first}, and {}", e.message()));
+                Err(Status::new(e.code(), warnings.join("; ")))
+            }
+        };
+    };
+    if has_target && id.len() < SHORT_ID {
+        match restore::find(shared, request).await {
+            Ok(_) if !id.is_empty() => {
+                return Err(Status::invalid_argument(format!(
+                    "{id} fits a snapshot and a backup: give more of the id"
+                )));
+            }
+            Ok(backup) if is_nearer(&backup, &snapshot, request) => {
+                return Ok((Source::Backup(Box::new(backup)), warnings));
+            }
+            Err(e) if e.code() != Code::NotFound => {
+                warnings.push(format!("volume {name} may have a nearer backup: {}", e.message()));
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    if node.is_some_and(|node| node != snapshot.0) {
+        let holder = shared.state.view().node_name(&snapshot.0);
+        return Err(Status::failed_precondition(format!(
+            "snapshot {id} is on node {holder}: restore it there, and then use `swarmctl volume move`"
+        )));
+    }
+    Ok((Source::Snapshot(snapshot), warnings))
+}
+
+/// True if a backup is later than a snapshot, and can be restored: the output of a command only becomes a new volume.
+fn is_nearer(backup: &v1::SavedVolume, (_, snapshot): &Located, request: &v1::RestoreVolumeRequest) -> bool {
+    let fits = backup.method() != v1::SaveMethod::Dumped || !request.new_name.is_empty();
+    fits && backup.taken_at_ms > snapshot.taken_at.0
+}
+
+/// Lets the node restore the snapshot into the volume `name` once no task uses that. Returns the fields of the last message.
+pub(super) async fn put_back(
+    shared: &Shared,
+    report: &Report,
+    restore: &Restore,
+    name: &str,
+    (node, snapshot): &Located,
+) -> Result<v1::VolumeBackupProgress, Status> {
+    let (place, names) = (shared.state.view().node_name(node), [name.to_owned()]);
+    if !running_users(&shared.state.view(), name).is_empty() {
+        report.step(Step::Stopping, name, &place);
+    }
+    report.unless_left(unused(shared, &names)).await?;
+    let labels = shared.state.view().volume(&restore.id).map(|volume| volume.spec.annotations.labels.clone());
+    let request = v1::RestoreOwnSnapshotRequest {
+        volume: snapshot.volume.clone(),
+        snapshot_id: snapshot.id.to_string(),
+        name: name.to_owned(),
+        labels: labels.unwrap_or_default(),
+        generation: restore.generation,
+        replaced_id: shared.new_id(),
+        replaced_at_ms: shared.now().0,
+    };
+    // From here on without the caller: whether the node has replaced the data must be known.
+    let answer = restore_on(shared, *node, request).await?;
+    Ok(v1::VolumeBackupProgress {
+        snapshot: Some(snapshot.into()),
+        replaced: answer.replaced_volume,
+        replaced_snapshot_id: answer.replaced.map(|one| one.id).unwrap_or_default(),
+        ..Default::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::volume_snapshot::VolumeSnapshot;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_is_nearer_if_it_is_later_and_has_the_files() {
+        let snapshot =
+            (NodeId::new("w1"), VolumeSnapshot { taken_at: Timestamp(10), ..VolumeSnapshot::default() });
+        let request =
+            |new_name: &str| v1::RestoreVolumeRequest { new_name: new_name.into(), ..Default::default() };
+        let files = |taken_at_ms| v1::SavedVolume { taken_at_ms, ..Default::default() };
+        let dump = v1::SavedVolume { method: v1::SaveMethod::Dumped.into(), ..files(11) };
+        assert!(
+            is_nearer(&files(11), &snapshot, &request("")) && !is_nearer(&files(10), &snapshot, &request(""))
+        );
+        assert!(is_nearer(&dump, &snapshot, &request("new")) && !is_nearer(&dump, &snapshot, &request("")));
+    }
+}
