@@ -18,6 +18,10 @@ pub(crate) enum Extension {
     PreDeploy,
     /// Schedule and method of the backups of a volume.
     Backup,
+    /// Place of a volume on a file system with reflinks.
+    Snapshots,
+    /// Number of standby copies of a volume.
+    Standby,
     /// Choice between tasks that wait for the newest copy of a volume, and caches.
     Follow,
     /// The clients that a published port admits.
@@ -56,12 +60,14 @@ impl Level {
 }
 
 impl Extension {
-    pub(crate) const ALL: [Extension; 7] = [
+    pub(crate) const ALL: [Extension; 9] = [
         Extension::Domains,
         Extension::DomainCertificates,
         Extension::Schedule,
         Extension::PreDeploy,
         Extension::Backup,
+        Extension::Snapshots,
+        Extension::Standby,
         Extension::Follow,
         Extension::From,
     ];
@@ -73,6 +79,8 @@ impl Extension {
             Extension::Schedule => "x-schedule",
             Extension::PreDeploy => "x-pre_deploy",
             Extension::Backup => "x-backup",
+            Extension::Snapshots => "x-snapshots",
+            Extension::Standby => "x-standby",
             Extension::Follow => "x-follow",
             Extension::From => "x-from",
         }
@@ -85,7 +93,7 @@ impl Extension {
             | Extension::DomainCertificates
             | Extension::Schedule
             | Extension::PreDeploy => &[Level::Service],
-            Extension::Backup => &[Level::Volume],
+            Extension::Backup | Extension::Snapshots | Extension::Standby => &[Level::Volume],
             Extension::Follow => &[Level::Mount, Level::Volume],
             Extension::From => &[Level::Port],
         }
@@ -99,6 +107,8 @@ impl Extension {
             Extension::Schedule => "makes it a [job that runs by the clock](jobs.md#schedules)",
             Extension::PreDeploy => "a [step before each release](pre-deploy.md)",
             Extension::Backup => "[saves it](#backups-of-volumes)",
+            Extension::Snapshots => "lets it have [snapshots](snapshots.md)",
+            Extension::Standby => "gives it a [standby copy](standby.md)",
             Extension::Follow => "whether a task [waits for the newest copy](volumes.md#caches)",
             Extension::From => "the [clients that it admits](networks.md#sources-of-a-port)",
         }

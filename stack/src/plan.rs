@@ -7,6 +7,7 @@
 mod compare;
 mod fields;
 pub mod removed;
+mod volume;
 
 use std::collections::BTreeSet;
 
@@ -19,6 +20,7 @@ use swarm_types::volume::{Volume, VolumeSpec};
 
 use crate::specs::{External, NAMESPACE_LABEL, REVISION_LABEL, StackService, StackSpec};
 pub use fields::{Difference, differences};
+pub use volume::standby_note;
 
 /// State of the cluster: the objects of this stack and of others.
 #[derive(Debug, Clone, Default)]
@@ -126,11 +128,12 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
         }
     }
     for spec in &stack.volumes {
+        plan.notes.extend(volume::notes(cluster.volume_named(&spec.annotations.name), spec));
         match cluster.volume_named(&spec.annotations.name) {
             None => plan.steps.push(Step::CreateVolume(spec.clone())),
-            Some(volume) => {
-                plan.notes.extend(kept_volume(&volume.spec, spec));
-                plan.steps.extend(other_backup(&volume.spec, spec));
+            Some(old) => {
+                plan.notes.extend(kept_volume(&old.spec, spec));
+                plan.steps.extend(volume::update(&old.spec, spec));
             }
         }
     }
@@ -170,6 +173,13 @@ pub enum Return<'a> {
     Remove(&'a Service),
 }
 
+/// True if the services are as before their last deploy. `removed`: as for [`way_back`].
+pub fn is_undone(services: &[&Service], removed: Option<u64>) -> bool {
+    let last = last_revision(services.iter().copied()).max(removed.unwrap_or_default());
+    let is_changed = |service: &&Service| revision(&deployed_spec(service).annotations.labels) == last;
+    removed != Some(last) && (last == 0 || !services.iter().any(is_changed))
+}
+
 /// Returns the changes that undo the last deploy of a stack with these services. `removed`: number of the deploy whose
 /// removals can be undone.
 ///
@@ -184,7 +194,7 @@ pub fn way_back<'a>(
     let last = last_revision(services.iter().copied()).max(removed.unwrap_or_default());
     let of = |service: &Service| revision(&deployed_spec(service).annotations.labels);
     let changed: Vec<&&Service> = services.iter().filter(|service| last > 0 && of(service) == last).collect();
-    if changed.is_empty() && removed != Some(last) {
+    if is_undone(services, removed) {
         return Err(format!(
             "stack {stack} is what it was before its last deploy: there is nothing to roll back; deploy the files that it is to \
              follow"
@@ -258,13 +268,6 @@ fn kept_network(old: &NetworkSpec, new: &NetworkSpec) -> Option<String> {
             fields::list(&differences)
         )
     })
-}
-
-/// Returns the step that changes how a volume is saved. Without `x-backup` in the files it stays as it is.
-fn other_backup(old: &VolumeSpec, new: &VolumeSpec) -> Option<Step> {
-    let backup = new.backup.clone().filter(|backup| old.backup.as_ref() != Some(backup))?;
-    let differences = fields::backup(old.backup.as_ref(), &backup);
-    Some(Step::UpdateVolume(VolumeSpec { backup: Some(backup), ..old.clone() }, differences))
 }
 
 fn kept_volume(old: &VolumeSpec, new: &VolumeSpec) -> Option<String> {

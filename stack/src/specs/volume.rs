@@ -4,6 +4,7 @@ use swarm_types::valid;
 use swarm_types::volume::{LOCAL, VolumeSpec};
 
 use super::{External, Scope, StackSpec};
+use crate::extension::Extension;
 use crate::model::{MountKind, Volume};
 use crate::value::Context;
 
@@ -11,6 +12,34 @@ use crate::value::Context;
 /// `{{.Service.Name}}-{{.Task.Slot}}`.
 pub(super) fn is_template(volume: &Volume) -> bool {
     volume.name.as_ref().is_some_and(|name| name.contains("{{"))
+}
+
+/// True if the volume has `key` with the second of its two values.
+fn is_on(volume: &Volume, key: Extension, [off, on]: [&str; 2], context: &mut Context<'_>) -> bool {
+    let Some(node) = volume.extensions.node(key) else { return false };
+    let (name, text) = (key.name(), node.as_text().unwrap_or_default());
+    let is_on = text.eq_ignore_ascii_case(on);
+    if text.eq_ignore_ascii_case(off) {
+        context.minor_warning(
+            volume.at,
+            format!("`{name}: {off}` turns nothing off: `swarmctl volume update` does"),
+        );
+    } else if !is_on {
+        context.error(volume.at, format!("{name}: expected {off} or {on}"));
+    }
+    is_on
+}
+
+/// Reports the keys for snapshots and standby copies of a volume that the stack does not define.
+fn warn_of_unused_keys(volume: &Volume, noun: &str, context: &mut Context<'_>) {
+    for key in [Extension::Snapshots, Extension::Standby] {
+        if volume.extensions.node(key).is_some() {
+            context.warning(
+                volume.at,
+                format!("`{}` has no effect on {noun}: use `swarmctl volume update`", key.name()),
+            );
+        }
+    }
 }
 
 impl Scope<'_> {
@@ -24,10 +53,13 @@ impl Scope<'_> {
                 context.below(name, |context| match (is_used, volume.external) {
                     (false, _) => context.minor_warning(volume.at, "no service mounts it: it is not created"),
                     (true, true) => {
+                        warn_of_unused_keys(volume, "an external volume", context);
                         stack.external.insert(External::Volume(self.volume_name(name, volume)));
                     }
                     // Nodes create these volumes, one for each task.
-                    (true, false) if is_template(volume) => {}
+                    (true, false) if is_template(volume) => {
+                        warn_of_unused_keys(volume, "a volume for each task", context)
+                    }
                     (true, false) => stack.volumes.extend(self.volume(name, volume, context)),
                 });
             });
@@ -48,8 +80,8 @@ impl Scope<'_> {
             driver: volume.driver.clone().unwrap_or_else(|| LOCAL.to_owned()),
             options: volume.driver_opts.clone(),
             backup: self.backup(name, volume, context),
-            snapshots: false,
-            standby: 0,
+            snapshots: is_on(volume, Extension::Snapshots, ["false", "true"], context),
+            standby: u32::from(is_on(volume, Extension::Standby, ["0", "1"], context)),
         };
         match valid::volume(&spec) {
             Ok(()) => Some(spec),

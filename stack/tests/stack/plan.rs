@@ -242,6 +242,34 @@ fn another_schedule_of_backups_changes_only_the_volume() {
 }
 
 #[test]
+fn snapshots_and_a_standby_copy_are_turned_on_and_never_off() {
+    let file = |keys: &str| {
+        shop(&format!(
+            "services: {{db: {{image: db, volumes: ['data:/data']}}}}\nvolumes: {{data: {{{keys}}}}}"
+        ))
+    };
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &file(""));
+    let started_at = swarm_types::time::Timestamp(1);
+    cluster.volumes[0]
+        .copies
+        .insert("w1".into(), swarm_types::volume::VolumeCopy { started_at, ..Default::default() });
+    let both = file("x-snapshots: true, x-standby: 1");
+    let first = deploy(&mut cluster, &both);
+    assert_eq!(steps(&first), ["~shop_data x-snapshots:  → true, x-standby:  → 1"]);
+    let notes = first.notes.concat();
+    assert!(
+        notes.contains("lost for more than 8s") && notes.contains("volume move shop_data NODE"),
+        "{notes}"
+    );
+    for stack in [both, file("")] {
+        let again = deploy(&mut cluster, &stack);
+        assert!(again.steps.is_empty() && again.notes.is_empty(), "{:?}", again.notes);
+    }
+    assert_eq!((cluster.volumes[0].spec.snapshots, cluster.volumes[0].spec.standby), (true, 1));
+}
+
+#[test]
 fn external_volumes_need_not_exist() {
     let text = "services: {a: {image: x, volumes: [data:/v]}}\nvolumes: {data: {external: true}}\n";
     let plan = plan(&stack(text), &Cluster::default(), false).unwrap();

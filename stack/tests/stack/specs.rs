@@ -374,6 +374,24 @@ volumes: {data: {name: '{{.Service.Name}}-{{.Task.Slot}}-data', driver_opts: {ty
 }
 
 #[test]
+fn keys_for_snapshots_without_an_effect_are_named() {
+    for (keys, expected) in [
+        ("x-standby: 2", "x-standby: expected 0 or 1"),
+        ("x-snapshots: [a]", "x-snapshots: expected false or true"),
+        ("x-standby: 0", "turns nothing off"),
+        ("x-standby: 1, external: true", "`x-standby` has no effect on an external volume"),
+        ("x-snapshots: true, driver_opts: {type: tmpfs, device: tmpfs}", "not that of a mount"),
+    ] {
+        let text = format!(
+            "services: {{db: {{image: db, volumes: ['data:/data']}}}}\nvolumes: {{data: {{{keys}}}}}"
+        );
+        let specs = Machine::new(&text).specs();
+        let messages = format!("{}{}", lines(&specs.errors), lines(&specs.warnings));
+        assert!(messages.contains(expected), "{keys}: {messages}");
+    }
+}
+
+#[test]
 fn backups_of_a_volume() {
     let backup = |labels: &str, text: &str| {
         let machine = Machine::new(&format!(

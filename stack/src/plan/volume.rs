@@ -1,0 +1,55 @@
+//! Changes of the settings of volumes. A deploy turns snapshots and standby copies on, never off.
+
+use swarm_types::standby::{FAILOVER_AFTER, FAILOVER_LABEL, lease_for};
+use swarm_types::volume::{Volume, VolumeSpec};
+
+use super::Step;
+use super::fields::{self, Difference};
+use crate::extension::Extension;
+
+/// Returns the step that gives an existing volume the settings of the files. Those that the files lack stay.
+pub(super) fn update(old: &VolumeSpec, new: &VolumeSpec) -> Option<Step> {
+    let mut spec = old.clone();
+    let mut differences = Vec::new();
+    if let Some(backup) = new.backup.as_ref().filter(|backup| old.backup.as_ref() != Some(*backup)) {
+        differences = fields::backup(old.backup.as_ref(), backup);
+        spec.backup = Some(backup.clone());
+    }
+    let added =
+        |key: Extension, new: String| Difference { field: key.name().into(), old: String::new(), new };
+    if new.snapshots && !old.snapshots {
+        spec.snapshots = true;
+        differences.push(added(Extension::Snapshots, "true".into()));
+    }
+    if new.standby > old.standby {
+        spec.standby = new.standby;
+        differences.push(added(Extension::Standby, new.standby.to_string()));
+    }
+    (spec != *old).then_some(Step::UpdateVolume(spec, differences))
+}
+
+/// Returns the consequences of the settings that a deploy turns on. `old`: none for a new volume.
+pub(super) fn notes(old: Option<&Volume>, new: &VolumeSpec) -> Vec<String> {
+    let name = &new.annotations.name;
+    let mut notes = Vec::new();
+    if new.standby > old.map_or(0, |old| old.spec.standby) {
+        notes.push(standby_note(name));
+    }
+    let has_plain_data = old.is_some_and(|old| old.newest().is_some() && !old.spec.needs_reflinks(false));
+    if has_plain_data && new.needs_reflinks(false) {
+        notes.push(format!(
+            "the data of volume {name} stays where it is: on a file system without reflinks it has no snapshots until \
+             `swarmctl volume move {name} NODE`, also to its own node, has put it into a pool"
+        ));
+    }
+    notes
+}
+
+/// Returns the warning that precedes the standby copy of a volume.
+pub fn standby_note(volume: &str) -> String {
+    format!(
+        "with a standby copy, the tasks of volume {volume} stop when the managers are lost for more than {}s; the label \
+         {FAILOVER_LABEL} of their service changes that time",
+        lease_for(FAILOVER_AFTER).as_secs()
+    )
+}
