@@ -1,9 +1,10 @@
-//! The system clock and random numbers. All other files use this one for both.
+//! The system clock, its time zone, and random numbers. All other files use this one for them.
 
 use std::io::Read;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use swarm_types::time::{Clock, Timestamp};
+use swarm_types::time_zone::TimeZone;
 
 /// Clock of the operating system.
 pub(crate) struct SystemClock;
@@ -19,6 +20,22 @@ impl Clock for SystemClock {
 pub(crate) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Returns the time zone of `TZ`, or else that of the machine. As in the C library, a machine without one has UTC.
+pub(crate) fn time_zone() -> Result<TimeZone, String> {
+    let variable = std::env::var("TZ").unwrap_or_else(|_| "/etc/localtime".to_owned());
+    match variable.trim_start_matches(':') {
+        "" => Ok(TimeZone::default()),
+        path if path.starts_with('/') => match std::fs::read(path) {
+            Ok(data) => {
+                TimeZone::from_tzif(&data).map_err(|why| format!("read the time zone in {path}: {why}"))
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(TimeZone::default()),
+            Err(error) => Err(format!("read the time zone in {path}: {error}")),
+        },
+        name => TimeZone::parse(name).map_err(|why| format!("read the variable TZ: {why}")),
+    }
 }
 
 /// Returns a cryptographically random number.

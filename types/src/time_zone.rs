@@ -35,6 +35,28 @@ impl TimeZone {
         Ok(TimeZone { name: known, rules })
     }
 
+    /// Returns the zone with the rules in a file such as `/etc/localtime`, under the name `local`.
+    ///
+    /// # Errors
+    /// The data is not in the format of RFC 8536. The error is a message for the user.
+    pub fn from_tzif(data: &[u8]) -> Result<TimeZone, String> {
+        let rules = jiff::tz::TimeZone::tzif("local", data).map_err(|e| e.to_string())?;
+        Ok(TimeZone { name: "local", rules })
+    }
+
+    /// Returns the last time until `now` at which the clocks of the zone showed this second of a day.
+    pub fn last_shown(&self, second_of_day: u64, now: Timestamp) -> Option<Timestamp> {
+        const DAY: u64 = 24 * 3600;
+        let now = now.0 / 1000;
+        // The clocks may have been changed since, and may have skipped the time on that day.
+        let offsets = [self.offset(now), self.offset(now.saturating_sub(2 * DAY))];
+        let today = self.local(now) / DAY;
+        let times = (today.saturating_sub(2)..=today)
+            .flat_map(|day| offsets.map(|offset| (day * DAY + second_of_day).saturating_add_signed(-offset)));
+        let shown = times.filter(|time| *time <= now && self.local(*time) % DAY == second_of_day);
+        shown.max().map(|second| Timestamp(second * 1000))
+    }
+
     /// Returns the name of the zone.
     pub fn name(&self) -> &'static str {
         self.name

@@ -119,6 +119,7 @@ mod tests {
             ("swarmctl domain middleware rm d", "db"),
             ("swarmctl volume move d", "db"),
             ("swarmctl volume restore d", "db"),
+            ("swarmctl volume history d", "db"),
             ("swarmctl volume move db w", "web"),
             ("swarmctl volume move --to w", "web"),
         ] {

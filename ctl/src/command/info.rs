@@ -55,6 +55,7 @@ fn object(info: &InfoResponse) -> Value {
             "SubnetSize": spec.subnet_size,
             "DataPathPort": spec.data_path_port,
             "UserNamespaces": spec.user_namespaces.unwrap_or(false),
+            "VolumePool": spec.volume_pool.unwrap_or(false),
             "PublishedPorts": published_ports(spec),
             "NodeDownGrace": node_down_grace_ms(spec).saturating_mul(1_000_000),
             "TrustedProxies": spec.trusted_proxies,
@@ -110,6 +111,7 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
         line(1, "SubnetSize", &cluster.subnet_size);
         line(1, "Data Path Port", &cluster.data_path_port);
         line(1, "User Namespaces", &if cluster.user_namespaces == Some(true) { "on" } else { "off" });
+        line(1, "Volume Pool", &if cluster.volume_pool == Some(true) { "on" } else { "off" });
         line(1, "Published Ports", &published_ports(cluster));
         line(1, "Task History Retention Limit", &cluster.task_history_limit);
         line(1, "Snapshot Interval", &cluster.snapshot_interval);
@@ -195,6 +197,7 @@ mod tests {
              SubnetSize: 24
              Data Path Port: 4789
              User Namespaces: off
+             Volume Pool: off
              Published Ports: firewall
              Task History Retention Limit: 5
              Snapshot Interval: 10000

@@ -6,6 +6,14 @@ use swarm_types::text::duration::{self, Units};
 
 use super::decimal::refused;
 
+/// Parses a duration that is not zero, and may have days and weeks.
+pub(crate) fn parse_long(text: &str) -> Result<Duration, String> {
+    match duration::parse(text, Units::Compose).map(duration::whole_millis) {
+        Ok(time) if time.is_zero() => Err("expected more than 0s".into()),
+        time => time.map_err(|why| refused(text, why, "a duration: write it like 3d or 1h30m")),
+    }
+}
+
 /// Parses a duration in the format of Go.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text, Units::Go).map(duration::whole_millis);

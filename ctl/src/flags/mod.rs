@@ -28,6 +28,7 @@ pub(crate) mod setting;
 pub(crate) mod size;
 pub(crate) mod spec;
 pub(crate) mod standalone;
+pub(crate) mod time_of_day;
 pub(crate) mod trust;
 pub(crate) mod ulimit;
 pub(crate) mod update;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use swarm_types::policy::{FailureAction, RestartCondition, UpdateOrder};
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::standby::{self, FAILOVER_LABEL};
 
 use super::container::ContainerFlags;
 use super::endpoint::EndpointFlags;
@@ -52,6 +53,10 @@ pub(crate) struct SpecFlags {
     /// Only count replacements within this time (0: all)
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     restart_window: Option<Duration>,
+    /// Time from the loss of a node until tasks start with the standby copy of their volume, 4s to 1h; they stop a little
+    /// earlier without managers [default: 9s]
+    #[arg(long, value_name = "DURATION", value_parser = failover_time)]
+    failover_after: Option<String>,
     /// Number of tasks updated at once (0: all) [default: 1]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     update_parallelism: Option<u64>,
@@ -112,6 +117,9 @@ impl SpecFlags {
         self.policies(spec);
         self.rollback.apply(spec);
         self.pre_deploy.apply(spec)?;
+        spec.annotations
+            .labels
+            .extend(self.failover_after.clone().map(|time| (FAILOVER_LABEL.to_owned(), time)));
         self.resources(spec);
         self.container(spec)
     }
@@ -199,6 +207,13 @@ fn set<T>(to: &mut T, value: Option<T>) {
     }
 }
 
+fn failover_time(text: &str) -> Result<String, String> {
+    match standby::failover_after(&[(FAILOVER_LABEL.to_owned(), text.to_owned())].into()) {
+        Ok(_) => Ok(text.to_owned()),
+        Err(_) => Err("expected a duration from 4s to 1h".into()),
+    }
+}
+
 fn condition(text: &str) -> Result<RestartCondition, String> {
     let all = [RestartCondition::None, RestartCondition::OnFailure, RestartCondition::Any];
     all.into_iter().find(|c| c.as_str() == text).ok_or_else(|| "expected none, on-failure or any".into())
@@ -218,5 +233,20 @@ pub(super) fn action(text: &str) -> Result<FailureAction, String> {
         "continue" => Ok(FailureAction::Continue),
         "rollback" => Ok(FailureAction::Rollback),
         _ => Err("expected pause, continue or rollback".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_failover_time_is_a_label() {
+        let mut spec = ServiceSpec::default();
+        let flags = SpecFlags { failover_after: failover_time("1m").ok(), ..SpecFlags::default() };
+        flags.apply(&mut spec).unwrap();
+        SpecFlags::default().apply(&mut spec).unwrap();
+        assert_eq!(standby::failover_after(&spec.annotations.labels), Ok(Duration::from_secs(60)));
+        assert!(["3s", "2h", "soon"].into_iter().all(|text| failover_time(text).is_err()));
     }
 }

@@ -2,6 +2,7 @@
 
 mod container;
 mod data;
+mod standby;
 
 use std::fmt::Write;
 
@@ -19,6 +20,7 @@ use swarm_types::time::Timestamp;
 
 use super::{human, inspect};
 pub(crate) use data::{data, volume};
+pub(crate) use standby::{standby_copy, volume_states};
 
 struct Sheet(String);
 

@@ -20,7 +20,7 @@ pub(super) async fn apply(client: &Client, changes: Vec<Change>, dry_run: bool) 
 pub(super) fn wire(step: &Step) -> Change {
     match step {
         Step::CreateNetwork(spec) => Change::CreateNetwork(CreateNetworkRequest { spec: Some(spec.into()) }),
-        // For a volume that exists, this changes how it is saved.
+        // For a volume that exists, this changes how it is saved, and turns snapshots and the standby copy on.
         Step::CreateVolume(spec) | Step::UpdateVolume(spec, _) => {
             Change::CreateVolume(CreateVolumeRequest { spec: Some(spec.into()) })
         }

@@ -3,6 +3,7 @@
 mod change;
 mod cluster;
 mod config;
+mod data;
 mod deferred;
 mod deploy;
 mod diff;
@@ -67,7 +68,7 @@ pub(crate) async fn run(command: StackCommand, globals: &Globals) -> Outcome {
         (StackCommand::Services(args), _) => member::services(args, &client).await,
         (StackCommand::Ps(args), _) => member::ps(args, &client).await,
         (StackCommand::Logs(args), _) => member::logs(&args, &client).await,
-        (StackCommand::Rollback(args), _) => rollback::run(&args, &client).await,
+        (StackCommand::Rollback(args), _) => Box::pin(rollback::run(&args, &client)).await,
         (StackCommand::Rm(args), _) => rm::run(&args, &client).await,
         (StackCommand::Config(_) | StackCommand::Deploy(_) | StackCommand::Diff(_), _) => Ok(()),
     }

@@ -30,6 +30,9 @@ pub(super) async fn prepare(
     if stack.services.iter().any(|service| service.spec.schedule.is_some()) {
         Box::pin(crate::command::schedule::check_managers(client)).await?;
     }
+    if stack.volumes.iter().any(|volume| volume.needs_reflinks(false)) {
+        Box::pin(crate::command::volume::check_managers(client)).await?;
+    }
     let mut cluster = cluster::read(client).await?;
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();

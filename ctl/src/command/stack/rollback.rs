@@ -1,12 +1,13 @@
 //! `swarmctl stack rollback`: undoes the last deploy of a stack.
 
 use swarm_proto::v1::{
-    CreateServiceRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
+    AppliedChange, CreateServiceRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
 };
-use swarm_stack::plan::{Return, last_revision, way_back};
+use swarm_stack::plan::{Return, is_undone, last_revision, way_back};
+use swarm_types::service::Service;
 
 use super::cluster::{self, nothing_found};
-use super::{change, record, removal};
+use super::{change, data, record, removal};
 use crate::client::Client;
 use crate::command::dry_run;
 use crate::error::{Failure, Outcome};
@@ -18,11 +19,19 @@ use crate::progress::{self, Followed, Wait, WaitFlags};
     after_help = "Services that the last deploy changed return to their previous specs, secrets and configs; those that \n\
              it created are removed, and those that it removed (`--prune`) are created again.\n\
              \n\
-             Example: swarmctl stack rollback shop"
+             Examples:\n\
+             \x20 swarmctl stack rollback shop\n\
+             \x20 swarmctl stack rollback --data shop"
 )]
 pub(crate) struct Args {
     #[command(flatten)]
     wait: WaitFlags,
+    /// Also restore the stack's volumes from their snapshots of before the deploy; the replaced data stays for 7 days
+    #[arg(long)]
+    data: bool,
+    /// Do not prompt for confirmation of --data
+    #[arg(short, long, requires = "data")]
+    yes: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
@@ -40,8 +49,13 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
         return Err(nothing_found(&args.stack));
     }
     let removed = restored.as_ref().map(|(revision, _)| *revision);
-    let way = way_back(&args.stack, &services, removed).map_err(Failure::Refused)?;
-    let restored = restored.filter(|(revision, _)| *revision >= last_revision(services.iter().copied()));
+    let way = match args.data && is_undone(&services, removed) {
+        // An earlier rollback, perhaps by the managers, has left the data as the release made it.
+        true => Vec::new(),
+        false => way_back(&args.stack, &services, removed).map_err(Failure::Refused)?,
+    };
+    let last = last_revision(services.iter().copied()).max(removed.unwrap_or_default());
+    let restored = restored.filter(|(revision, _)| *revision >= last);
     let restored = restored.map(|(_, changes)| changes).unwrap_or_default();
     let changes = way.iter().map(|step| match step {
         Return::RollBack(service) => Change::UpdateService(UpdateServiceRequest {
@@ -57,11 +71,8 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let returned = changes.len();
     let note = (!restored.is_empty()).then(|| record::restored(&args.stack));
     let changes = changes.chain(restored.iter().cloned()).chain(note).collect();
-    if args.dry_run {
-        return dry_run::run(client, vec![dry_run::apply(changes)], &args.format).await;
-    }
-    let applied = change::apply(client, changes, false).await?.changes;
-    let mut followed = Vec::new();
+    let Some(applied) = apply(args, last, changes, client).await? else { return Ok(()) };
+    let mut followed = if args.data { restarted(&services, &way) } else { Vec::new() };
     for (change, applied) in restored.into_iter().zip(applied.into_iter().skip(returned)) {
         let Change::CreateService(CreateServiceRequest { spec: Some(spec) }) = change else { continue };
         let name = spec.annotations.map(|annotations| annotations.name).unwrap_or_default();
@@ -96,4 +107,47 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
         true => removal::networks(client, &args.stack, Vec::new(), &args.wait).await,
         false => Ok(()),
     }
+}
+
+/// Makes the changes that undo the deploy with this number. Returns none after a dry run.
+async fn apply(
+    args: &Args,
+    revision: u64,
+    changes: Vec<Change>,
+    client: &Client,
+) -> Outcome<Option<Vec<AppliedChange>>> {
+    if args.data {
+        let request = data::request(&args.stack, revision, &changes);
+        data::preview(client, &request).await?;
+        if !args.dry_run {
+            if !args.yes {
+                data::confirm(&args.stack)?;
+            }
+            return data::roll_back(client, request, args.wait.quiet).await.map(Some);
+        }
+        output::note("Note: all tasks with these volumes restart, which is not shown");
+    }
+    if !args.dry_run {
+        return Ok(Some(change::apply(client, changes, false).await?.changes));
+    }
+    if !changes.is_empty() {
+        dry_run::run(client, vec![dry_run::apply(changes)], &args.format).await?;
+    }
+    Ok(None)
+}
+
+/// Returns the services that keep their specs and have mounts: their tasks may restart with the restored data.
+fn restarted(services: &[&Service], way: &[Return<'_>]) -> Vec<Followed> {
+    let is_changed = |service: &Service| {
+        way.iter().any(|(Return::RollBack(other) | Return::Remove(other))| other.id == service.id)
+    };
+    let others = services.iter().copied().filter(|service| !is_changed(service));
+    let now = crate::system::now();
+    let follow = |service: &Service| Followed {
+        id: service.id.to_string(),
+        name: service.spec.annotations.name.clone(),
+        depends_on: Vec::new(),
+        wait: Wait::unchanged(service, now),
+    };
+    others.filter(|service| !service.spec.task.container.mounts.is_empty()).map(follow).collect()
 }

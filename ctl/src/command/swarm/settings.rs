@@ -32,6 +32,9 @@ pub(crate) struct Settings {
     /// update that replaces their tasks [default: on; off in a cluster that began with an older version]
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
     pub(super) user_namespaces: Option<bool>,
+    /// Let all new volumes have snapshots: nodes whose state folder has no reflinks create them in a pool [default: off]
+    #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
+    pub(super) volume_pool: Option<bool>,
     /// Number of Raft log entries between two snapshots [default: 10000]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     snapshot_interval: Option<u64>,
@@ -94,6 +97,7 @@ impl Settings {
         spec.node_down_grace = self.node_down_grace.unwrap_or(spec.node_down_grace);
         spec.cert_expiry = self.cert_expiry.unwrap_or(spec.cert_expiry);
         spec.user_namespaces = self.user_namespaces.or(spec.user_namespaces);
+        spec.volume_pool = self.volume_pool.or(spec.volume_pool);
         spec.snapshot_interval = self.snapshot_interval.unwrap_or(spec.snapshot_interval);
         spec.max_snapshots = self.max_snapshots.unwrap_or(spec.max_snapshots);
         spec.published_ports = self.published_ports.unwrap_or(spec.published_ports);
@@ -160,6 +164,12 @@ mod tests {
         for (given, kept) in [(None, "firewall"), (Some(PublishedPorts::Open), "open"), (None, "open")] {
             Settings { published_ports: given, ..Settings::default() }.apply(&mut spec).unwrap();
             assert_eq!(spec.published_ports.as_str(), kept);
+        }
+        for (given, kept) in
+            [(None, None), (Some(true), Some(true)), (None, Some(true)), (Some(false), Some(false))]
+        {
+            Settings { volume_pool: given, ..Settings::default() }.apply(&mut spec).unwrap();
+            assert_eq!(spec.volume_pool, kept);
         }
         let short = Settings { cert_expiry: Some(Duration::from_secs(60)), ..Settings::default() };
         assert_eq!(short.apply(&mut spec).unwrap_err().field, "cert-expiry");

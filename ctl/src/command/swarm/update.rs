@@ -31,6 +31,9 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
             ));
         }
     }
+    if args.settings.volume_pool == Some(true) {
+        Box::pin(crate::command::volume::check_managers(&client)).await?;
+    }
     settings::change(&client, |spec| args.settings.set(spec)).await?;
     if args.settings.user_namespaces == Some(true) && !user_namespace::are_on(&client).await? {
         return Err(Failure::Refused(

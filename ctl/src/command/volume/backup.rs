@@ -74,7 +74,8 @@ pub(super) async fn follow(
         }
         if progress.step() == Step::Done {
             done += 1;
-            if !progress.replaced.is_empty() && shown.format != "json" && !shown.quiet {
+            let has_replaced = !progress.replaced.is_empty() || !progress.replaced_snapshot_id.is_empty();
+            if has_replaced && shown.format != "json" && !shown.quiet {
                 output::note(&way_back(&progress));
             }
             if shown.format != "json" {
@@ -86,10 +87,21 @@ pub(super) async fn follow(
 
 /// Returns where the replaced data is, and the command that brings it back.
 fn way_back(progress: &VolumeBackupProgress) -> String {
-    let VolumeBackupProgress { volume, node, replaced, .. } = progress;
+    let VolumeBackupProgress { volume, node, replaced, replaced_snapshot_id: id, .. } = progress;
+    if !id.is_empty() {
+        return in_snapshot(volume, node, id);
+    }
     format!(
         "{volume}: what was there before stays on {node} for 7 days, as volume {replaced}. To return to it:\n\
          \x20 swarmctl volume restore --node {node} --id {replaced} {volume}"
+    )
+}
+
+/// Returns the snapshot that has the replaced data of a volume, and the command that brings it back.
+pub(crate) fn in_snapshot(volume: &str, node: &str, id: &str) -> String {
+    format!(
+        "{volume}: what was there before stays on {node} for 7 days, as a snapshot. To return to it:\n\
+         \x20 swarmctl volume restore --id {id} {volume}"
     )
 }
 
@@ -112,8 +124,14 @@ fn describe(progress: &VolumeBackupProgress, doing: &str) -> String {
             format!("{volume}: {size} saved, {added} of it new; the tasks were {}{after}", tasks(backup))
         }
         (Step::Done, backup) => {
-            let taken = Timestamp(backup.as_ref().map_or(0, |backup| backup.taken_at_ms));
-            format!("{volume}: its data on {node} is that of {taken}; tasks start with it")
+            let (taken, source) = match (&progress.snapshot, backup) {
+                (Some(snapshot), _) => (snapshot.taken_at_ms, format!(" (snapshot {})", snapshot.id)),
+                (None, backup) => (backup.as_ref().map_or(0, |backup| backup.taken_at_ms), String::new()),
+            };
+            format!(
+                "{volume}: its data on {node} is that of {}{source}; tasks start with it",
+                Timestamp(taken)
+            )
         }
     }
 }
@@ -142,6 +160,14 @@ fn as_json(progress: &VolumeBackupProgress, doing: &str) -> String {
         line["Size"] = json!(backup.size_bytes);
         line["NewData"] = json!(backup.added_bytes);
     }
+    if let Some(snapshot) = &progress.snapshot {
+        line["Snapshot"] = json!(snapshot.id);
+        line["TakenAt"] = json!(Timestamp(snapshot.taken_at_ms).to_string());
+        line["Size"] = json!(snapshot.size_bytes);
+    }
+    if !progress.replaced_snapshot_id.is_empty() {
+        line["Replaced"] = json!(progress.replaced_snapshot_id);
+    }
     if !progress.replaced.is_empty() {
         line["Replaced"] = json!(progress.replaced);
     }
@@ -151,6 +177,26 @@ fn as_json(progress: &VolumeBackupProgress, doing: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restored_snapshot_and_the_replaced_data_are_named() {
+        let snapshot =
+            swarm_proto::v1::VolumeSnapshot { id: "s1".into(), taken_at_ms: 1000, ..Default::default() };
+        let done = VolumeBackupProgress {
+            step: Step::Done.into(),
+            volume: "db".into(),
+            node: "w1".into(),
+            snapshot: Some(snapshot),
+            replaced_snapshot_id: "s2".into(),
+            ..VolumeBackupProgress::default()
+        };
+        assert_eq!(
+            describe(&done, "restoring"),
+            "db: its data on w1 is that of 1970-01-01T00:00:01.000Z (snapshot s1); tasks start with it"
+        );
+        assert!(way_back(&done).ends_with("swarmctl volume restore --id s2 db"));
+        assert!(as_json(&done, "restoring").ends_with(r#""Size":0,"Replaced":"s2"}"#));
+    }
 
     #[test]
     fn each_step_is_described() {

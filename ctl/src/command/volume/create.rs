@@ -26,6 +26,12 @@ pub(crate) struct Args {
     label: Vec<(String, String)>,
     #[command(flatten)]
     backup: BackupFlags,
+    /// Keep the data where it can have snapshots: in the node's pool, if its state folder has no reflinks
+    #[arg(long)]
+    snapshots: bool,
+    /// Number of standby copies on other nodes, 0 or 1; with one, tasks stop when the managers are lost
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=1))]
+    standby: u32,
     /// Name [default: a generated one]
     name: Option<String>,
 }
@@ -40,10 +46,24 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         driver: args.driver,
         options: args.opt.into_iter().collect(),
         backup: args.backup.clone().policy()?,
-        snapshots: false,
-        standby: 0,
+        snapshots: args.snapshots,
+        standby: args.standby,
     };
     swarm_types::valid::volume(&spec)?;
+    if spec.needs_reflinks(false) {
+        Box::pin(super::check_managers(client)).await?;
+        // Its tasks may be replaced, and its data may have to move: `volume update` shows that first.
+        let is_lacking = |old: &VolumeSpec| (spec.snapshots && !old.snapshots) || spec.standby > old.standby;
+        let mut existing = Box::pin(super::list(client)).await?.into_iter().map(|known| known.volume.spec);
+        if existing.any(|old| old.annotations.name == name && is_lacking(&old)) {
+            return Err(Failure::Refused(format!(
+                "volume {name} exists without these settings: `swarmctl volume update` has --snapshots and --standby"
+            )));
+        }
+    }
+    if spec.standby > 0 {
+        output::warnings(&[swarm_stack::plan::standby_note(&name)]);
+    }
     client.control().create_volume(CreateVolumeRequest { spec: Some((&spec).into()) }).await?;
     super::schedule::warn(client, &name, &args.backup).await;
     output::line(&name);

@@ -1,7 +1,6 @@
 //! `swarmctl volume inspect`: shows the details of volumes.
 
-use swarm_proto::v1::{GetVolumeRequest, ListNodesRequest};
-use swarm_types::node::Node;
+use swarm_proto::v1::GetVolumeRequest;
 
 use super::Known;
 use crate::client::Client;
@@ -23,21 +22,23 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let mut found = Found::new("volume");
     let pretty = args.flags.is_pretty(args.pretty);
-    let entries = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
-    let nodes = entries.into_iter().filter_map(|entry| entry.node).map(Node::try_from);
-    let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    let nodes = super::nodes(client).await?;
     for name in &args.volumes {
         let request = GetVolumeRequest { reference: name.clone() };
         let answer = client.control().get_volume(request).await.map_err(Failure::from);
         let Some(answer) = found.note(name, answer)? else { continue };
         let known = Known::try_from(answer.into_inner().entry.unwrap_or_default())?;
         match pretty {
-            true => found.sheet(output::pretty::volume(
-                &known.volume,
-                &known.nodes,
-                &known.copies(&nodes),
-                &known.services,
-            )),
+            true => {
+                let sheet = output::pretty::volume(
+                    &known.volume,
+                    &known.nodes,
+                    &known.copies(&nodes),
+                    &known.services,
+                );
+                let states = output::pretty::volume_states(&known.volume, &nodes, crate::system::now());
+                found.sheet(format!("{sheet}{states}"));
+            }
             false => found.object(swarm_gateway_model::volume(&known.volume, &nodes)),
         }
     }

@@ -4,6 +4,7 @@ use serde_json::json;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::volume::{LIST, Listed, VolumeFilter};
 use swarm_types::id::NodeId;
+use swarm_types::node::Node;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::LOCAL;
 
@@ -31,6 +32,7 @@ const COLUMNS: &[Column] = &[
     Column { field: "Name", header: "VOLUME NAME" },
     Column { field: "Nodes", header: "NODES" },
     Column { field: "Services", header: "SERVICES" },
+    Column { field: "Standby", header: "STANDBY" },
     Column { field: "Labels", header: "" },
     Column { field: "Scope", header: "" },
     // The id for `--quiet`: volumes are identified by their names.
@@ -51,7 +53,11 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let mut warnings = Vec::new();
     let listing = match args.size {
         true => on_nodes(&node::ask(client).await?, &volumes, &filter, crate::system::now(), &mut warnings),
-        false => listing(&volumes, &filter),
+        false => {
+            let has_standby = volumes.iter().any(|known| known.volume.standby.is_some());
+            let nodes = if has_standby { Box::pin(super::nodes(client)).await? } else { Vec::new() };
+            listing(&volumes, &filter, &nodes, crate::system::now())
+        }
     };
     output::text(&listing.render(&args.format)?);
     output::warnings(&warnings);
@@ -65,15 +71,19 @@ fn listed<'a>(known: &'a Known, nodes: Vec<(&'a str, &'a str)>) -> Listed<'a> {
     Listed { name: &annotations.name, labels: &annotations.labels, is_used, nodes }
 }
 
-fn listing(volumes: &[Known], filter: &VolumeFilter) -> Listing {
+fn listing(volumes: &[Known], filter: &VolumeFilter, nodes: &[Node], now: Timestamp) -> Listing {
     let fits = |known: &&Known| {
         let nodes = known.volume.nodes.iter().map(NodeId::as_str);
         filter.fits(&listed(known, nodes.zip(known.nodes.iter().map(String::as_str)).collect()))
     };
-    Listing { columns: COLUMNS, rows: volumes.iter().filter(fits).map(row).collect() }
+    Listing {
+        columns: COLUMNS,
+        rows: volumes.iter().filter(fits).map(|known| row(known, nodes, now)).collect(),
+    }
 }
 
-fn row(known: &Known) -> Row {
+fn row(known: &Known, nodes: &[Node], now: Timestamp) -> Row {
+    let standby = output::pretty::standby_copy(&known.volume, nodes, now);
     let spec = &known.volume.spec;
     let labels: Vec<_> = spec.annotations.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
     let nodes = if spec.is_shared() { "(shared)".to_owned() } else { known.nodes().join(",") };
@@ -83,6 +93,7 @@ fn row(known: &Known) -> Row {
         json!(name),
         json!(nodes),
         json!(known.services.join(",")),
+        json!(standby),
         json!(labels.join(",")),
         json!("swarm"),
         json!(name),
@@ -137,6 +148,7 @@ mod tests {
         let known = |name: &str, services: &[&str], nodes: &[&str]| {
             let mut volume = Volume::default();
             volume.spec.annotations.name = name.into();
+            volume.spec.standby = u32::from(name == "data");
             if name == "shared" {
                 volume.spec.options.insert("type".into(), "nfs".into());
             }
@@ -161,16 +173,22 @@ mod tests {
     #[test]
     fn volumes_and_where_their_data_is() {
         expect![[r#"
-            DRIVER    VOLUME NAME   NODES      SERVICES
-            local     data          w1,m1      db
+            DRIVER    VOLUME NAME   NODES      SERVICES   STANDBY
+            local     data          w1,m1      db         none
             local     old
             local     shared        (shared)   web
         "#]]
-        .assert_eq(&listing(&volumes(), &filter("")).render(&Format::default()).unwrap());
+        .assert_eq(
+            &listing(&volumes(), &filter(""), &[], Timestamp::ZERO).render(&Format::default()).unwrap(),
+        );
         let quiet = Format { quiet: true, format: None };
         for (text, names) in [("dangling=true", "old\n"), ("node=m1", "data\n"), ("name=a", "data\nshared\n")]
         {
-            assert_eq!(listing(&volumes(), &filter(text)).render(&quiet).unwrap(), names, "{text}");
+            assert_eq!(
+                listing(&volumes(), &filter(text), &[], Timestamp::ZERO).render(&quiet).unwrap(),
+                names,
+                "{text}"
+            );
         }
     }
 

@@ -1,7 +1,9 @@
 //! `swarmctl volume …`: manages the volumes of the cluster.
 
-mod backup;
+pub(super) mod backup;
 mod create;
+mod extend_leases;
+mod history;
 mod inspect;
 mod ls;
 mod r#move;
@@ -10,20 +12,22 @@ mod prune;
 mod restore;
 mod rm;
 mod schedule;
+mod snapshot;
 pub(crate) mod unchosen;
 mod update;
 mod r#use;
 
 use clap::Subcommand;
 use swarm_proto::convert::Malformed;
-use swarm_proto::v1::{ListVolumesRequest, VolumeEntry};
+use swarm_proto::v1::{ListNodesRequest, ListVolumesRequest, VolumeEntry};
 use swarm_types::id::NodeId;
-use swarm_types::node::Node;
+use swarm_types::node::{Node, Role};
 use swarm_types::volume::{Volume, VolumeCopy};
+use swarm_types::volume_snapshot::LEVEL;
 
 use crate::client::Client;
 use crate::endpoint::Globals;
-use crate::error::Outcome;
+use crate::error::{Failure, Outcome};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
@@ -31,6 +35,10 @@ pub(crate) enum VolumeCommand {
     Backup(backup::Args),
     /// Define a volume; a node creates it when a task needs it
     Create(create::Args),
+    /// Keep tasks with standby copies running while the managers are away as planned
+    ExtendLeases(extend_leases::Args),
+    /// List the snapshots and backups of a volume
+    History(history::Args),
     /// Show the details of volumes
     Inspect(inspect::Args),
     /// List volumes
@@ -40,12 +48,14 @@ pub(crate) enum VolumeCommand {
     Move(r#move::Args),
     /// Remove unused volumes
     Prune(prune::Args),
-    /// Restore a volume from a backup, in place or as a new volume
+    /// Restore a volume from a snapshot or a backup, in place or as a new volume
     Restore(restore::Args),
     /// Remove volumes with their data on every node
     #[command(visible_alias = "remove")]
     Rm(rm::Args),
-    /// Change the backup settings of volumes
+    /// Take snapshots of volumes, all at one time, or remove one
+    Snapshot(snapshot::Args),
+    /// Change the settings for backups, snapshots and the standby copy of volumes
     Update(update::Args),
     /// Let tasks continue with an older copy of a volume, or with an empty one
     Use(r#use::Args),
@@ -56,13 +66,16 @@ pub(crate) async fn run(command: VolumeCommand, globals: &Globals) -> Outcome {
     match command {
         VolumeCommand::Backup(args) => backup::run(args, &client).await,
         VolumeCommand::Create(args) => create::run(args, &client).await,
+        VolumeCommand::ExtendLeases(args) => extend_leases::run(&args, &client).await,
+        VolumeCommand::History(args) => Box::pin(history::run(&args, &client)).await,
         VolumeCommand::Inspect(args) => inspect::run(args, &client).await,
         VolumeCommand::Ls(args) => ls::run(args, &client).await,
         VolumeCommand::Move(args) => r#move::run(args, &client).await,
         VolumeCommand::Prune(args) => prune::run(args, &client).await,
         VolumeCommand::Restore(args) => restore::run(args, &client).await,
         VolumeCommand::Rm(args) => rm::run(args, &client).await,
-        VolumeCommand::Update(args) => update::run(args, &client).await,
+        VolumeCommand::Snapshot(args) => Box::pin(snapshot::run(args, &client)).await,
+        VolumeCommand::Update(args) => Box::pin(update::run(&args, &client)).await,
         VolumeCommand::Use(args) => r#use::run(args, &client).await,
     }
 }
@@ -112,6 +125,34 @@ impl Known {
     }
 }
 
+async fn nodes(client: &Client) -> Outcome<Vec<Node>> {
+    let entries = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes = entries.into_iter().filter_map(|entry| entry.node).map(Node::try_from);
+    Ok(nodes.collect::<Result<Vec<_>, _>>()?)
+}
+
+/// Fails if a manager is of a release without snapshots and standby copies: it would drop their settings.
+pub(super) async fn check_managers(client: &Client) -> Outcome {
+    refuse_older(&nodes(client).await?)
+}
+
+fn refuse_older(nodes: &[Node]) -> Outcome {
+    // A manager that has not registered yet has no description.
+    let is_older = |node: &&Node| {
+        node.role == Role::Manager
+            && !node.description.engine_version.is_empty()
+            && node.description.container_level < LEVEL
+    };
+    match nodes.iter().find(is_older) {
+        None => Ok(()),
+        Some(node) => Err(Failure::Refused(format!(
+            "manager {} runs swarmd {}, which has no snapshots and standby copies of volumes: upgrade all managers first",
+            node.display_name(),
+            node.description.engine_version
+        ))),
+    }
+}
+
 async fn list(client: &Client) -> Outcome<Vec<Known>> {
     let entries = client.control().list_volumes(ListVolumesRequest {}).await?.into_inner().volumes;
     let mut all = entries.into_iter().map(Known::try_from).collect::<Result<Vec<_>, _>>()?;
@@ -125,4 +166,23 @@ pub(crate) async fn newest_on(client: &Client, node: &NodeId) -> Outcome<Vec<(St
     let volumes =
         list(client).await?.into_iter().filter(|known| is_there(known) && !known.services.is_empty());
     Ok(volumes.map(|known| (known.volume.spec.annotations.name, known.services)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_older_manager_prevents_snapshots() {
+        let node = |role: Role, level: u32| {
+            let mut node = swarm_types::testing::node("a");
+            node.role = role;
+            node.description.engine_version = "0.2.0".into();
+            node.description.container_level = level;
+            node
+        };
+        assert!(refuse_older(&[node(Role::Manager, LEVEL), node(Role::Worker, LEVEL - 1)]).is_ok());
+        let refused = refuse_older(&[node(Role::Manager, LEVEL - 1)]).unwrap_err().to_string();
+        assert!(refused.starts_with("manager a runs swarmd 0.2.0"), "{refused}");
+    }
 }

@@ -50,20 +50,33 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let format = StepFormat::of_progress(&args.format);
         return dry_run::run(client, vec![Command::MoveVolume(request)], &format).await;
     }
-    let mut report = Report { args: &args, last: None };
-    let mut ended = follow(client, &request, &mut report).await;
-    if let Err(status) = &ended
-        && report.last.is_some()
-        && is_lost(status)
-    {
-        ended = find_again(client, &request, &mut report).await?;
-    }
-    output::progress("");
-    ended?;
+    complete(&args, &request, client).await?;
     if args.format != "json" {
         output::line(&args.volume);
     }
     Ok(())
+}
+
+/// Moves the data of a volume into the pool of the node that has it.
+pub(super) async fn into_pool(client: &Client, volume: &str, node: &str) -> Outcome {
+    let request = MoveVolumeRequest { reference: volume.to_owned(), to_node: node.to_owned() };
+    let (format, volume) = ("text".to_owned(), volume.to_owned());
+    let args = Args { to: None, format, quiet: false, dry_run: false, volume, node: None };
+    complete(&args, &request, client).await
+}
+
+/// Begins a move, and prints its steps until it has ended.
+async fn complete(args: &Args, request: &MoveVolumeRequest, client: &Client) -> Outcome {
+    let mut report = Report { args, last: None };
+    let mut ended = follow(client, request, &mut report).await;
+    if let Err(status) = &ended
+        && report.last.is_some()
+        && is_lost(status)
+    {
+        ended = find_again(client, request, &mut report).await?;
+    }
+    output::progress("");
+    Ok(ended?)
 }
 
 /// True if the connection broke, or the manager no longer leads.
@@ -104,7 +117,9 @@ async fn find_again(
             }
         }
         let to = report.last.as_ref().map(|last| last.to.clone()).unwrap_or_default();
-        if known.nodes().first() == Some(&to) {
+        // After a move into the pool of the same node, the node does not show whether it has succeeded.
+        let is_other = report.last.as_ref().is_some_and(|last| last.from != last.to);
+        if is_other && known.nodes().first() == Some(&to) {
             let last = report.last.clone().unwrap_or_default();
             report.print(&MoveVolumeProgress { step: Step::Done.into(), stopped_ms: 0, ..last });
             return Ok(Ok(()));
@@ -162,6 +177,7 @@ fn as_json(progress: &MoveVolumeProgress, name: &str) -> String {
 fn describe(progress: &MoveVolumeProgress, name: &str) -> String {
     let MoveVolumeProgress { from, to, stopped_ms, .. } = progress;
     match progress.step() {
+        Step::Copying if from == to => format!("{name}: copying into the pool of {to}"),
         Step::Copying => format!("{name}: copying from {from} to {to}"),
         Step::CopyingChanges => format!("{name}: copying what has changed meanwhile"),
         Step::Stopping => format!("{name}: stopping the tasks that use it on {from}"),
@@ -189,6 +205,8 @@ mod tests {
         let text = |step, stopped_ms| describe(&at(step, stopped_ms), "db");
         assert_eq!(text(Step::Stopping, 0), "db: stopping the tasks that use it on w1");
         assert_eq!(text(Step::Copying, 0), "db: copying from w1 to w2");
+        let in_place = MoveVolumeProgress { to: "w1".into(), ..at(Step::Copying, 0) };
+        assert_eq!(describe(&in_place, "db"), "db: copying into the pool of w1");
         assert_eq!(
             text(Step::Done, 2345),
             "db: its data and its tasks are on w2; they were stopped for 2.3 s"

@@ -1,4 +1,4 @@
-//! `swarmctl volume restore`: brings a backup of a volume back.
+//! `swarmctl volume restore`: brings a snapshot or a backup of a volume back.
 
 use clap::builder::NonEmptyStringValueParser;
 use swarm_proto::v1::{GetVolumeRequest, ListVolumeBackupsRequest, RestoreVolumeRequest, VolumeBackup};
@@ -10,22 +10,22 @@ use crate::client::Client;
 use crate::command::dry_run::{self, Command, StepFormat};
 use crate::command::network::confirm::confirmed;
 use crate::error::{Failure, Outcome};
-use crate::flags::since;
+use crate::flags::{since, time_of_day};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
              \x20 swarmctl volume restore db-data                                 the newest backup\n\
-             \x20 swarmctl volume restore --at 2026-12-23T03:00:00Z db-data       the last one before that time\n\
+             \x20 swarmctl volume restore --at 14:02 db-data                      the last snapshot or backup until then\n\
              \x20 swarmctl volume restore --as db-copy db-data                    beside the volume\n\
              \n\
              The tasks that use the volume stop, and start with the restored data. If anything fails before it is there, they\n\
              continue with the data that they had. What it replaces stays on the node for 7 days, and there must be room for both.\n\
-             `swarmctl backup ls --volumes` lists the backups.")]
+             `swarmctl volume history` lists the snapshots and backups.")]
 pub(crate) struct Args {
-    /// Last backup that is not later than this time, such as 2026-12-23T03:00:00Z or 24h (ago)
+    /// Last snapshot or backup that is not later than this time, such as 14:02 (local), 2026-12-23T03:00:00Z or 24h (ago)
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// Backup with this id, or its beginning; or the volume that has what an earlier restore replaced
+    /// Snapshot or backup with this id, or its beginning; or the volume that has what an earlier restore replaced
     #[arg(long, value_name = "ID", conflicts_with = "at", value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
     /// Newest backup of another cluster that uses the same backup target, by the beginning of its id
@@ -50,8 +50,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let until = args.at.as_deref().map(|text| since::parse(text, crate::system::now()));
-    let until = until.transpose().map_err(Failure::Usage)?.unwrap_or(Timestamp::ZERO);
+    let until = args.at.as_deref().map(time).transpose().map_err(Failure::Usage)?.unwrap_or(Timestamp::ZERO);
     let node = match &args.node {
         Some(node) => client.node_reference(node).await?,
         None => String::new(),
@@ -63,7 +62,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     };
     if args.new_name.is_none() && !args.force && !args.dry_run && exists(client, volume).await? {
         let question = format!(
-            "WARNING! This will replace the data of volume {volume} with its backup, and stop the tasks that use it meanwhile. What is there now \
+            "WARNING! This will replace the data of volume {volume} with an earlier state, and stop the tasks that use it meanwhile. What is there now \
              stays for 7 days."
         );
         if !confirmed(&question)? {
@@ -76,7 +75,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         until_ms: until.0,
         new_name: args.new_name.unwrap_or_default(),
         node,
-        snapshots: false,
+        snapshots: args.cluster.is_none(),
     };
     if args.dry_run {
         let format = StepFormat::of_progress(&args.shown.format);
@@ -88,6 +87,15 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             "the manager went away before volume {volume} was restored, and its data is as before: try it again"
         ))),
         _ => Ok(()),
+    }
+}
+
+/// Parses the value of `--at`.
+fn time(text: &str) -> Result<Timestamp, String> {
+    let now = crate::system::now();
+    match time_of_day::parse(text) {
+        Some(second) => time_of_day::last(second, &crate::system::time_zone()?, now),
+        None => since::parse(text, now),
     }
 }
 

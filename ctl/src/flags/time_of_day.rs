@@ -1,0 +1,76 @@
+//! Times of day, such as `14:02`, as the user's clock shows them.
+
+use swarm_types::time::Timestamp;
+use swarm_types::time_zone::TimeZone;
+
+/// Returns the second of the day for `14:02` or `14:02:30`; none for any other text.
+pub(crate) fn parse(text: &str) -> Option<u64> {
+    let number = |part: &str, end: u64| {
+        let is_short = part.len() <= 2 && part.bytes().all(|byte| byte.is_ascii_digit());
+        part.parse::<u64>().ok().filter(|number| is_short && *number < end)
+    };
+    let (hour, minute, second) = match *text.trim().split(':').collect::<Vec<_>>() {
+        [hour, minute] => (hour, minute, "0"),
+        [hour, minute, second] => (hour, minute, second),
+        _ => return None,
+    };
+    Some(number(hour, 24)? * 3600 + number(minute, 60)? * 60 + number(second, 60)?)
+}
+
+/// Returns the end of the last such second, so that a time which a list shows without milliseconds is not later.
+pub(crate) fn last(second_of_day: u64, zone: &TimeZone, now: Timestamp) -> Result<Timestamp, String> {
+    let start = zone.last_shown(second_of_day, now);
+    let missing =
+        || "the clock has not shown this time lately: add the date, as in 2026-01-02T15:04:05Z".to_owned();
+    start.map(|start| Timestamp(start.0 + 999)).ok_or_else(missing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::since;
+
+    #[test]
+    fn only_hours_minutes_and_seconds_are_read() {
+        assert_eq!(["14:02", "9:05:07", "23:59:59"].map(parse), [Some(50_520), Some(32_707), Some(86_399)]);
+        for text in
+            ["", "14", "24:00", "1:60", "1:2:60", "1:2:3:4", "+1:02", "14:", "24h", "2026-01-02T15:04"]
+        {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_last_such_time_is_meant() {
+        let berlin = TimeZone::parse("Europe/Berlin").unwrap();
+        for (text, now, expected) in [
+            ("14:02", "2026-12-26T13:02:00Z", "2026-12-26T13:02:00.999Z"),
+            ("14:02", "2026-12-26T13:01:59Z", "2026-12-25T13:02:00.999Z"),
+            ("00:10", "2026-12-26T23:30:00Z", "2026-12-26T23:10:00.999Z"),
+            // The clocks skip from 02:00 to 03:00.
+            ("02:30", "2026-03-29T10:00:00Z", "2026-03-28T01:30:00.999Z"),
+            ("01:30", "2026-03-29T10:00:00Z", "2026-03-29T00:30:00.999Z"),
+            // They return from 03:00 to 02:00.
+            ("02:30", "2026-10-25T01:10:00Z", "2026-10-25T00:30:00.999Z"),
+            ("02:30", "2026-10-25T10:00:00Z", "2026-10-25T01:30:00.999Z"),
+        ] {
+            let now = since::parse(now, Timestamp::ZERO).unwrap();
+            assert_eq!(
+                last(parse(text).unwrap(), &berlin, now).unwrap().to_string(),
+                expected,
+                "{text} at {now}"
+            );
+        }
+    }
+
+    #[test]
+    fn every_second_of_the_last_day_is_found_again() {
+        let now = Timestamp(1_700_000_000_000);
+        for back in (0..86_400_u64).step_by(997) {
+            let second = (now.0 / 1000 - back) % 86_400;
+            let text = format!("{:02}:{:02}:{:02}", second / 3600, second / 60 % 60, second % 60);
+            let found = last(parse(&text).unwrap(), &TimeZone::default(), now);
+            assert_eq!(found, Ok(Timestamp(now.0 - back * 1000 + 999)), "{text}");
+        }
+    }
+}
