@@ -53,4 +53,5 @@ mod steady_load;
 mod task_access;
 mod tutorial;
 mod upgrade;
+mod volume_snapshots;
 mod volumes;

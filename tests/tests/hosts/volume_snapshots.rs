@@ -1,0 +1,146 @@
+//! Snapshots of volumes: the standby copy after a power loss, and the rollback of a release with its data.
+
+use std::time::{Duration, Instant};
+
+use swarm_tests::hosts::{Hosts, TaskRow, poll, until};
+
+/// Appends the time five times a second, and rewrites a part of a larger file. `found` has the log as it was at its start.
+const WRITER: &str = "touch /data/log; cat /data/log > /data/found; echo > /tmp/ready; while true; do date +%s >> /data/log; \
+                      dd if=/dev/urandom of=/data/pages bs=8k count=8 seek=$((RANDOM % 1000)) conv=notrunc 2>/dev/null; \
+                      sleep 0.2; done";
+
+const SHOP: &str = "
+x-task: &task
+  image: demo:1
+  command: [sleep, '1000']
+  volumes: [data:/data]
+  stop_signal: SIGKILL
+  deploy: {update_config: {monitor: 100ms}, rollback_config: {monitor: 100ms}}
+services:
+  db: *task
+  web:
+    <<: *task
+    environment: {RELEASE: NUMBER}
+    x-pre_deploy: {command: [sh, -c, 'STEP']}
+volumes: {data: {x-snapshots: true}}
+";
+
+/// Returns the last complete time in a log of [`WRITER`], in seconds.
+fn last_time(log: &str) -> u64 {
+    log.lines().filter_map(|line| line.parse().ok()).max().unwrap_or_else(|| panic!("no time in {log:?}"))
+}
+
+/// Returns the first word after `before`.
+fn word_after<'a>(text: &'a str, before: &str) -> &'a str {
+    let (_, rest) = text.split_once(before).unwrap_or_else(|| panic!("no `{before}` in:\n{text}"));
+    rest.split_whitespace().next().unwrap()
+}
+
+/// Returns the line that begins with `key`.
+fn line_of<'a>(text: &'a str, key: &str) -> &'a str {
+    text.lines().find(|line| line.starts_with(key)).unwrap_or_else(|| panic!("no `{key}` in:\n{text}"))
+}
+
+#[test]
+fn a_task_continues_with_the_standby_copy_after_a_power_loss() {
+    let mut h = Hosts::up(1, 2);
+    h.expect_log(&["node is down"]);
+    let created = h.ctl("m1", "volume create --standby 1 db");
+    assert!(created.code == 0 && created.err.contains("stop when the managers are lost"), "{created}");
+    let flags =
+        "--network none --stop-signal SIGKILL --constraint node.role==worker --mount source=db,target=/data";
+    h.ok("m1", &format!("service create -d --name db {flags} demo:1 sh -c '{WRITER}'"));
+    let first = h.until_running("m1", "db", 1).remove(0);
+    let (holder, other) = if first.node == "w1" { ("w1", "w2") } else { ("w2", "w1") };
+    let log = || h.ctl("m1", &format!("exec {} cat /data/log", first.id)).out;
+    // Longer than a copy may be old, so that the first copy alone would lack too much.
+    until("the task has written for 12 s", || {
+        let times: Vec<u64> = log().lines().filter_map(|line| line.parse().ok()).collect();
+        times.first().zip(times.last()).is_some_and(|(first, last)| *last >= first + 12)
+    });
+    let sheet = || h.ok("m1", "volume inspect --pretty db");
+    assert_eq!(h.rows("m1", "volume ls")[0]["Standby"], format!("{other}, at most 10s"), "{}", sheet());
+
+    h.cluster.kill(holder).unwrap();
+    let mut next: Option<TaskRow> = None;
+    let answers = poll(Duration::from_secs(15), || {
+        next = h.running("m1", "db").into_iter().find(|task| task.node == other);
+        next.as_ref().is_some_and(|task| h.ctl("m1", &format!("exec {} cat /tmp/ready", task.id)).code == 0)
+    });
+    assert!(answers, "no task on {other} after 15 s: {:?}\n{}", h.tasks("m1", "db"), sheet());
+    let next = next.unwrap();
+    assert!(next.error.contains("standby copy of volume db"), "{next:?}");
+    let found = || h.ok("m1", &format!("exec {} cat /data/found", next.id));
+    let copied = found();
+    assert!(sheet().contains(&format!("on {holder}, which has not returned")), "{}", sheet());
+
+    h.cluster.start(holder).unwrap();
+    until("the newer data is set aside", || !sheet().contains("has not returned"));
+    let shown = sheet();
+    let kept = word_after(line_of(&shown, " Newer data:"), "volume ");
+    let written = h.ok(holder, &format!("run --rm --network none -v {kept}:/old demo:1 cat /old/log"));
+    assert!(written.starts_with(&copied), "the copy is an earlier state:\n{copied}\nof\n{written}");
+    let lost = last_time(&written) - last_time(&copied);
+    let named = word_after(line_of(&shown, "Failover:"), "at most ");
+    let named: u64 = named.trim_end_matches('s').parse().unwrap();
+    // The log has whole seconds.
+    assert!(lost <= 10 && lost <= named + 1, "{lost} s are lost:\n{shown}");
+    assert_eq!((h.running("m1", "db")[0].id.as_str(), found()), (next.id.as_str(), copied));
+    h.ok("m1", "service rm db");
+    h.until_no_containers();
+    h.end();
+}
+
+#[test]
+fn a_release_that_destroys_data_is_rolled_back_with_it() {
+    let h = Hosts::patient(1, 0);
+    let file = h.scratch().join("compose.yaml");
+    let deploy = |release: &str, step: &str| {
+        std::fs::write(&file, SHOP.replace("NUMBER", release).replace("STEP", step)).unwrap();
+        h.ctl("m1", &format!("stack deploy -c {} shop", file.display()))
+    };
+    let write = |row: &str| h.ok("m1", &format!("exec shop_db.1 sh -c 'echo {row} >> /data/rows'"));
+    let rows = |volume: &str| {
+        h.ok("m1", &format!("run --rm --network none -v {volume}:/data demo:1 cat /data/rows"))
+    };
+
+    let output = deploy("one", "true");
+    assert_eq!(output.code, 0, "{output}");
+    write("a");
+    let snapshot = h.ok("m1", "volume snapshot shop_data").trim().to_owned();
+    write("b");
+    let output = deploy("two", "echo dropped > /data/rows");
+    assert_eq!(output.code, 0, "{output}");
+    write("c");
+
+    let refused = h.ctl("m1", "stack rollback --data shop");
+    assert!(
+        refused.code == 1 && refused.err.contains("written on m1 since") && refused.err.contains("--yes"),
+        "{refused}"
+    );
+    assert_eq!(rows("shop_data"), "dropped\nc\n");
+    let began = Instant::now();
+    let output = h.ctl("m1", "stack rollback -d --data --yes shop");
+    assert_eq!(output.code, 0, "{output}");
+    let is_back = poll(Duration::from_secs(10).saturating_sub(began.elapsed()), || {
+        h.ctl("m1", "exec shop_web.1 sh -c 'echo $RELEASE; cat /data/rows'").out == "one\na\nb\n"
+    });
+    assert!(is_back, "not back after {:?}: {:?}\n{output}", began.elapsed(), h.tasks("m1", "shop_web"));
+    h.until_running("m1", "shop_db", 1);
+
+    let replaced = word_after(&output.err, "--id ");
+    h.ok("m1", &format!("volume restore --id {replaced} --as newer shop_data"));
+    assert_eq!(rows("newer"), "dropped\nc\n");
+    let history = h.rows("m1", "volume history shop_data");
+    let entry =
+        |id: &str| history.iter().find(|row| row["ID"] == id).unwrap_or_else(|| panic!("{id}: {history:?}"));
+    assert_eq!(entry(replaced)["Kind"], "replaced");
+    let taken_at = entry(&snapshot)["TakenAt"].as_str().unwrap();
+    let output = h.ctl("m1", &format!("volume restore --force --at {taken_at} shop_data"));
+    assert!(output.code == 0 && output.err.contains(&format!("(snapshot {snapshot})")), "{output}");
+    assert_eq!(rows("shop_data"), "a\n");
+    h.ok("m1", &format!("volume snapshot --rm {snapshot} shop_data"));
+    assert!(!h.ok("m1", "volume history -q shop_data").contains(&snapshot));
+    h.ok("m1", "stack rm shop");
+    h.end();
+}
