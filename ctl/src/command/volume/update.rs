@@ -78,9 +78,10 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
 }
 
 async fn update(args: &Args, reference: &str, client: &Client) -> Outcome {
+    let mut warnings = Vec::new();
     if let Some(request) = args.request(reference, true) {
         let preview = client.control().update_volume(request).await?.into_inner();
-        let warnings = consequences(args, reference, preview);
+        warnings = consequences(args, reference, preview);
         output::warnings(&warnings);
         let prompts = !warnings.is_empty() && !args.yes && std::io::stdin().is_terminal();
         if prompts && !confirmed(&format!("This will change volume {reference}."))? {
@@ -92,7 +93,10 @@ async fn update(args: &Args, reference: &str, client: &Client) -> Outcome {
         super::schedule::warn(client, reference, &args.backup).await;
     }
     let Some(request) = args.request(reference, false) else { return Ok(()) };
-    let node = client.control().update_volume(request).await?.into_inner().needs_move_on;
+    let answer = client.control().update_volume(request).await?.into_inner();
+    let UpdateVolumeResponse { warnings: mut later, needs_move_on: node } = answer;
+    later.retain(|warning| !warnings.contains(warning));
+    output::warnings(&later);
     if node.is_empty() || !args.turns_on() {
         return Ok(());
     }
