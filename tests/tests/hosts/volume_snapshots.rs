@@ -44,7 +44,7 @@ fn line_of<'a>(text: &'a str, key: &str) -> &'a str {
 #[test]
 fn a_task_continues_with_the_standby_copy_after_a_power_loss() {
     let mut h = Hosts::up(1, 2);
-    h.expect_log(&["node is down"]);
+    h.expect_log(&["node is down", "node is lost: its tasks continue with the standby copy"]);
     let created = h.ctl("m1", "volume create --standby 1 db");
     assert!(created.code == 0 && created.err.contains("stop when the managers are lost"), "{created}");
     let flags =
