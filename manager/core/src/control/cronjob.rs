@@ -15,7 +15,7 @@ use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::time_zone::TimeZone;
 
 use super::all_managers_know;
-use crate::store::{Draft, View};
+use crate::store::{Change, Draft, Object, View};
 
 /// Returns the service that runs swarm-cronjob.
 fn program(view: &View) -> Option<&Arc<Service>> {
@@ -45,8 +45,19 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) {
     spec.schedule = of_labels(view, spec, &zone).filter(|_| before.is_some() || !is_forced);
 }
 
+/// True if the draft writes or removes a service that runs swarm-cronjob, before or after the change.
+fn changes_program(draft: &Draft) -> bool {
+    let was = |old: &Option<Object>| matches!(old, Some(Object::Service(old)) if is_program(&old.spec));
+    let is = |change: &Change| matches!(change, Change::PutService(new) if is_program(&new.spec));
+    draft.before().iter().any(was) || draft.changes().iter().any(is)
+}
+
 /// Takes over all labelled services if the draft removes swarm-cronjob or scales it to 0, and returns them if it starts it.
 pub(super) fn follow(draft: &mut Draft) {
+    // Most commands end here, so that their time does not grow with the number of services.
+    if !changes_program(draft) {
+        return;
+    }
     let before = program(draft.base()).map(|service| zone_of(&service.spec));
     if before.is_some() == program(draft).is_some() {
         return;
@@ -68,4 +79,33 @@ pub(super) fn follow(draft: &mut Draft) {
 pub(super) fn warning(spec: &ServiceSpec) -> Option<String> {
     let why = read(spec, &TimeZone::default())?.err()?;
     (!has_own_schedule(spec)).then(|| format!("the labels of swarm-cronjob have no effect: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::testing;
+    use swarm_types::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn only_changes_of_swarm_cronjob_cause_a_search_of_all_services() {
+        let service = |name: &str, image: &str, replicas: u64| Service {
+            id: ServiceId::new(name),
+            spec: testing::service(name).image(image).replicas(replicas).build(),
+            ..Service::default()
+        };
+        let cron = |replicas: u64| service("cron", "crazymax/swarm-cronjob:1.14", replicas);
+        let mut first = Draft::new(View::default(), Timestamp(1));
+        first.put_service(cron(1));
+        assert!(changes_program(&first));
+        let is_searched = |change: &dyn Fn(&mut Draft) -> bool| {
+            let mut draft = Draft::new(View::clone(&first), Timestamp(2));
+            assert!(change(&mut draft));
+            changes_program(&draft)
+        };
+        assert!(!is_searched(&|draft| draft.put_service(service("web", "web:1", 1))));
+        assert!(is_searched(&|draft| draft.put_service(cron(0))));
+        assert!(is_searched(&|draft| draft.delete_service(&ServiceId::new("cron"))));
+    }
 }
