@@ -207,8 +207,14 @@ impl Core {
         if matches!(m.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgAppend) {
             self.patience.heard_leader(m.term, self.ticks);
         }
+        // While later entries are under way, followers get the commit index with the next entries or the next commit. A
+        // message for it alone would wake each follower, and its response the leader.
+        let is_before_more =
+            m.get_msg_type() == MessageType::MsgAppendResponse && m.index < self.last_index();
+        self.node.skip_bcast_commit(is_before_more);
         // The only messages that the library still refuses are responses from managers that it does not know (yet).
         let _unknown_peer = self.node.step(m);
+        self.node.skip_bcast_commit(false);
         Ok(())
     }
 

@@ -492,3 +492,28 @@ fn a_restart_continues_from_snapshot_and_log() {
     gap.entries.drain(..15);
     assert!(matches!(Core::new(settings(1, 2), gap), Err(StartError::Gap { .. })));
 }
+
+#[test]
+fn only_the_last_of_overlapping_commits_has_messages_of_its_own() {
+    let mut w = World::new(3, 1);
+    w.propose("first");
+    (0..5).for_each(|_| w.tick());
+    let leader = w.elect();
+    let mut last = 0;
+    for text in ["a", "b", "c"] {
+        last = w.cores.get_mut(&leader).unwrap().propose(vec![Bytes::from(text)]).unwrap()[0].index;
+        w.drain(leader);
+    }
+    let mut without_entries = Vec::new();
+    while !w.queue.is_empty() {
+        let (_, to, envelope) = w.queue.remove(0);
+        let message = parse(&envelope.message).unwrap();
+        if message.get_msg_type() == MessageType::MsgAppend && message.entries.is_empty() {
+            without_entries.push(message.commit);
+        }
+        w.cores.get_mut(&to).unwrap().step(&envelope.message).unwrap();
+        w.drain(to);
+    }
+    assert_eq!(without_entries, [last, last], "one for each follower");
+    assert!(w.cores.values().all(|core| core.applied() == last), "without a heartbeat");
+}
