@@ -39,6 +39,7 @@ use crate::backup::BackupStream;
 use crate::events;
 use crate::images::ProgressStream;
 use crate::logs::{self, LogStream};
+use crate::read_barrier::ReadBarriers;
 use crate::rollout;
 use crate::shared::Shared;
 use crate::volume_backup;
@@ -52,17 +53,18 @@ pub(crate) use service::running;
 #[derive(Clone)]
 pub struct ControlApi {
     shared: Arc<Shared>,
+    barriers: Arc<ReadBarriers>,
 }
 
 impl ControlApi {
     /// Creates the service for a manager.
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        ControlApi { shared }
+        ControlApi { shared, barriers: Arc::default() }
     }
 
     /// Returns the state, including everything that was committed before this call.
     async fn view(&self) -> Result<View, Status> {
-        self.shared.barrier().await?;
+        self.barriers.wait(self.shared.barrier()).await?;
         Ok(self.shared.state.view())
     }
 

@@ -40,6 +40,7 @@ mod node_client;
 pub mod own_backups;
 pub mod peer;
 pub mod raft_api;
+mod read_barrier;
 mod released_nodes;
 mod removed_volumes;
 mod roles;
