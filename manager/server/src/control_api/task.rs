@@ -17,6 +17,9 @@ use crate::logs::Selection;
 use crate::shared::Shared;
 use crate::status::denied;
 
+/// Most tasks in the store for which a list is made in the caller's thread.
+const FEW_TASKS: usize = 128;
+
 /// Returns a task with its transient state, as users see it.
 pub(super) fn shown(shared: &Shared, task: &Arc<Task>) -> v1::Task {
     match shared.passing.overlay(task) {
@@ -25,12 +28,17 @@ pub(super) fn shown(shared: &Shared, task: &Arc<Task>) -> v1::Task {
     }
 }
 
-/// Lists tasks on a thread of its own: heartbeats and messages between managers must not wait for a long list.
+/// Lists tasks, many of them on a thread of its own: heartbeats and messages between managers must not wait for a long list.
 pub(super) async fn list(
     shared: &Arc<Shared>,
     view: View,
     request: v1::ListTasksRequest,
 ) -> Result<v1::ListTasksResponse, Status> {
+    // Each reference of a request adds its tasks, also a repeated one.
+    let lists = (request.services.len() + request.nodes.len()).max(1);
+    if view.task_count().max(1).saturating_mul(lists) <= FEW_TASKS {
+        return listed(shared, &view, &request);
+    }
     let shared = Arc::clone(shared);
     let listing = tokio::task::spawn_blocking(move || listed(&shared, &view, &request));
     listing.await.map_err(|e| Status::internal(format!("list tasks: {e}")))?
