@@ -159,21 +159,17 @@ struct Surroundings {
 }
 
 impl Surroundings {
-    /// Reads the networks of this node and, if `of_cluster`, the objects of the cluster. The calls run at the same time,
-    /// because each waits for the leader.
+    /// Reads the networks of this node and, if `of_cluster`, the networks and services of the cluster. The calls run at the
+    /// same time, because each waits for the leader.
     async fn read(daemon: &Daemon, of_cluster: bool) -> Outcome<Surroundings> {
         let own = super::network::of_node(daemon);
         if !of_cluster {
             return Ok(Surroundings { nodes: Vec::new(), services: Vec::new(), networks: own.await? });
         }
-        let nodes = async {
-            let listed = daemon.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
-            read(listed.into_iter().filter_map(|entry| entry.node).collect())
-        };
         let (stored, services) = (super::network::stored(daemon), super::service::stored(daemon));
-        let (mut networks, stored, nodes, services) = tokio::try_join!(own, stored, nodes, services)?;
+        let (mut networks, stored, services) = tokio::try_join!(own, stored, services)?;
         networks.extend(stored);
-        Ok(Surroundings { nodes, services, networks })
+        Ok(Surroundings { nodes: Vec::new(), services, networks })
     }
 
     fn around<'a>(&'a self, found: &'a Found) -> TaskContainer<'a> {
@@ -188,6 +184,15 @@ impl Surroundings {
     }
 }
 
+/// Returns the nodes of the cluster if `is_needed`, else none.
+async fn nodes(daemon: &Daemon, is_needed: bool) -> Outcome<Vec<Node>> {
+    if !is_needed {
+        return Ok(Vec::new());
+    }
+    let listed = daemon.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
+    read(listed.into_iter().filter_map(|entry| entry.node).collect())
+}
+
 pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let filters = call.filters()?;
     let limit = match call.text("limit") {
@@ -196,8 +201,12 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     };
     let is_manager = daemon.info().await?.is_manager;
     let around = Surroundings::read(daemon, is_manager);
-    let (all, around, known) = tokio::join!(all(daemon, is_manager), around, own_images(daemon));
-    let (all, around) = (all?, around?);
+    // The entries of a list have nothing of their nodes.
+    let nodes = nodes(daemon, is_manager && filters.has("node"));
+    let (all, around, nodes, known) =
+        tokio::join!(all(daemon, is_manager), around, nodes, own_images(daemon));
+    let (all, mut around) = (all?, around?);
+    around.nodes = nodes?;
     // Without the images, only their ids and their parts of the commands lack.
     let known = if filters.has("ancestor") { known? } else { known.unwrap_or_default() };
     let images = images(daemon, &filters, &all, &known).await?;
@@ -325,7 +334,10 @@ pub(super) async fn shown(daemon: &Daemon, found: &Found) -> Outcome<Value> {
     // A container that a user started needs nothing of the managers, unless it is on a network of the cluster.
     let of_cluster =
         found.standalone.is_none() || found.task.spec.networks.iter().any(|place| !is_of_node(place.network));
-    let around = Surroundings::read(daemon, info.is_manager && of_cluster).await?;
+    let of_cluster = info.is_manager && of_cluster;
+    let (mut around, nodes) =
+        tokio::try_join!(Surroundings::read(daemon, of_cluster), nodes(daemon, of_cluster))?;
+    around.nodes = nodes;
     let mut shown = around.around(found).inspect();
     if let Some(image) = image_of(daemon, found).await {
         let id = image.image.map(|image| image.id).unwrap_or_default();
