@@ -50,22 +50,23 @@ pub fn spec(spec: &ServiceSpec) -> Value {
 
 /// Returns a service's spec with the values that have an effect.
 pub(crate) fn effective(spec: &ServiceSpec) -> Value {
-    json!({
-        "Name": spec.annotations.name,
-        "Labels": labels(&spec.annotations.labels),
-        "TaskTemplate": template(&spec.task),
-        "Mode": match spec.mode {
-            Mode::Replicated { replicas } => json!({"Replicated": {"Replicas": replicas}}),
-            Mode::Global => json!({"Global": {}}),
-            Mode::ReplicatedJob { completions, concurrent } => {
-                json!({"ReplicatedJob": {"MaxConcurrent": concurrent, "TotalCompletions": completions}})
-            }
-            Mode::GlobalJob => json!({"GlobalJob": {}}),
-        },
-        "UpdateConfig": update(&spec.update),
-        "RollbackConfig": update(spec.rollback_policy()),
-        "EndpointSpec": endpoint::spec(&spec.endpoint),
-    })
+    let mode = match spec.mode {
+        Mode::Replicated { replicas } => json!({"Replicated": {"Replicas": replicas}}),
+        Mode::Global => json!({"Global": {}}),
+        Mode::ReplicatedJob { completions, concurrent } => {
+            json!({"ReplicatedJob": {"MaxConcurrent": concurrent, "TotalCompletions": completions}})
+        }
+        Mode::GlobalJob => json!({"GlobalJob": {}}),
+    };
+    object([
+        ("Name", spec.annotations.name.as_str().into()),
+        ("Labels", labels(&spec.annotations.labels)),
+        ("TaskTemplate", template(&spec.task)),
+        ("Mode", mode),
+        ("UpdateConfig", update(&spec.update)),
+        ("RollbackConfig", update(spec.rollback_policy())),
+        ("EndpointSpec", endpoint::spec(&spec.endpoint)),
+    ])
 }
 
 /// Returns a task. `unfit`: why nodes do not fit a task that waits for one. `networks`: the task's networks, as far as
@@ -176,21 +177,22 @@ pub(crate) fn head(id: impl ToString, meta: &Meta) -> Map<String, Value> {
 }
 
 fn template(task: &TaskSpec) -> Value {
-    let mut out = json!({
-        "ContainerSpec": container::spec(&task.container),
-        "Resources": resources(&task.resources, &task.generic),
-        "RestartPolicy": restart(&task.restart),
-        "Placement": {
-            "Constraints": task.placement.constraints.iter().map(Constraint::written).collect::<Vec<_>>(),
-            "Preferences": task.placement.spread.iter()
-                .map(|over| json!({"Spread": {"SpreadDescriptor": over.to_string()}})).collect::<Vec<_>>(),
-            "MaxReplicas": task.placement.max_replicas_per_node,
-            "Platforms": task.placement.platforms.iter()
-                .map(|p| json!({"Architecture": p.architecture, "OS": p.os})).collect::<Vec<_>>(),
-        },
-        "ForceUpdate": task.force_update,
-        "Runtime": "container",
+    let placement = json!({
+        "Constraints": task.placement.constraints.iter().map(Constraint::written).collect::<Vec<_>>(),
+        "Preferences": task.placement.spread.iter()
+            .map(|over| json!({"Spread": {"SpreadDescriptor": over.to_string()}})).collect::<Vec<_>>(),
+        "MaxReplicas": task.placement.max_replicas_per_node,
+        "Platforms": task.placement.platforms.iter()
+            .map(|p| json!({"Architecture": p.architecture, "OS": p.os})).collect::<Vec<_>>(),
     });
+    let mut out = object([
+        ("ContainerSpec", container::spec(&task.container)),
+        ("Resources", resources(&task.resources, &task.generic)),
+        ("RestartPolicy", restart(&task.restart)),
+        ("Placement", placement),
+        ("ForceUpdate", json!(task.force_update)),
+        ("Runtime", "container".into()),
+    ]);
     if let Some(log) = container::log_driver(&task.container) {
         out["LogDriver"] = log;
     }
@@ -206,7 +208,7 @@ fn resources(r: &Requirements, generic: &BTreeMap<String, u64>) -> Value {
     number(&mut limits, "NanoCPUs", r.limits.nano_cpus);
     number(&mut limits, "MemoryBytes", r.limits.memory_bytes);
     number(&mut limits, "Pids", r.limits.pids);
-    json!({"Limits": limits, "Reservations": amounts(r.reservations, generic)})
+    object([("Limits", Value::Object(limits)), ("Reservations", amounts(r.reservations, generic))])
 }
 
 fn amounts(r: Resources, generic: &BTreeMap<String, u64>) -> Value {
@@ -259,6 +261,11 @@ pub fn order(order: UpdateOrder) -> &'static str {
 /// Returns labels as a JSON object.
 pub fn labels(labels: &Labels) -> Value {
     labels.iter().map(|(k, v)| (k.clone(), Value::from(v.clone()))).collect::<Map<_, _>>().into()
+}
+
+/// Returns an object with these fields, in this order. `json!` would copy each value with all that it contains.
+pub(crate) fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
+    Value::Object(fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
 }
 
 pub(crate) fn nanos(d: Duration) -> Value {

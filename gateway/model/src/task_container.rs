@@ -19,7 +19,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::{link_local, mac_address};
 
 use crate::image::{command, volumes};
-use crate::inspect::labels;
+use crate::inspect::{labels, object};
 use crate::mount_point::mounts;
 use crate::network::with_length;
 use crate::node_network::{mac, shown_id};
@@ -80,17 +80,22 @@ impl TaskContainer<'_> {
     pub fn summary(&self, now: Timestamp, image_id: &str, config: &Value) -> Value {
         let task = self.task;
         let spec = &task.spec.container;
-        json!({
-            "Id": self.container.container_id, "Names": [format!("/{}", task.full_name())],
-            "Image": spec.image, "ImageID": image_id, "Command": command(&spec.entrypoint, &spec.args, config),
-            "Created": task.meta.created_at.as_millis() / 1000,
-            "Ports": self.shown_ports(config), "Labels": labels(&self.labels()),
-            "State": self.state(), "Status": self.status(now),
-            "HostConfig": {"NetworkMode": self.network_mode()},
-            "NetworkSettings": {"Networks": self.addresses()},
+        object([
+            ("Id", self.container.container_id.as_str().into()),
+            ("Names", Value::Array(vec![format!("/{}", task.full_name()).into()])),
+            ("Image", spec.image.as_str().into()),
+            ("ImageID", image_id.into()),
+            ("Command", command(&spec.entrypoint, &spec.args, config).into()),
+            ("Created", (task.meta.created_at.as_millis() / 1000).into()),
+            ("Ports", self.shown_ports(config)),
+            ("Labels", self.labels().into_iter().collect()),
+            ("State", self.state().into()),
+            ("Status", self.status(now).into()),
+            ("HostConfig", object([("NetworkMode", self.network_mode().into())])),
+            ("NetworkSettings", object([("Networks", self.addresses())])),
             // Compose 2 finds the volumes of the container here that it replaces.
-            "Mounts": mounts(task, &volumes(config)),
-        })
+            ("Mounts", mounts(task, &volumes(config))),
+        ])
     }
 
     /// Returns the status in Docker's format, such as `Up 5 minutes`.
@@ -402,6 +407,26 @@ mod tests {
             standalone: None,
         };
         assert_eq!(shown.summary(Timestamp(1000 + 50 * 60_000), "", &Value::Null)["Status"], "Up 50 minutes");
+    }
+
+    #[test]
+    fn an_entry_of_a_list_has_its_fields_in_order() {
+        let task = Task { id: "t1".into(), service: "s1".into(), slot: 1, ..Task::default() };
+        let container = ContainerStatus { container_id: "c1".into(), ..ContainerStatus::default() };
+        let shown = TaskContainer {
+            task: &task,
+            container: &container,
+            node: None,
+            service: None,
+            networks: &[],
+            standalone: None,
+        };
+        let expected = json!({
+            "Id": "c1", "Names": [format!("/{}", task.full_name())], "Image": "", "ImageID": "sha256:1", "Command": "",
+            "Created": 0, "Ports": [], "Labels": labels(&shown.labels()), "State": "created", "Status": "Created",
+            "HostConfig": {"NetworkMode": "default"}, "NetworkSettings": {"Networks": {}}, "Mounts": [],
+        });
+        assert_eq!(shown.summary(Timestamp(0), "sha256:1", &Value::Null).to_string(), expected.to_string());
     }
 
     #[test]
