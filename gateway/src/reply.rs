@@ -29,7 +29,12 @@ pub(crate) fn with(status: StatusCode, content_type: &'static str, body: impl In
 }
 
 pub(crate) fn json(value: &Value) -> Reply {
-    with(StatusCode::OK, "application/json", value.to_string())
+    // `to_string` would pass each token through a formatter.
+    with(
+        StatusCode::OK,
+        "application/json",
+        serde_json::to_vec(value).expect("all keys of a value are strings"),
+    )
 }
 
 pub(crate) fn created(value: &Value) -> Reply {
