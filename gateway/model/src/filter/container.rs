@@ -102,6 +102,7 @@ impl ContainerFilter {
         let (filters, container, task) = (&self.filters, &listed.container, listed.container.task);
         let health = container.container.health.as_ref().map_or("none", |health| health.state.as_str());
         let has_exited = || listed.state == "exited" && self.exited.contains(&container.container.exit_code);
+        let needs_labels = filters.has("label") || filters.has("label!");
         self.before.iter().all(|newer| place > *newer)
             && self.since.iter().all(|older| place < *older)
             && filters.begins("id", listed.id)
@@ -116,7 +117,7 @@ impl ContainerFilter {
             && filters.any("ancestor", |wanted| self.has_ancestor(&task.spec.container.image, wanted))
             && filters.any("volume", |wanted| has_volume(container, wanted))
             && self.has_port(container)
-            && filters.labels(&container.labels())
+            && (!needs_labels || filters.labels(&container.labels()))
     }
 
     fn has_ancestor(&self, image: &str, wanted: &str) -> bool {
