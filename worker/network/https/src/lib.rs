@@ -28,6 +28,7 @@ mod connection;
 mod counter;
 mod forward;
 mod head;
+mod idle;
 mod message;
 mod origin;
 mod password;

@@ -1,11 +1,11 @@
 //! Connections of clients: accepts them on the ports of HTTP and HTTPS, with limits for slow and large requests.
 
 use std::convert::Infallible;
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use http::header::{CONNECTION, HeaderValue};
@@ -15,11 +15,10 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use swarm_types::trusted_proxy::{self, Sends};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::debug;
@@ -27,6 +26,7 @@ use tracing::debug;
 use crate::access_log::{AccessLog, Visit};
 use crate::body::Body;
 use crate::forward::Forwarder;
+use crate::idle::{ClientStream, HeadTimer, Transport};
 use crate::origin::Peer;
 use crate::{head, proxy_protocol, socket};
 
@@ -124,30 +124,16 @@ impl Server {
                 let accepted = timeout(HANDSHAKE, Box::pin(self.tls.accept(stream))).await;
                 let Ok(Ok(stream)) = accepted else { return };
                 // What stands in boxes here is no part of the task of an idle connection.
-                let mut stream = Box::new(stream);
+                let stream = Box::new(stream);
                 let protocol = stream.get_ref().1.alpn_protocol();
                 // The authority has seen the certificate.
                 let is_challenge = protocol == Some(crate::tls_challenge::PROTOCOL);
                 if protocol == Some(&b"h2"[..]) {
                     Box::pin(self.serve_http2(stream, client)).await;
-                } else if !is_challenge && self.has_request(&mut stream, limits).await {
+                } else if !is_challenge {
                     Box::pin(self.serve_http1(stream, client, scheme, limits)).await;
                 }
             }
-        }
-    }
-
-    /// Waits for the first octet of a connection. Browsers open some ahead, which need no buffers until then. False if none
-    /// arrives in time.
-    async fn has_request(&self, stream: &mut TlsStream<TcpStream>, limits: Limits) -> bool {
-        let stopped = async {
-            self.stop.cancelled().await;
-            sleep(LINGER).await;
-        };
-        tokio::select! {
-            biased;
-            read = timeout(limits.first, stream.fill_buf()) => matches!(read, Ok(Ok(octets)) if !octets.is_empty()),
-            () = stopped => false,
         }
     }
 
@@ -158,48 +144,107 @@ impl Server {
         self.log.follow(visit, response)
     }
 
-    async fn serve_http1<S>(&self, stream: S, client: Peer, scheme: Scheme, limits: Limits)
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        let is_used = &AtomicBool::new(false);
-        let answer = service_fn(|request: Request<Incoming>| async move {
-            is_used.store(true, Ordering::Relaxed);
-            let own_answer = match scheme {
-                Scheme::Http if self.forwarder.is_ping(&request) => Some("OK".to_owned()),
-                Scheme::Http => crate::challenge::answer(request.uri().path()),
-                Scheme::Https => None,
-            };
-            let mut response = match (own_answer, scheme) {
-                (Some(answer), _) => Response::new(crate::body::text(answer)),
-                (None, Scheme::Http) if !self.forwarder.is_decrypted(&request, client.addr) => {
-                    self.forwarder.redirect(&request)
-                }
-                // Memory that an idle connection does not need.
-                (None, Scheme::Http) => Box::pin(self.answer(request, client, false)).await,
-                (None, Scheme::Https) => Box::pin(self.answer(request, client, true)).await,
-            };
-            if self.stop.is_cancelled() {
-                // The client opens another one for its next request.
-                response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+    /// Serves a connection by HTTP/1.1. Before and between its requests it has no buffers of hyper: browsers open connections
+    /// ahead, and keep them for minutes.
+    async fn serve_http1<T: Transport>(&self, transport: T, client: Peer, scheme: Scheme, limits: Limits) {
+        let mut stream = ClientStream::new(transport);
+        let mut deadline = pin!(sleep(limits.first));
+        let mut stopped = pin!(async {
+            self.stop.cancelled().await;
+            sleep(LINGER).await;
+        });
+        loop {
+            tokio::select! {
+                biased;
+                readable = stream.readable() => if readable.is_err() {
+                    return;
+                },
+                () = &mut deadline => return,
+                () = &mut stopped => break,
             }
-            Ok::<Response<Body>, Infallible>(response)
+            let served = self.until_idle(stream, client, scheme, limits, deadline.as_mut(), stopped.as_mut());
+            let Some(idle) = Box::pin(served).await else { return };
+            stream = idle;
+        }
+        // Fails only if the client has gone.
+        let _closed = stream.shutdown().await;
+    }
+
+    /// Answers at least one request, and returns the connection when it is idle; none if it has ended. `deadline`: for the
+    /// head of the next request. After `stopped`, the connection ends as soon as it has completed its request.
+    async fn until_idle<T: Transport>(
+        &self,
+        stream: ClientStream<T>,
+        client: Peer,
+        scheme: Scheme,
+        limits: Limits,
+        mut deadline: Pin<&mut Sleep>,
+        mut stopped: Pin<&mut impl Future<Output = ()>>,
+    ) -> Option<ClientStream<T>> {
+        let shared = Arc::clone(&stream.progress);
+        let progress = &*shared;
+        let answer = service_fn(move |request: Request<Incoming>| {
+            progress.begin_request();
+            async move { Ok::<Response<Body>, Infallible>(self.answer_http1(request, client, scheme).await) }
         });
         let mut settings = http1::Builder::new();
-        settings.timer(TokioTimer::new()).header_read_timeout(limits.next).max_headers(MOST_HEADERS);
-        settings.max_buf_size(head::LONGEST);
-        let connection = settings.serve_connection(TokioIo::new(stream), answer).with_upgrades();
-        let unused = async {
-            sleep(limits.first).await;
-            if is_used.load(Ordering::Relaxed) {
-                pending::<()>().await;
+        settings.timer(HeadTimer(Arc::clone(&shared))).header_read_timeout(limits.next);
+        settings.max_headers(MOST_HEADERS).max_buf_size(head::LONGEST);
+        let mut connection = settings.serve_connection(TokioIo::new(stream), answer).with_upgrades();
+        let (mut is_used, mut is_finishing) = (false, false);
+        let is_idle = poll_fn(|context| {
+            if !is_finishing && stopped.as_mut().poll(context).is_ready() {
+                is_finishing = true;
+                Pin::new(&mut connection).graceful_shutdown();
             }
-        };
-        tokio::select! {
-            biased;
-            () = self.until_served(connection, LINGER, http1::UpgradeableConnection::graceful_shutdown) => {}
-            () = unused => {}
+            if let Poll::Ready(served) = Pin::new(&mut connection).poll(context) {
+                if let Err(e) = served {
+                    debug!(error = %e, "connection of a client ended with an error");
+                }
+                return Poll::Ready(false);
+            }
+            if !progress.awaits_head() {
+                return Poll::Pending;
+            }
+            if progress.take_request() {
+                is_used = true;
+                deadline.as_mut().reset(Instant::now() + limits.next);
+            }
+            if is_used && !is_finishing && progress.is_flushed() {
+                return Poll::Ready(true);
+            }
+            deadline.as_mut().poll(context).map(|()| false)
+        })
+        .await;
+        if !is_idle {
+            return None;
         }
+        let parts = connection.into_parts()?;
+        let mut stream = parts.io.into_inner();
+        stream.put_back(&parts.read_buf);
+        Some(stream)
+    }
+
+    async fn answer_http1(&self, request: Request<Incoming>, client: Peer, scheme: Scheme) -> Response<Body> {
+        let own_answer = match scheme {
+            Scheme::Http if self.forwarder.is_ping(&request) => Some("OK".to_owned()),
+            Scheme::Http => crate::challenge::answer(request.uri().path()),
+            Scheme::Https => None,
+        };
+        let mut response = match (own_answer, scheme) {
+            (Some(answer), _) => Response::new(crate::body::text(answer)),
+            (None, Scheme::Http) if !self.forwarder.is_decrypted(&request, client.addr) => {
+                self.forwarder.redirect(&request)
+            }
+            // In a box, because hyper reserves memory for this future before a head has arrived.
+            (None, Scheme::Http) => Box::pin(self.answer(request, client, false)).await,
+            (None, Scheme::Https) => Box::pin(self.answer(request, client, true)).await,
+        };
+        if self.stop.is_cancelled() {
+            // The client opens another one for its next request.
+            response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+        }
+        response
     }
 
     async fn serve_http2<S>(&self, stream: S, client: Peer)
@@ -219,21 +264,18 @@ impl Server {
             .max_header_list_size(u32::try_from(head::LONGEST).unwrap_or(u32::MAX));
         let connection = settings.serve_connection(TokioIo::new(stream), answer);
         // HTTP/2 names the requests that clients have to send again.
-        self.until_served(connection, Duration::ZERO, http2::Connection::graceful_shutdown).await;
+        self.until_served(connection, http2::Connection::graceful_shutdown).await;
     }
 
-    /// Waits until a connection ends. When the process is to end, the connection is closed after this time, as soon as it has
-    /// completed its requests.
-    async fn until_served<C, E>(&self, connection: C, linger: Duration, finish: fn(Pin<&mut C>))
+    /// Waits until a connection ends. When the process is to end, the connection is closed as soon as it has completed its
+    /// requests.
+    async fn until_served<C, E>(&self, connection: C, finish: fn(Pin<&mut C>))
     where
         C: Future<Output = Result<(), E>>,
         E: std::error::Error,
     {
         let mut connection = pin!(connection);
-        let mut stop = pin!(async {
-            self.stop.cancelled().await;
-            sleep(linger).await;
-        });
+        let mut stop = pin!(self.stop.cancelled());
         let mut is_finishing = false;
         let served = poll_fn(|context| {
             if !is_finishing && stop.as_mut().poll(context).is_ready() {

@@ -120,3 +120,53 @@ async fn the_first_request_has_less_time() {
     };
     timeout(Limits::OF_CLIENT.next - Limits::OF_CLIENT.first, closed).await.unwrap();
 }
+
+/// A request that the proxy answers itself, and the end of its answer.
+const UNKNOWN: &[u8] = b"GET / HTTP/1.1\r\nhost: b.example\r\n\r\n";
+const NO_SERVICE: &str = "no service has this address\n";
+
+#[tokio::test]
+async fn hyper_gives_an_idle_connection_back_with_what_it_has_read() {
+    let (bed, (listener, addr)) = (Bed::new().await, listen().await);
+    let mut client = TcpStream::connect(addr).await.unwrap();
+    let stream = ClientStream::new(listener.accept().await.unwrap().0);
+    client.write_all(&[UNKNOWN, &UNKNOWN[..9]].concat()).await.unwrap();
+    let (peer, limits) = (Peer { addr: addr.ip(), is_guessed: false }, Limits::OF_CLIENT);
+    let deadline = pin!(sleep(limits.first));
+    let stopped = pin!(std::future::pending::<()>());
+    let served = Box::pin(bed.server.until_idle(stream, peer, Scheme::Http, limits, deadline, stopped));
+    let mut idle = timeout(Duration::from_secs(20), served).await.unwrap().unwrap();
+    until(&mut client, NO_SERVICE).await;
+    client.shutdown().await.unwrap();
+    let mut rest = Vec::new();
+    idle.read_to_end(&mut rest).await.unwrap();
+    assert_eq!(rest, &UNKNOWN[..9]);
+}
+
+#[tokio::test]
+async fn a_head_may_begin_with_the_request_before_it() {
+    let bed = Bed::new().await;
+    let mut client = bed.connect(NAME, b"http/1.1").await.unwrap();
+    let mut rest = UNKNOWN;
+    for cut in 0..UNKNOWN.len() {
+        client.write_all(&[rest, &UNKNOWN[..cut]].concat()).await.unwrap();
+        let answer = until(&mut client, NO_SERVICE).await;
+        assert!(answer.starts_with("HTTP/1.1 404"), "{cut}: {answer}");
+        rest = &UNKNOWN[cut..];
+    }
+}
+
+#[tokio::test]
+async fn a_part_of_a_head_does_not_extend_the_time_for_it() {
+    let bed = Bed::new().await;
+    let mut client = TcpStream::connect(bed.http).await.unwrap();
+    client.write_all(UNKNOWN).await.unwrap();
+    until(&mut client, NO_SERVICE).await;
+    pass(Limits::OF_CLIENT.next / 2).await;
+    client.write_all(&UNKNOWN[..9]).await.unwrap();
+    // The proxy reads it.
+    sleep(Duration::from_millis(1)).await;
+    pass(Limits::OF_CLIENT.next / 2).await;
+    let closed = timeout(Duration::from_secs(20), client.read(&mut [0])).await;
+    assert_eq!(closed.unwrap().unwrap_or(0), 0);
+}
