@@ -1,6 +1,8 @@
 //! Rules for the heads of requests and responses: what is refused because two readers could understand it differently
 //! (RFC 9112, RFC 9113), and what tasks and clients receive.
 
+use std::borrow::Cow;
+
 use http::header::{
     CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
     PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
@@ -170,7 +172,8 @@ pub(crate) fn without_forged(headers: &mut HeaderMap) {
     for_one_hop(headers);
     let is_forged = |name: &&HeaderName| {
         // Some programs do not distinguish `-` and `_`.
-        let name = name.as_str().replace('_', "-");
+        let name = name.as_str();
+        let name = if name.contains('_') { Cow::Owned(name.replace('_', "-")) } else { Cow::Borrowed(name) };
         name.starts_with("x-forwarded-") || matches!(&*name, "forwarded" | "x-real-ip")
     };
     let forged: Vec<HeaderName> = headers.keys().filter(is_forged).cloned().collect();
