@@ -17,6 +17,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use swarm_types::trusted_proxy::{self, Sends};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +29,7 @@ use crate::body::Body;
 use crate::forward::Forwarder;
 use crate::idle::{ClientStream, HeadTimer, Transport};
 use crate::origin::Peer;
-use crate::{head, proxy_protocol, socket};
+use crate::{head, proxy_protocol, runtimes, socket};
 
 /// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -67,6 +68,8 @@ pub(crate) struct Server {
     pub(crate) forwarder: Arc<Forwarder>,
     pub(crate) log: Arc<AccessLog>,
     pub(crate) tls: TlsAcceptor,
+    /// Runtimes for new connections.
+    pub(crate) runtimes: Arc<[Handle]>,
     /// Connections under way.
     pub(crate) clients: TaskTracker,
     /// Cancelled when the process is to end: each connection completes its request.
@@ -89,10 +92,11 @@ impl Server {
                 accepted = listener.accept() => accepted,
                 () = stop.cancelled() => return,
             };
-            match accepted {
+            // The runtime of the connection registers the socket with its own epoll.
+            match accepted.and_then(|(stream, client)| Ok((stream.into_std()?, client))) {
                 Ok((stream, client)) => {
-                    let this = self.clone();
-                    self.clients.spawn(async move { this.serve(stream, client, scheme).await });
+                    let served = self.clone().serve(stream, client, scheme);
+                    self.clients.spawn_on(served, &runtimes::least_busy(&self.runtimes));
                 }
                 Err(e) => {
                     debug!(error = %e, "connection cannot be accepted");
@@ -102,7 +106,14 @@ impl Server {
         }
     }
 
-    async fn serve(self, mut stream: TcpStream, client: SocketAddr, scheme: Scheme) {
+    async fn serve(self, stream: std::net::TcpStream, client: SocketAddr, scheme: Scheme) {
+        let mut stream = match TcpStream::from_std(stream) {
+            Ok(stream) => stream,
+            Err(e) => {
+                debug!(error = %e, "connection cannot be accepted");
+                return;
+            }
+        };
         // Fails only if the client has gone.
         let _set = socket::configure(&stream);
         let mut limits = Limits::OF_CLIENT;
