@@ -87,6 +87,8 @@ pub(crate) struct Engine {
     /// Path of the file that lists the host's resolvers.
     resolv_conf: PathBuf,
     site: Vec<SitePrefix>,
+    /// Addresses of the underlay's device, as of the last pass or check.
+    host_addrs: Vec<IpAddr>,
     tasks: Arc<Tasks>,
     set: Arc<NetworkSet>,
     /// Network set as managers sent it, without the changes that this node makes to it.
@@ -151,6 +153,7 @@ impl Engine {
             facts: Facts::default(),
             wires: MtuProbe::open(settings.state_dir.join("width")),
             site: site::look(&settings.resolv_conf),
+            host_addrs: Vec::new(),
             resolv_conf: settings.resolv_conf.clone(),
             tasks,
             set: Arc::default(),
@@ -302,7 +305,7 @@ impl Engine {
         self.holds.update(&ports).await;
         self.look_at_host();
         self.tunnel.update(&self.set, self.underlay(), &self.facts);
-        self.look_at_host();
+        self.facts.tunnel_mtu = self.tunnel.mtu();
         let (set, tight) = without_ipv6(&self.set, &self.facts);
         let Some(planned) = self.planner.plan(&set, &self.cluster_tasks(), &self.facts) else {
             return self.https.update(&self.set);
@@ -372,6 +375,11 @@ impl Engine {
         self.facts.narrowest = self.wires.narrowest(self.facts.underlay_mtu);
         self.facts.listeners = self.holds.listeners();
         self.facts.listeners.extend(self.container_ports());
+        self.read_host_addrs();
+    }
+
+    fn read_host_addrs(&mut self) {
+        self.host_addrs = self.underlay().map(site::beside).unwrap_or_default();
     }
 
     async fn look(&mut self) {
@@ -381,6 +389,7 @@ impl Engine {
         // A node outside of a cluster needs this too: it may create a cluster.
         self.site = site::look(&self.resolv_conf);
         if self.set.own.is_none() {
+            self.read_host_addrs();
             if self.has_set && self.names.has_failed() {
                 self.names.listen(&self.set, &self.plan, &self.kernel).await;
             }

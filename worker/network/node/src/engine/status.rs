@@ -9,7 +9,6 @@ use swarm_types::node::NetworkDescription;
 use swarm_worker_agent::executor::NetworkStatus;
 
 use super::Engine;
-use crate::site;
 
 /// Time for which a task's network may be missing in the set. After that it is reported as a problem, and a
 /// task that starts is refused. Managers remove an ended task from the set before this node has removed its
@@ -61,7 +60,7 @@ impl Engine {
             site: self.site.clone(),
             standalone: self.standalone.requests(),
             configs: self.configs.all().clone(),
-            host_addrs: self.underlay().map(site::beside).unwrap_or_default(),
+            host_addrs: self.host_addrs.clone(),
             listeners: self.holds.listeners().into_iter().filter(|l| !l.addr.is_loopback()).collect(),
         };
         let now = NetworkStatus { problems, description };
