@@ -66,14 +66,13 @@ fn accepting_ra(folder: &Path) -> BTreeSet<String> {
         _ => false,
     };
     let devices = fs::read_dir(folder).into_iter().flatten().flatten();
-    let devices = devices.filter(|entry| listens(&entry.path()));
     let names = devices.filter_map(|entry| entry.file_name().into_string().ok());
-    let is_other = |name: &String| {
-        let is_one = !["all", "default", "lo"].contains(&name.as_str()) && !name.starts_with("sw-");
-        // For a port of a bridge, the bridge itself accepts them.
-        is_one && !Path::new("/sys/class/net").join(name).join("brport").exists()
-    };
-    names.filter(is_other).collect()
+    // By name first: each container on a bridge has a device here.
+    let others =
+        names.filter(|name| !["all", "default", "lo"].contains(&name.as_str()) && !name.starts_with("sw-"));
+    // For a port of a bridge, the bridge itself accepts them.
+    let is_port = |name: &str| Path::new("/sys/class/net").join(name).join("brport").exists();
+    others.filter(|name| listens(&folder.join(name)) && !is_port(name)).collect()
 }
 
 fn read(path: impl AsRef<Path>) -> Option<String> {
