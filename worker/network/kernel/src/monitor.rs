@@ -1,29 +1,31 @@
 //! Kernel notifications about changes in a namespace. Only changes that make it differ from the plan count, as
 //! swarmd's own changes cause notifications too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use swarm_worker_network_plan::kernel::{Mac, Place, Route, Way};
 
-use crate::link;
 use crate::netns::{Netns, is_link_local, named};
 use crate::nft::number::{SUBSYSTEM, message as table};
 use crate::route::{self, message};
-use swarm_sys::netlink::{Message, attributes_after, be32, text};
+use crate::{link, sysctl};
+use swarm_sys::netlink::{Message, attributes_after, be32, ne32, text};
 
 /// Message for a changed setting of one device or of all (RTM_NEWNETCONF).
 const NEW_SETTING: u16 = 80;
+/// Its attribute with the index of the device (NETCONFA_IFINDEX); negative for `all` and `default`.
+const SETTING_DEVICE: u16 = 1;
 
 /// Summary of a namespace's notifications.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Changes {
     /// Links, addresses, routes, rules or neighbours differ from the plan, or may differ.
     pub(crate) paths_are_wrong: bool,
     /// Another program changed nftables tables of swarmd.
     pub(crate) tables_are_wrong: bool,
-    /// Sysctls were changed, by swarmd or by another program.
-    pub(crate) settings: bool,
+    /// Sysctls of the plan that may have been changed, by swarmd or by another program.
+    pub(crate) settings: BTreeMap<String, String>,
     /// Notifications were lost.
     pub(crate) lost: bool,
 }
@@ -33,9 +35,11 @@ pub(crate) fn read(netns: &mut Netns) -> Changes {
     let mut changes = Changes::default();
     let mut bodies = Vec::new();
     changes.lost |= !netns.route_monitor.news(|m| bodies.push((m.kind, m.port, m.body.to_vec())));
-    changes.settings = bodies.iter().any(|(kind, ..)| *kind == NEW_SETTING);
     let seen = Seen { names: netns.indexes.iter().map(|(name, index)| (*index, &name[..])).collect(), netns };
     changes.paths_are_wrong |= bodies.iter().any(|(kind, _, body)| seen.of_routes(*kind, body));
+    let settings =
+        bodies.iter().filter(|(kind, ..)| *kind == NEW_SETTING).map(|(_, _, body)| body.as_slice());
+    changes.settings = concerned(&seen.netns.want.sysctls, &seen.names, settings);
     bodies.clear();
     changes.lost |= !netns.nft_monitor.news(|m| bodies.push((m.kind, m.port, m.body.to_vec())));
     let own = netns.nft.port();
@@ -46,6 +50,22 @@ pub(crate) fn read(netns: &mut Netns) -> Changes {
         }
     }
     changes
+}
+
+/// Returns the wanted sysctls that messages [`NEW_SETTING`] concern: those of their devices, or all if one has no known device.
+/// Each new device causes such a message.
+fn concerned<'a>(
+    wanted: &BTreeMap<String, String>,
+    names: &BTreeMap<u32, &str>,
+    bodies: impl Iterator<Item = &'a [u8]>,
+) -> BTreeMap<String, String> {
+    let device = |body: &[u8]| {
+        let (_, index) = attributes_after(body, 4).find(|(kind, _)| *kind == SETTING_DEVICE)?;
+        names.get(&ne32(index)).copied()
+    };
+    let Some(devices) = bodies.map(device).collect::<Option<BTreeSet<&str>>>() else { return wanted.clone() };
+    let own = wanted.iter().filter(|(key, _)| sysctl::device(key).is_some_and(|name| devices.contains(name)));
+    own.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 /// Returns true if another program changed a table of swarmd. A change of another table only updates the
@@ -190,5 +210,35 @@ impl Seen<'_> {
             (_, Some(wanted)) => permanent.is_none_or(|(_, _, mac)| mac != wanted),
             (_, None) => is_sandbox && permanent.is_some(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_of_one_device_concerns_only_its_sysctls() {
+        let keys = ["ipv4/conf/all/rp_filter", "ipv4/conf/eth0/rp_filter", "ipv4/ip_forward"];
+        let wanted: BTreeMap<String, String> = keys.map(|key| (key.to_owned(), "0".to_owned())).into();
+        let names = BTreeMap::from([(2, "eth0"), (3, "eth1")]);
+        let found = |indexes: &[i32]| {
+            // struct netconfmsg, then an attribute: length, kind, value
+            let body = |index: &i32| {
+                let parts: [&[u8]; 4] = [
+                    &[2, 0, 0, 0],
+                    &8_u16.to_ne_bytes(),
+                    &SETTING_DEVICE.to_ne_bytes(),
+                    &index.to_ne_bytes(),
+                ];
+                parts.concat()
+            };
+            let bodies: Vec<Vec<u8>> = indexes.iter().map(body).collect();
+            concerned(&wanted, &names, bodies.iter().map(Vec::as_slice)).into_keys().collect::<Vec<_>>()
+        };
+        assert!(found(&[]).is_empty() && found(&[3]).is_empty());
+        assert_eq!(found(&[2, 3]), ["ipv4/conf/eth0/rp_filter"]);
+        assert_eq!(found(&[3, -1]), keys);
+        assert_eq!(found(&[9]), keys);
     }
 }

@@ -76,8 +76,7 @@ impl Engine {
                 let soon = (self.looked_at + REST).max(Instant::now() + self.settings.settle);
                 self.look_at = self.look_at.min(soon);
             }
-            let wrong_settings =
-                changes.settings && sysctl::is_any_wrong(&netns.file, &self.home, &netns.want.sysctls);
+            let wrong_settings = sysctl::is_any_wrong(&netns.file, &self.home, &changes.settings);
             let wrong_paths = changes.paths_are_wrong || wrong_settings || changes.lost;
             let wrong_tables = changes.tables_are_wrong || changes.lost;
             if wrong_paths {
