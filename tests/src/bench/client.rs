@@ -73,7 +73,7 @@ pub(super) fn row(name: &str, (ours, theirs): (Vec<f64>, Vec<f64>), target: Targ
 /// Returns the milliseconds until the complete answer.
 fn answered(connection: &mut Connection, path: &str) -> Result<f64> {
     let began = Instant::now();
-    connection.get(path)?;
+    connection.exchange("GET", path, "application/json", &[])?;
     Ok(began.elapsed().as_secs_f64() * 1e3)
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn api(order: &Order) -> Result<Vec<Row>> {
             let mut peer = theirs.as_ref().map(|socket| Connection::open(socket)).transpose()?;
             let peer = peer.as_mut().map(|peer| || answered(peer, path));
             let took = turns(order.times(100, 20), || answered(&mut ours, path), peer)?;
-            rows.push(row(&format!("  answer to GET {path}"), took, Target::RatioAtMost(1.0)));
+            rows.push(row(&format!("  answer to GET {path}"), took, Target::RatioAtMost(0.5)));
         }
         Ok(rows)
     })

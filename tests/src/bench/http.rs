@@ -44,6 +44,11 @@ impl Connection {
 
     /// Returns the body of the answer; null if it is empty or not JSON (a progress stream).
     pub(crate) fn call(&mut self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Value> {
+        Ok(serde_json::from_slice(&self.exchange(method, path, kind, body)?).unwrap_or(Value::Null))
+    }
+
+    /// Returns the body of the answer without parsing it.
+    pub(crate) fn exchange(&mut self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Vec<u8>> {
         let doing = || format!("{method} {path}");
         let head = format!(
             "{method} /v1.41{path} HTTP/1.1\r\nHost: docker\r\nContent-Type: {kind}\r\nContent-Length: {}\r\n\r\n",
@@ -55,7 +60,7 @@ impl Connection {
         if status >= 300 {
             bail!("{method} {path}: {status}: {}", String::from_utf8_lossy(&answer).trim());
         }
-        Ok(serde_json::from_slice(&answer).unwrap_or(Value::Null))
+        Ok(answer)
     }
 
     fn line(&mut self) -> Result<String> {
