@@ -31,6 +31,9 @@ const ROWS: [&str; 7] = [
     "  deploy that replaces all tasks",
 ];
 
+/// Position of the row with an overlay network, which also has a target in seconds.
+const OVERLAY: usize = 1;
+
 /// Cost of one measurement.
 #[derive(Clone, Copy)]
 struct Cost {
@@ -57,7 +60,9 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
             let hosts = Hosts::up()?;
             theirs = Side { socket: hosts.socket(0), cpu: &|| hosts.cpu() }.rounds(order.times(3, 1))?;
         }
-        Ok((0..ROWS.len()).flat_map(|n| rows(n, &ours, &theirs)).collect())
+        let [overlay, _] = rows(OVERLAY, &ours, &[]);
+        let all = (0..ROWS.len()).flat_map(|n| rows(n, &ours, &theirs));
+        Ok(all.chain([overlay.target(Target::AtMost(1.5))]).collect())
     })
 }
 

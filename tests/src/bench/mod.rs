@@ -25,6 +25,7 @@ mod restart;
 mod run;
 mod sample;
 mod scheduler;
+mod size;
 mod start;
 mod table;
 mod web_server;
@@ -43,6 +44,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const HELP: &str = "\
 cargo xtask bench [NAME…] [--peers] [--quick]
 
+  size       programs of the packages, after `cargo xtask dist`
   start      create + start of one container, against bare crun (and runc)
   writes     log writes of 256 B, three managers on loopback with fsync, against etcd
   scheduler  decisions a second, alone
@@ -87,6 +89,7 @@ type Bench = for<'a> fn(&'a Order) -> Rows<'a>;
 
 /// Benchmarks with little load come first.
 const BENCHES: &[(&str, Bench)] = &[
+    ("size", |order| Box::pin(async move { size::run(order) })),
     ("start", |order| Box::pin(start::run(order))),
     ("writes", |order| Box::pin(writes::run(order))),
     ("scheduler", |order| Box::pin(scheduler::run(order))),

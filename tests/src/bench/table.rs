@@ -16,6 +16,8 @@ pub(crate) enum Unit {
     Milliseconds,
     PerSecond,
     MiB,
+    /// Millions of bytes.
+    Megabytes,
     /// Percent of one core.
     Percent,
     CpuSeconds,
@@ -37,6 +39,7 @@ impl Unit {
             Unit::Milliseconds => " ms",
             Unit::PerSecond => "/s",
             Unit::MiB => " MiB",
+            Unit::Megabytes => " MB",
             Unit::Percent => " %",
             Unit::CpuSeconds => " CPU-s",
             Unit::CpuMicroseconds => " CPU-µs",
