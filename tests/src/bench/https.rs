@@ -1,10 +1,11 @@
-//! Requests by HTTPS through the proxy of a node, nginx and haproxy, in turns, to the same server. All of them run on the
-//! loopback interface, with one log line for each request.
+//! Requests by HTTPS through the proxy of a node, nginx, haproxy, Caddy and Traefik, in turns, to the same server. All of them
+//! run on the loopback interface, with one log line for each request.
 
+mod installed;
 mod load;
 mod proxy;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -18,6 +19,9 @@ use proxy::{NAME, Proxies, Proxy};
 
 /// Duration of one turn.
 const TURN: Duration = Duration::from_secs(2);
+/// Time limit for the first answer of a proxy, and the duration of an attempt.
+const READY: Duration = Duration::from_secs(10);
+const ATTEMPT: Duration = Duration::from_millis(100);
 /// Requests for each second at which latencies are compared: about half of what one processor serves.
 const RATE: f64 = 3000.0;
 
@@ -42,6 +46,9 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
     let dir = place::directory()?;
     let proxies = Proxies::start(order, dir.path()).context("start the proxies")?;
+    for proxy in &proxies.all {
+        until_ready(&proxies, proxy).await.with_context(|| format!("start {}", proxy.name))?;
+    }
     let mut rows = Vec::new();
     for case in &CASES {
         rows.extend(costs(order, &proxies, case).await.with_context(|| case.name)?);
@@ -51,9 +58,32 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
+/// Waits until a proxy forwards requests. Traefik listens before it has its routes and certificates.
+async fn until_ready(proxies: &Proxies, proxy: &Proxy) -> Result<()> {
+    let (load, end) = (Load::to(proxy.addr, &proxies.root), Instant::now() + READY);
+    loop {
+        match load.run(Kind::Kept, "/1k", ATTEMPT, None).await {
+            Err(_) if Instant::now() < end => tokio::time::sleep(ATTEMPT).await,
+            answered => return answered.map(drop),
+        }
+    }
+}
+
+/// Returns a row for each peer. `values`: those of all proxies, in their order. Only the first one, nginx, has the target.
+fn compared(
+    proxies: &Proxies,
+    values: &[Vec<f64>],
+    target: Target,
+    row: impl Fn(&'static str, &[f64]) -> Row,
+) -> Vec<Row> {
+    let targets = std::iter::once(target).chain(std::iter::repeat_with(|| Target::None));
+    let peers = proxies.all.iter().zip(values).skip(1).zip(targets);
+    peers.map(|((proxy, theirs), target)| row(proxy.name, theirs).target(target)).collect()
+}
+
 /// Measures the CPU time of a request: ours in turns with each peer.
 async fn costs(order: &Order, proxies: &Proxies, case: &Case) -> Result<Vec<Row>> {
-    let mut costs = [const { Vec::new() }; 3];
+    let mut costs: Vec<Vec<f64>> = vec![Vec::new(); proxies.all.len()];
     let mut rates = Vec::new();
     for _ in 0..order.times(5, 2) {
         for (proxy, costs) in proxies.all.iter().zip(&mut costs) {
@@ -67,20 +97,18 @@ async fn costs(order: &Order, proxies: &Proxies, case: &Case) -> Result<Vec<Row>
             }
         }
     }
-    let [ours, nginx, haproxy] = costs;
-    let row = |name: String| Row::new(name, Unit::CpuMicroseconds, Sample::of(ours.clone()));
-    Ok(vec![
-        row(format!("{}: CPU", case.name))
-            .peer(Peer::in_turns("nginx", &ours, &nginx))
-            .target(Target::RatioAtMost(1.0)),
-        row(format!("{}: CPU", case.name)).peer(Peer::in_turns("haproxy", &ours, &haproxy)),
-        Row::new(format!("{}: rate", case.name), Unit::PerSecond, Sample::of(rates)),
-    ])
+    let ours = &costs[0];
+    let mut rows = compared(proxies, &costs, Target::RatioAtMost(1.0), |peer, theirs| {
+        let row = Row::new(format!("{}: CPU", case.name), Unit::CpuMicroseconds, Sample::of(ours.clone()));
+        row.peer(Peer::in_turns(peer, ours, theirs))
+    });
+    rows.push(Row::new(format!("{}: rate", case.name), Unit::PerSecond, Sample::of(rates)));
+    Ok(rows)
 }
 
 /// Measures how much longer than without a proxy 99 of 100 requests take at most.
 async fn latencies(order: &Order, proxies: &Proxies) -> Result<Vec<Row>> {
-    let mut added = [const { Vec::new() }; 3];
+    let mut added: Vec<Vec<f64>> = vec![Vec::new(); proxies.all.len()];
     for _ in 0..order.times(5, 2) {
         let p99 = async |load: Load| -> Result<f64> {
             let Measured { latencies, .. } = load.run(Kind::Kept, "/1k", TURN, Some(RATE)).await?;
@@ -91,14 +119,10 @@ async fn latencies(order: &Order, proxies: &Proxies) -> Result<Vec<Row>> {
             added.push(p99(Load::to(proxy.addr, &proxies.root)).await? - direct);
         }
     }
-    let [ours, nginx, haproxy] = added.map(Sample::of);
-    let name = "added latency at 3000/s, p99";
-    Ok(vec![
-        Row::new(name, Unit::Milliseconds, ours.clone())
-            .peer(Peer::Now("nginx", nginx))
-            .target(Target::AtMost(1.0)),
-        Row::new(name, Unit::Milliseconds, ours).peer(Peer::Now("haproxy", haproxy)),
-    ])
+    Ok(compared(proxies, &added, Target::AtMost(1.0), |peer, theirs| {
+        let row = Row::new("added latency at 3000/s, p99", Unit::Milliseconds, Sample::of(added[0].clone()));
+        row.peer(Peer::Now(peer, Sample::of(theirs.to_vec())))
+    }))
 }
 
 /// Measures the memory that idle connections need, before and after their first request.
@@ -112,8 +136,7 @@ async fn idle(order: &Order, proxies: &Proxies) -> Result<Vec<Row>> {
         load::request_each(&mut open, "/1k").await.with_context(|| format!("through {}", proxy.name))?;
         Ok([unused, cpu::memory(proxy.pid, "Pss")? - before])
     };
-    let [ours, nginx, _] = &proxies.all;
-    let (ours, nginx) = (memory(ours).await?, memory(nginx).await?);
+    let (ours, nginx) = (memory(&proxies.all[0]).await?, memory(&proxies.all[1]).await?);
     let rows = ["without a request", "after a request"].into_iter().zip(ours.into_iter().zip(nginx));
     let row = |(since, (ours, nginx))| {
         let name = format!("memory of {count} idle connections {since}");

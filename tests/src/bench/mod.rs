@@ -59,7 +59,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
   stack      `stack deploy` of 50 services until they are submitted, against Docker Swarm
   images     pull of 200 MB in ten layers, build of ten steps, against dockerd
-  http       requests by HTTPS through the proxy of a node, against nginx and haproxy
+  http       requests by HTTPS through the proxy of a node, against nginx and haproxy; Caddy and Traefik if in PATH
   network    virtual addresses and published ports against no way in between and haproxy; throughput; a
              thousand services; names; a dead task among a hundred nodes; rules flushed -> repaired
 

@@ -13,8 +13,9 @@ use serde_json::json;
 use swarm_worker_network_https::{Certificate, Proxy as Ours, Request};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
+use super::installed;
 use crate::bench::Order;
-use crate::bench::program::Running;
+use crate::bench::program::{self, Running};
 
 pub(super) const NAME: &str = "swarmd";
 /// Name of the certificate.
@@ -27,15 +28,15 @@ pub(super) struct Proxy {
     pub(super) pid: i32,
 }
 
-/// Our proxy, nginx and haproxy, in this order, until the value is dropped.
+/// Our proxy, nginx, haproxy and the installed ones, in this order, until the value is dropped.
 pub(super) struct Proxies {
-    pub(super) all: [Proxy; 3],
+    pub(super) all: Vec<Proxy>,
     /// Address of the server behind them.
     pub(super) server: SocketAddr,
     /// Certificate that clients trust.
     pub(super) root: CertificateDer<'static>,
     _ours: Started,
-    _peers: [Running; 3],
+    _peers: Vec<Running>,
 }
 
 /// Our process, which ends when the value is dropped.
@@ -69,7 +70,7 @@ impl Proxies {
              proxy_max_temp_file_size 0; }} }}",
             dir.display()
         );
-        let peers = [
+        let mut peers = vec![
             start_nginx(dir, "pages", &pages)?,
             start_nginx(dir, "proxy", &forward)?,
             start_haproxy(dir, haproxy, server)?,
@@ -84,11 +85,23 @@ impl Proxies {
         ours.0.ask(&Request::Certificate(own), &[])?;
         [server, nginx, haproxy, addr].iter().try_for_each(until_open)?;
         let pid = |running: &Running| i32::try_from(running.0.id());
-        let all = [
+        let mut all = vec![
             Proxy { name: NAME, addr, pid: ours.0.pid() },
             Proxy { name: "nginx", addr: nginx, pid: pid(&peers[1])? },
             Proxy { name: "haproxy", addr: haproxy, pid: pid(&peers[2])? },
         ];
+        for (name, configure) in installed::ALL {
+            let Some(file) = program::find(name) else {
+                eprintln!("   {name} is not installed, and is left out");
+                continue;
+            };
+            let (addr, mut command) = (free()?, Command::new("setpriv"));
+            configure(command.args(["--pdeathsig", "KILL"]).arg(file), dir, addr, server)?;
+            let running = start(&mut command)?;
+            until_open(&addr).with_context(|| format!("start {name}"))?;
+            all.push(Proxy { name, addr, pid: pid(&running)? });
+            peers.push(running);
+        }
         Ok(Proxies { all, server, root, _ours: ours, _peers: peers })
     }
 }
