@@ -25,6 +25,7 @@ mod restart;
 mod run;
 mod sample;
 mod scheduler;
+mod size;
 mod start;
 mod table;
 mod web_server;
@@ -43,6 +44,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const HELP: &str = "\
 cargo xtask bench [NAME…] [--peers] [--quick]
 
+  size       programs of the packages, after `cargo xtask dist`
   start      create + start of one container, against bare crun (and runc)
   writes     log writes of 256 B, three managers on loopback with fsync, against etcd
   scheduler  decisions a second, alone
@@ -57,7 +59,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
   stack      `stack deploy` of 50 services until they are submitted, against Docker Swarm
   images     pull of 200 MB in ten layers, build of ten steps, against dockerd
-  http       requests by HTTPS through the proxy of a node, against nginx and haproxy
+  http       requests by HTTPS through the proxy of a node, against nginx and haproxy; Caddy and Traefik if in PATH
   network    virtual addresses and published ports against no way in between and haproxy; throughput; a
              thousand services; names; a dead task among a hundred nodes; rules flushed -> repaired
 
@@ -87,6 +89,7 @@ type Bench = for<'a> fn(&'a Order) -> Rows<'a>;
 
 /// Benchmarks with little load come first.
 const BENCHES: &[(&str, Bench)] = &[
+    ("size", |order| Box::pin(async move { size::run(order) })),
     ("start", |order| Box::pin(start::run(order))),
     ("writes", |order| Box::pin(writes::run(order))),
     ("scheduler", |order| Box::pin(scheduler::run(order))),
