@@ -16,6 +16,7 @@ mod node;
 mod process;
 mod program;
 mod restore;
+mod snapshot;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -24,3 +25,4 @@ mod watchdog;
 pub(crate) use message::{Marks, Message, Work};
 pub(crate) use process::{DUMP, Process, Saving, open_folder, reserve};
 pub use program::{ARGUMENT, main};
+pub(crate) use snapshot::Origin;

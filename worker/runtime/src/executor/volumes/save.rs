@@ -7,18 +7,21 @@ use std::time::Duration;
 use async_stream::{stream, try_stream};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use swarm_types::volume_snapshot::SnapshotKind;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::executor::saved_volume::{SaveEvent, SaveMethod, SaveProgress, SaveVolumes};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::super::temporary;
 use super::NodeVolumes;
 use super::commands::Operation;
-use super::copy::{Users, refused};
+use super::copy::{Users, blocking, refused};
 use super::dump::Dump;
 use super::frozen::{FROZEN_MAX, Writers};
 use super::saved::progress;
 use crate::volume::Turn;
-use crate::volume::saved::{Marks, Message, Process, Work};
+use crate::volume::saved::{Marks, Message, Origin, Process, Work};
+use crate::volume::snapshot::Pinned;
 
 /// Interval of messages while commands of containers are run, so that the manager goes on waiting.
 const SIGN: Duration = Duration::from_secs(30);
@@ -43,6 +46,16 @@ fn with_signs<T: Send>(work: impl Future<Output = T> + Send) -> impl Stream<Item
             }
         }
     })
+}
+
+/// Snapshots that are saved instead of their volumes.
+struct Snapshots {
+    sources: Vec<Source>,
+    origins: Vec<Origin>,
+    /// [`SaveMethod::Stopped`] if no container ran.
+    method: SaveMethod,
+    /// They are removed with these.
+    pins: Vec<Pinned>,
 }
 
 /// Start of a freeze, and the reason for which it may be long.
@@ -143,6 +156,36 @@ impl NodeVolumes {
         Ok((sources, turns))
     }
 
+    /// Takes snapshots for a backup that would freeze containers. None: the volumes themselves are saved.
+    async fn snapshots_to_save(&self, names: &[String], method: SaveMethod) -> Option<Snapshots> {
+        if method != SaveMethod::Frozen || !names.iter().all(|name| self.store.has_reflinks(name)) {
+            return None;
+        }
+        let taken = Box::pin(self.take_for_backup(names)).await;
+        taken.inspect_err(|error| tracing::warn!(%error, "volumes are saved without snapshots")).ok()
+    }
+
+    async fn take_for_backup(&self, names: &[String]) -> Result<Snapshots, ExecError> {
+        let (pins, frozen) = self.take_snapshots(names, SnapshotKind::Base).await?;
+        let method = if frozen.is_zero() { SaveMethod::Stopped } else { SaveMethod::Frozen };
+        if method == SaveMethod::Frozen {
+            tracing::info!(frozen_ms = frozen.as_millis(), "tasks thawed after a backup");
+        }
+        let store = self.store.clone();
+        blocking(move || {
+            let (mut sources, mut origins) = (Vec::new(), Vec::new());
+            for pinned in &pins {
+                store.remove_snapshot(&pinned.about().volume, &pinned.about().id).map_err(refused)?;
+            }
+            for pinned in &pins {
+                sources.push((pinned.about().volume.clone(), pinned.data().to_owned()));
+                origins.push(Origin::of(pinned).map_err(temporary)?);
+            }
+            Ok(Snapshots { sources, origins, method, pins })
+        })
+        .await
+    }
+
     fn save_files(self, mut save: SaveVolumes, is_prepared: bool) -> Events {
         Box::pin(try_stream! {
             self.clone().remove_replaced().await?;
@@ -159,10 +202,14 @@ impl NodeVolumes {
                 *path = file.end().await?;
                 dump = Some(file);
             }
-            let (method, cluster, cluster_id) = (save.method, save.cluster, save.cluster_id);
+            let (volumes, origins, method, pins) = match self.snapshots_to_save(&save.volumes, save.method).await {
+                Some(taken) => (taken.sources, taken.origins, taken.method, Some(taken.pins)),
+                None => (volumes, Vec::new(), save.method, None),
+            };
+            let (cluster, cluster_id) = (save.cluster, save.cluster_id);
             let (is_requested, is_unfinished) = (save.is_requested, save.is_continued);
             let marks = Marks { is_prepared, is_requested, is_unfinished };
-            let work = Work::Save { volumes, method, cluster, cluster_id, marks };
+            let work = Work::Save { volumes, method, cluster, cluster_id, marks, origins };
             let mut process = self.saving.start(save.repository, work, Stdio::null()).await?;
             let (mut frozen, mut freeze) = (None, Freeze::default());
             while let Some(message) = freeze.next(&mut process).await? {
@@ -200,7 +247,7 @@ impl NodeVolumes {
                     }
                 }
             }
-            drop((frozen, turns, dump));
+            drop((frozen, turns, dump, pins));
         })
     }
 }

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use swarm_worker_agent::executor::saved_volume::{SaveMethod, SavedVolume};
 use swarm_worker_repository::{Access, RepositoryError, SnapshotFile};
 
+use super::snapshot::Origin;
+
 /// First line of standard input.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -29,6 +31,8 @@ pub(crate) enum Work {
         cluster: String,
         cluster_id: String,
         marks: Marks,
+        /// One for each volume if the directories are snapshots, for which no container is frozen any more; else empty.
+        origins: Vec<Origin>,
     },
     /// Standard output is the archive.
     Restore {
@@ -211,6 +215,7 @@ mod tests {
             cluster: String::new(),
             cluster_id: String::new(),
             marks: Marks::default(),
+            origins: Vec::new(),
         };
         let line = serde_json::to_string(&work).unwrap();
         let received: Work = serde_json::from_str(&line).unwrap();

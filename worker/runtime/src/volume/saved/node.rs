@@ -37,7 +37,7 @@ fn mode_in(mode: u32) -> u32 {
     special.fold(mode & PERMISSIONS, |all, (bit, _)| all | bit)
 }
 
-fn time(seconds: i64, nanoseconds: i64) -> Option<Timestamp> {
+pub(super) fn time(seconds: i64, nanoseconds: i64) -> Option<Timestamp> {
     Timestamp::new(seconds, i32::try_from(nanoseconds).ok()?).ok()
 }
 

@@ -22,6 +22,7 @@ use super::backup;
 use super::capture::{Capture, Copier};
 use super::message::{CLUSTER_ID, Message, Request, Work, describe, tag};
 use super::restore::{ArchiveError, archive};
+use super::snapshot::{Origin, SnapshotSource};
 use super::source::{AtEnd, Drafted, Pass, VolumeSource};
 use super::watchdog::Watchdog;
 use crate::sys::{run_in_background, run_in_foreground};
@@ -140,12 +141,15 @@ impl Job {
         let lines = self.watchdog.start(input, FROZEN_LIMIT, || std::process::exit(1));
         let open = |creates: bool| Repository::open(&self.request.access, &self.user, creates);
         match &self.request.work {
-            Work::Save { volumes, method, cluster, cluster_id, marks } => {
+            Work::Save { volumes, method, cluster, cluster_id, marks, origins } => {
                 let writer = open(false)?.writer()?;
                 let mut tags = vec![tag("cluster", cluster), tag(CLUSTER_ID, cluster_id)];
                 tags.retain(|tag| !tag.ends_with('='));
                 tags.extend(marks.tags());
-                self.save(writer, volumes, *method, &tags, &lines)?;
+                match origins.is_empty() {
+                    true => self.save(writer, volumes, *method, &tags, &lines)?,
+                    false => self.save_snapshots(writer, volumes, origins, *method, &tags)?,
+                }
             }
             Work::List { creates } => {
                 let copies = open(*creates)?.snapshots()?;
@@ -258,6 +262,30 @@ impl Job {
                     writer.save(&source, &path, snapshot, parent.as_ref(), Kind::Final)?
                 }
             });
+        }
+        writer.confirm(&saved)?;
+        saved.iter().for_each(|snapshot| self.send(Message::Copy(describe(snapshot))));
+        Ok(())
+    }
+
+    /// Saves snapshots of volumes, in one pass.
+    fn save_snapshots(
+        &self,
+        mut writer: Writer,
+        volumes: &[(String, PathBuf)],
+        origins: &[Origin],
+        method: SaveMethod,
+        tags: &[String],
+    ) -> Result<(), RepositoryError> {
+        let (began, mut saved) = (self.now(), Vec::with_capacity(volumes.len()));
+        for ((volume, data), origin) in volumes.iter().zip(origins) {
+            self.progress.begin(volume, size(data));
+            let snapshot = self.snapshot(volume, method, tags, origin.taken_at().unwrap_or(began));
+            let (files, path) =
+                (source_of(&writer, volume, data, self.pass_after(began)), path(volume, method));
+            let source =
+                SnapshotSource { files, path: path.clone().into(), origin: Arc::new(origin.clone()), began };
+            saved.push(writer.save(&source, &path, snapshot, None, Kind::Final)?);
         }
         writer.confirm(&saved)?;
         saved.iter().for_each(|snapshot| self.send(Message::Copy(describe(snapshot))));

@@ -1,6 +1,7 @@
 //! Copies are compared with their volumes, and with those of Debian's `restic`.
 
 mod killed;
+mod snapshot;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -157,7 +158,7 @@ fn save(volumes: Vec<(String, PathBuf)>, method: SaveMethod) -> Work {
     let (cluster, cluster_id) = ("shop".into(), "c1".into());
     let is_prepared = method == SaveMethod::Frozen;
     let marks = Marks { is_prepared, is_requested: !is_prepared, is_unfinished: false };
-    Work::Save { volumes, method, cluster, cluster_id, marks }
+    Work::Save { volumes, method, cluster, cluster_id, marks, origins: Vec::new() }
 }
 
 /// Bytes that cannot be compressed.

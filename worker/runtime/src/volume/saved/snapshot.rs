@@ -1,0 +1,96 @@
+//! [`SnapshotSource`]: the files of a volume's snapshot for a repository, with the times that they had in the volume.
+//!
+//! The library reads a file again if its ctime differs from that in the last copy, and each snapshot has new inodes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarm_worker_repository::jiff::Timestamp;
+use swarm_worker_repository::{NodeType, ReadSource, ReadSourceEntry, RusticResult};
+
+use super::super::snapshot::Pinned;
+use super::node::time;
+use super::source::{Contents, Entries, VolumeSource};
+
+/// Properties of a volume at the time of its snapshot.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// Time of the snapshot, in milliseconds since 1970.
+    pub(super) taken_at_ms: u64,
+    /// Inode and ctime (s, ns) of regular files, by their relative path in hexadecimal digits. Files that were changing have none.
+    pub(super) states: BTreeMap<String, (u64, i64, i64)>,
+}
+
+impl Origin {
+    /// Reads the properties from the disk. Blocks.
+    pub(crate) fn of(snapshot: &Pinned) -> io::Result<Origin> {
+        let states = snapshot.states()?.into_iter().map(|(path, state)| (hex::encode(path), state)).collect();
+        Ok(Origin { taken_at_ms: snapshot.about().taken_at.0, states })
+    }
+
+    pub(super) fn taken_at(&self) -> Option<Timestamp> {
+        Timestamp::from_millisecond(i64::try_from(self.taken_at_ms).ok()?).ok()
+    }
+}
+
+pub(super) struct SnapshotSource {
+    pub(super) files: VolumeSource,
+    /// Path of the volume in the copy.
+    pub(super) path: PathBuf,
+    pub(super) origin: Arc<Origin>,
+    /// Ctime for files without a state: no other copy has it, so they are read now and the next time.
+    pub(super) began: Timestamp,
+}
+
+impl ReadSource for SnapshotSource {
+    type Open = Contents;
+    type Iter = SnapshotEntries;
+
+    fn size(&self) -> RusticResult<Option<u64>> {
+        Ok(None)
+    }
+
+    fn entries(&self) -> SnapshotEntries {
+        let (path, origin) = (self.path.clone(), Arc::clone(&self.origin));
+        SnapshotEntries { entries: self.files.entries(), path, origin, began: self.began }
+    }
+}
+
+/// Iterator over the entries of a [`SnapshotSource`].
+pub(super) struct SnapshotEntries {
+    entries: Entries,
+    path: PathBuf,
+    origin: Arc<Origin>,
+    began: Timestamp,
+}
+
+impl SnapshotEntries {
+    fn as_in_volume(&self, mut entry: ReadSourceEntry<Contents>) -> ReadSourceEntry<Contents> {
+        let path = entry.path.strip_prefix(&self.path).ok();
+        let state = path.and_then(|path| self.origin.states.get(&hex::encode(path.as_os_str().as_bytes())));
+        let meta = &mut entry.node.meta;
+        meta.ctime = match entry.node.node_type {
+            NodeType::File => state.and_then(|&(_, seconds, ns)| time(seconds, ns)).or(Some(self.began)),
+            // The same as in the last copy, so that an unchanged directory is not stored again.
+            _ => meta.mtime,
+        };
+        // Hard links are found by their inode, which must be the same for all of them.
+        if meta.device_id == 0 {
+            meta.inode = state.map_or(0, |&(inode, _, _)| inode);
+        }
+        entry
+    }
+}
+
+impl Iterator for SnapshotEntries {
+    type Item = RusticResult<ReadSourceEntry<Contents>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let entry = self.entries.next()?;
+        Some(entry.map(|entry| self.as_in_volume(entry)))
+    }
+}

@@ -1,0 +1,45 @@
+//! Copies from snapshots of volumes.
+
+use std::fs::{self, File};
+use std::time::{Duration, UNIX_EPOCH};
+
+use swarm_worker_agent::executor::saved_volume::SaveMethod;
+
+use super::super::message::{Marks, Work};
+use super::super::snapshot::Origin;
+use super::Node;
+
+const TAKEN_AT_MS: u64 = 1_700_000_000_000;
+
+/// All files of both snapshots have one size and mtime. `same` has other bytes in the second one, which shows whether it is read.
+#[tokio::test(flavor = "multi_thread")]
+async fn files_are_read_only_if_their_state_in_the_volume_has_changed() {
+    let node = Node::new();
+    node.copies(Work::List { creates: true });
+    let mut saved = Vec::new();
+    for (text, changed_at) in [("old", 100), ("new", 200)] {
+        let data = node.volume(text).await;
+        fs::create_dir(data.join("base")).unwrap();
+        for name in ["base/same", "changed", "unsettled"] {
+            fs::write(data.join(name), text).unwrap();
+            File::open(data.join(name)).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(50)).unwrap();
+        }
+        fs::hard_link(data.join("changed"), data.join("twin")).unwrap();
+        let states = [(hex::encode("base/same"), (7, 100, 0)), (hex::encode("changed"), (8, changed_at, 0))];
+        saved = node.copies(Work::Save {
+            volumes: vec![("db".into(), data)],
+            method: SaveMethod::Frozen,
+            cluster: "shop".into(),
+            cluster_id: "c1".into(),
+            marks: Marks::default(),
+            origins: vec![Origin { taken_at_ms: TAKEN_AT_MS, states: states.into() }],
+        });
+    }
+    assert_eq!((saved[0].method(), saved[0].taken_at_ms), (SaveMethod::Frozen, TAKEN_AT_MS));
+    node.restore(&saved[0].snapshot_id, "copy");
+    let copy = node.volumes.data("copy");
+    let read = |name: &str| fs::read_to_string(copy.join(name)).unwrap();
+    assert_eq!(["base/same", "changed", "unsettled", "twin"].map(read), ["old", "new", "new", "new"]);
+    fs::write(copy.join("twin"), "one file").unwrap();
+    assert_eq!(read("changed"), "one file");
+}
