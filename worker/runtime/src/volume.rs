@@ -9,11 +9,13 @@
 //! ```
 
 mod attributes;
+mod base;
 mod copy;
 mod digest;
 mod entry;
 mod generation;
 mod mount;
+pub(crate) mod outgoing;
 mod pack;
 mod record;
 pub mod saved;
@@ -40,7 +42,6 @@ pub(crate) use copy::Arriving;
 pub use generation::Outdated;
 use mount::{Mounting, is_mounted, unmount};
 pub use record::{ContainerKind, Record, Use};
-pub(crate) use sent::Sent;
 pub use turn::Turn;
 use turn::Turns;
 

@@ -123,6 +123,8 @@ pub struct RestoreVolume {
     pub labels: Labels,
     /// Generation of the volume, see [`Volume::generation`](swarm_types::volume::Volume::generation).
     pub generation: u64,
+    /// True if the volume is to be on a file system with reflinks.
+    pub needs_reflinks: bool,
 }
 
 /// Event while volumes are saved.

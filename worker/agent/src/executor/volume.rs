@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use swarm_types::id::TaskId;
+use swarm_types::id::{SnapshotId, TaskId};
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeSpec;
+use swarm_types::volume_snapshot::VolumeSnapshot;
 
 use super::ExecError;
 use super::saved_volume::{NoSavedVolumes, SavedVolumes};
@@ -46,16 +47,29 @@ pub trait VolumeService: Send + Sync {
     }
 }
 
+/// Snapshots that a [`VolumeReader`] uses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReadSnapshots {
+    /// Snapshot that is read instead of the volume.
+    pub snapshot: Option<SnapshotId>,
+    /// Snapshot that the receiver has. If this node has it too, the first pass has only the differences to it.
+    pub base: Option<SnapshotId>,
+}
+
 /// Reads a volume, in passes.
 pub trait VolumeReader: Send {
+    /// Sets the snapshots for the next passes.
+    fn choose(&mut self, snapshots: ReadSnapshots);
     /// Reads the volume: all data in the first pass, in the others what has changed since the pass before. `None` if there
-    /// is no such volume. `in_use`: allow it while running tasks can write to the volume. The data must be read to its end
+    /// is no such volume or snapshot. `in_use`: allow it while running tasks can write to the volume. The data must be read to its end
     /// before the next pass.
     fn pass(&mut self, in_use: bool) -> BoxFuture<'_, Result<Option<VolumeReading>, ExecError>>;
 }
 
 /// Writes the passes of a [`VolumeReader`] beside the volumes of this node. Dropping it removes them.
 pub trait VolumeWriter: Send {
+    /// Prepares a pass that has a [`VolumeStart::base`]. Returns false if this node lacks that snapshot.
+    fn clone_base(&mut self, start: VolumeStart) -> BoxFuture<'_, Result<bool, ExecError>>;
     /// Writes a pass to the disk. After an error, the copy is useless.
     fn pass(
         &mut self,
@@ -63,7 +77,7 @@ pub trait VolumeWriter: Send {
         data: VolumeStream,
     ) -> BoxFuture<'_, Result<VolumeContent, ExecError>>;
     /// Creates a volume of the copy. Replaces an existing volume with this name atomically. Fails while a running
-    /// container uses that one.
+    /// container uses that one. With [`VolumeStart::snapshot`], creates only that snapshot.
     fn put(&mut self) -> BoxFuture<'_, Result<(), ExecError>>;
 }
 
@@ -153,6 +167,12 @@ pub struct VolumeStart {
     pub written: Timestamp,
     /// Generation of the volume, see [`Volume::generation`](swarm_types::volume::Volume::generation); 0: unknown.
     pub generation: u64,
+    /// Snapshot whose data follows, and which the copy becomes; none: the data is the volume's.
+    pub snapshot: Option<VolumeSnapshot>,
+    /// Snapshot to which the archive has the differences; none: it has those to the pass before, or all data.
+    pub base: Option<SnapshotId>,
+    /// True if the copy is to be on a file system with reflinks.
+    pub needs_reflinks: bool,
 }
 
 /// Digest and size of a volume's content.
@@ -170,12 +190,16 @@ pub struct VolumeContent {
 pub struct NoVolumes;
 
 impl VolumeReader for NoVolumes {
+    fn choose(&mut self, _: ReadSnapshots) {}
     fn pass(&mut self, _: bool) -> BoxFuture<'_, Result<Option<VolumeReading>, ExecError>> {
         no_volumes()
     }
 }
 
 impl VolumeWriter for NoVolumes {
+    fn clone_base(&mut self, _: VolumeStart) -> BoxFuture<'_, Result<bool, ExecError>> {
+        no_volumes()
+    }
     fn pass(&mut self, _: VolumeStart, _: VolumeStream) -> BoxFuture<'_, Result<VolumeContent, ExecError>> {
         no_volumes()
     }

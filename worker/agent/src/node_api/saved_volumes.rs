@@ -66,6 +66,7 @@ pub(super) fn restore(
         name: request.name,
         labels: request.labels,
         generation: request.generation,
+        needs_reflinks: request.needs_reflinks,
     };
     let progress = executor.volumes().saved().restore(restore);
     Ok(progress.map(|event| event.map_err(status)).boxed())

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use async_stream::try_stream;
 use futures::StreamExt;
 use swarm_proto::v1;
+use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
+use swarm_types::volume_snapshot::{VolumeSnapshot, check_id};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -13,7 +15,9 @@ use v1::read_own_volume_response::Message as Output;
 use v1::write_own_volume_request::Message as Input;
 
 use super::{Answers, status};
-use crate::executor::volume::{VolumeContent, VolumePiece, VolumeReader, VolumeStart, VolumeWriter};
+use crate::executor::volume::{
+    ReadSnapshots, VolumeContent, VolumePiece, VolumeReader, VolumeStart, VolumeWriter,
+};
 use crate::executor::{Executor, VolumeInfo, VolumeUse};
 
 pub(super) async fn list(
@@ -53,6 +57,20 @@ fn missing(name: &str) -> Status {
     Status::not_found(format!("no such volume on this node: {name}"))
 }
 
+fn missing_snapshot(name: &str, id: SnapshotId) -> Status {
+    Status::not_found(format!("no such snapshot of volume {name} on this node: {id}"))
+}
+
+/// Parses the id of a snapshot; none if it is empty.
+fn id_in(text: &str) -> Result<Option<SnapshotId>, Status> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let id = text.parse::<SnapshotId>().map_err(|e| Status::invalid_argument(e.to_string()))?;
+    check_id(&id).map_err(|e| Status::invalid_argument(e.to_string()))?;
+    Ok(Some(id))
+}
+
 /// Reads a volume once for each request.
 pub(super) fn read(
     executor: Arc<dyn Executor>,
@@ -60,10 +78,12 @@ pub(super) fn read(
 ) -> Answers<v1::ReadOwnVolumeResponse> {
     Box::pin(try_stream! {
         let mut reader: Option<Box<dyn VolumeReader>> = None;
-        while let Some(v1::ReadOwnVolumeRequest { name, in_use, .. }) = requests.message().await? {
+        while let Some(v1::ReadOwnVolumeRequest { name, in_use, snapshot_id, base_id }) = requests.message().await? {
             let reader = reader.get_or_insert_with(|| executor.volumes().reader(name.clone()));
+            let snapshot = id_in(&snapshot_id)?;
+            reader.choose(ReadSnapshots { snapshot, base: id_in(&base_id)? });
             let reading = reader.pass(in_use).await.map_err(status)?;
-            let mut reading = reading.ok_or_else(|| missing(&name))?;
+            let mut reading = reading.ok_or_else(|| snapshot.map_or_else(|| missing(&name), |id| missing_snapshot(&name, id)))?;
             let answer = |message| v1::ReadOwnVolumeResponse { message: Some(message) };
             yield answer(Output::Start(start_out(reading.start)));
             while let Some(piece) = reading.data.next().await {
@@ -86,7 +106,7 @@ pub(super) fn write(
         while let Some(request) = requests.message().await? {
             match request.message {
                 Some(Input::Start(start)) => {
-                    let content = write_pass(writer.as_mut(), start_in(start), &mut requests).await?;
+                    let content = write_pass(writer.as_mut(), start_in(start)?, &mut requests).await?;
                     yield v1::WriteOwnVolumeResponse { content: Some(content_out(content)) };
                 }
                 Some(Input::Put(_)) => {
@@ -107,6 +127,11 @@ async fn write_pass(
     start: VolumeStart,
     requests: &mut Streaming<v1::WriteOwnVolumeRequest>,
 ) -> Result<VolumeContent, Status> {
+    if let Some(base) = start.base
+        && !writer.clone_base(start.clone()).await.map_err(status)?
+    {
+        return Err(missing_snapshot(&start.name, base));
+    }
     let (sender, pieces) = mpsc::channel(super::WINDOW);
     let pass_on = async move {
         while let Some(request) = requests.message().await? {
@@ -150,12 +175,15 @@ fn start_out(start: VolumeStart) -> v1::VolumeStart {
         is_new: start.is_new,
         written_at_ms: start.written.0,
         generation: start.generation,
-        ..Default::default()
+        snapshot: start.snapshot.as_ref().map(v1::VolumeSnapshot::from),
+        base_id: start.base.map(|id| id.to_string()).unwrap_or_default(),
+        needs_reflinks: start.needs_reflinks,
     }
 }
 
-fn start_in(start: v1::VolumeStart) -> VolumeStart {
-    VolumeStart {
+fn start_in(start: v1::VolumeStart) -> Result<VolumeStart, Status> {
+    let snapshot = start.snapshot.map(VolumeSnapshot::try_from).transpose();
+    Ok(VolumeStart {
         name: start.name,
         labels: start.labels,
         options: start.options,
@@ -163,7 +191,10 @@ fn start_in(start: v1::VolumeStart) -> VolumeStart {
         is_new: start.is_new,
         written: Timestamp(start.written_at_ms),
         generation: start.generation,
-    }
+        snapshot: snapshot.map_err(|e| Status::invalid_argument(e.to_string()))?,
+        base: id_in(&start.base_id)?,
+        needs_reflinks: start.needs_reflinks,
+    })
 }
 
 fn content_out(content: VolumeContent) -> v1::VolumeContent {

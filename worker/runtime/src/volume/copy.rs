@@ -12,13 +12,15 @@ use swarm_types::container_volume::DATA_DIR;
 use swarm_types::meta::Labels;
 use swarm_types::replaced_volume::{self, KEPT_FOR};
 use swarm_types::time::Timestamp;
+use swarm_types::volume_snapshot::VolumeSnapshot;
 use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
 
 use super::entry::invalid;
 use super::pack::{PIECE, pack};
 use super::sent::Sent;
+use super::snapshot::clone_tree;
 use super::unpack::unpack;
-use super::{Record, VolumeError, Volumes, disk};
+use super::{Record, VolumeError, Volumes, discard, disk};
 use crate::sys::exchange;
 
 const MEGABYTE: u64 = 1_000_000;
@@ -30,7 +32,7 @@ impl Volumes {
     /// If the data is not in the volume's directory, or its files cannot be read.
     pub(crate) fn start_of_copy(&self, name: &str) -> Result<Option<VolumeStart>, VolumeError> {
         let place = self.place(name)?;
-        if !place.exists() {
+        if !self.exists(name).map_err(|source| disk("read", name, source))? {
             return Ok(None);
         }
         let record = self.record(name).map_err(|source| disk("read", name, source))?;
@@ -43,6 +45,7 @@ impl Volumes {
             is_new: place.join("new").exists(),
             written: Timestamp(record.written_at_ms),
             generation: record.generation.unwrap_or(0),
+            ..VolumeStart::default()
         }))
     }
 
@@ -67,7 +70,15 @@ impl Volumes {
 
     /// Prepares a copy of a volume from another node.
     pub(crate) fn arriving(&self) -> Arriving {
-        Arriving { volumes: self.clone(), name: String::new(), copy: None, former: None }
+        Arriving {
+            volumes: self.clone(),
+            name: String::new(),
+            needs_reflinks: false,
+            snapshot: None,
+            base: None,
+            copy: None,
+            former: None,
+        }
     }
 
     /// Returns the current time, as the time at which a restored copy was written: it is the newest one.
@@ -87,11 +98,12 @@ impl Volumes {
     }
 
     /// Puts the folder `from` in the place of a volume, whose data stays as another volume for some days. Returns its name.
-    fn replace(&self, name: &str, from: &Path) -> Result<String, VolumeError> {
+    pub(super) fn replace(&self, name: &str, from: &Path) -> Result<String, VolumeError> {
         let now = self.clock.wall();
         let mut seconds =
             (0..).map(|second| replaced_volume::name(name, now.plus(Duration::from_secs(second))));
-        let former = seconds.find(|former| !self.dir.join(former).exists()).unwrap_or_default();
+        let former =
+            seconds.find(|former| self.dir.join(former).symlink_metadata().is_err()).unwrap_or_default();
         let replace = || -> io::Result<()> {
             // First under the name of the former data, so that a power failure between these steps loses neither.
             fs::rename(from, self.dir.join(&former))?;
@@ -130,8 +142,8 @@ impl Volumes {
         put().map(|()| None).map_err(|source| disk("write", name, source))
     }
 
-    fn has_room(&self, start: &VolumeStart) -> Result<(), VolumeError> {
-        let free = self.free_bytes().map_err(|e| disk("write", &start.name, e))?;
+    fn has_room(&self, start: &VolumeStart, needs_reflinks: bool) -> Result<(), VolumeError> {
+        let free = self.room(needs_reflinks, start.size_bytes).map_err(|e| disk("write", &start.name, e))?;
         match start.size_bytes <= free {
             true => Ok(()),
             false => Err(VolumeError::NoRoom {
@@ -164,6 +176,12 @@ fn is_own(name: &str, options: &std::collections::BTreeMap<String, String>) -> R
 pub(crate) struct Arriving {
     volumes: Volumes,
     name: String,
+    /// True once a pass has needed them: files are renamed from one pass to the next, so all are on one file system.
+    needs_reflinks: bool,
+    /// Snapshot that the copy becomes, with the generation of its volume; none: it becomes the volume.
+    snapshot: Option<(VolumeSnapshot, u64)>,
+    /// Clone of the snapshot to which the next archive has the differences.
+    base: Option<Making>,
     /// None: no pass is complete.
     copy: Option<Making>,
     /// Rest of the pass before, whose removal may take long.
@@ -171,6 +189,29 @@ pub(crate) struct Arriving {
 }
 
 impl Arriving {
+    /// Clones the snapshot that `start` names as the base of its archive. Returns false if this node lacks it. Blocks.
+    ///
+    /// # Errors
+    /// If the snapshot cannot be cloned.
+    pub(crate) fn clone_base(&mut self, start: &VolumeStart) -> Result<bool, VolumeError> {
+        let (name, volumes) = (&start.name, &self.volumes);
+        volumes.place(name)?;
+        let Some(id) = &start.base else { return Ok(true) };
+        let Some(snapshot) = volumes.pin_snapshot(name, id)? else { return Ok(false) };
+        let clone = || -> io::Result<Making> {
+            let base = Making(volumes.prepare(
+                name,
+                &Record { needs_reflinks: true, ..Record::default() },
+                false,
+            )?);
+            clone_tree(snapshot.data(), &base.0.join(DATA_DIR))?;
+            Ok(base)
+        };
+        self.base = Some(clone().map_err(|source| disk("write", name, source))?);
+        self.needs_reflinks = true;
+        Ok(true)
+    }
+
     /// Writes an archive to the disk: the first one has all data, the others what has changed. `is_whole` checks the
     /// copy, with the rest of the stream. Blocks.
     ///
@@ -184,19 +225,24 @@ impl Arriving {
     ) -> Result<VolumeContent, VolumeError> {
         drop(self.former.take());
         self.name.clone_from(&start.name);
+        self.needs_reflinks |= start.needs_reflinks || start.snapshot.is_some();
+        let about =
+            start.snapshot.clone().map(|about| VolumeSnapshot { volume: start.name.clone(), ..about });
+        self.snapshot = about.map(|about| (about, start.generation));
         let (name, volumes) = (&start.name, &self.volumes);
         volumes.place(name)?;
         is_own(name, &start.options)?;
         is_own(name, &volumes.record(name).map_err(|source| disk("read", name, source))?.options)?;
-        volumes.has_room(start)?;
+        volumes.has_room(start, self.needs_reflinks)?;
         let record = Record {
             labels: start.labels.clone(),
             created_at_ms: volumes.clock.wall().0,
             written_at_ms: start.written.0,
             generation: Some(start.generation),
+            needs_reflinks: self.needs_reflinks,
             ..Record::default()
         };
-        let former = self.copy.take();
+        let former = self.base.take().or(self.copy.take());
         let write = || -> io::Result<Option<(Making, Option<Making>, VolumeContent)>> {
             let copy = Making(volumes.prepare(name, &record, start.is_new)?);
             let data = copy.0.join(DATA_DIR);
@@ -219,15 +265,23 @@ impl Arriving {
         &self.name
     }
 
-    /// Creates a volume of the copy, and replaces an existing one of that name.
+    /// True if the copy becomes a snapshot, and the volume stays as it is.
+    pub(crate) fn is_snapshot(&self) -> bool {
+        self.snapshot.is_some()
+    }
+
+    /// Creates a volume of the copy, and replaces an existing one of that name. The copy of a snapshot becomes a snapshot.
     ///
     /// # Errors
     /// If no pass is complete, or the directory cannot be replaced; an existing volume is unchanged then.
     pub(crate) fn put(&mut self) -> Result<(), VolumeError> {
         let name = &self.name;
         let place = self.volumes.place(name)?;
+        let copy = self.copy.as_ref().ok_or_else(|| disk("write", name, invalid("no data has arrived")))?;
+        if let Some((about, generation)) = &self.snapshot {
+            return self.volumes.store_snapshot(about, *generation, &copy.0.join(DATA_DIR));
+        }
         let put = || -> io::Result<()> {
-            let copy = self.copy.as_ref().ok_or_else(|| invalid("no data has arrived"))?;
             copy.put(&place)?;
             sync_dir(&self.volumes.dir)
         };
@@ -269,7 +323,7 @@ impl Making {
 
 impl Drop for Making {
     fn drop(&mut self) {
-        match fs::remove_dir_all(&self.0) {
+        match discard(&self.0) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(path = %self.0.display(), error = %e, "an old copy of a volume cannot be removed yet");
             }
@@ -532,6 +586,13 @@ mod tests {
         let mut left: Vec<_> = left.collect();
         left.sort();
         assert_eq!(left, [swarm_sys::file::RESERVE, "new", "old"], "nothing is left over");
+    }
+
+    #[test]
+    fn a_missing_base_is_reported() {
+        let (_dir, volumes) = volumes();
+        let start = VolumeStart { base: Some("gone".into()), ..start("db") };
+        assert!(!volumes.arriving().clone_base(&start).unwrap());
     }
 
     #[tokio::test]

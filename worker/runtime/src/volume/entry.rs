@@ -22,6 +22,8 @@ const XATTR: &str = "SCHILY.xattr.";
 const REAL_SIZE: &str = "GNU.sparse.realsize";
 /// Own record, for files that the receiver has. Such archives are only sent between nodes.
 const FORMER: &str = "SWARM.former";
+/// Own record with the path that such a file had. Released nodes ignore it, and must not get it.
+const FORMER_PATH: &str = "SWARM.former.path";
 const UNCHANGED: &[u8] = b"unchanged";
 
 /// One file, directory or link.
@@ -52,6 +54,8 @@ pub(super) enum Kind {
         size: u64,
         /// Parts that have changed, in order. Their data follows the header.
         data: Vec<Segment>,
+        /// Path that the file had, if it was renamed; else empty.
+        former: Vec<u8>,
     },
     /// Hard link to an earlier file, with the path of that file.
     HardLink(Vec<u8>),
@@ -102,11 +106,16 @@ impl Entry {
                 put(&mut records, REAL_SIZE, size.to_string().as_bytes());
                 (EntryType::Regular, 0)
             }
-            Kind::File { size, data } | Kind::Changed { size, data } => {
+            Kind::File { size, data } | Kind::Changed { size, data, .. } => {
                 let stored: u64 = data.iter().map(|segment| segment.length).sum();
                 let is_changed = matches!(self.kind, Kind::Changed { .. });
                 if is_changed {
                     put(&mut records, FORMER, b"changed");
+                }
+                if let Kind::Changed { former, .. } = &self.kind
+                    && !former.is_empty()
+                {
+                    put(&mut records, FORMER_PATH, former);
                 }
                 if stored < *size || is_changed {
                     map = sparse_map(*size, data);
@@ -189,7 +198,8 @@ fn entry(header: &Header, records: &Records, from: &mut impl Read) -> io::Result
             match (records.number(REAL_SIZE)?, records.get(FORMER)) {
                 (Some(real), Some(UNCHANGED)) => Kind::Unchanged { size: real },
                 (Some(real), Some(_)) => {
-                    Kind::Changed { size: real, data: read_sparse_map(real, size, from)? }
+                    let former = records.get(FORMER_PATH).unwrap_or_default().to_vec();
+                    Kind::Changed { size: real, data: read_sparse_map(real, size, from)?, former }
                 }
                 (Some(real), None) => Kind::File { size: real, data: read_sparse_map(real, size, from)? },
                 (None, _) => Kind::File { size, data: vec![Segment { offset: 0, length: size }] },

@@ -17,6 +17,7 @@ use nix::unistd::{Whence, lseek};
 use swarm_worker_agent::executor::volume::VolumeContent;
 
 use super::attributes::Attributes;
+use super::base::{Base, NewFile};
 use super::digest::{Digest, FileDigest, PAGE};
 use super::entry::{self, Entry, Kind, Segment};
 use super::sent::Sent;
@@ -28,8 +29,27 @@ pub(super) const PIECE: usize = 64 << 10;
 /// Writes an archive of `root`, with its attributes and all its content, to `out`. Sockets are left out, as they are
 /// useless without their programs, and so are files that are deleted meanwhile. `sent`: files that the receiver has.
 pub(super) fn pack(root: &Path, out: &mut impl Write, sent: Option<&mut Sent>) -> io::Result<VolumeContent> {
+    walk(root, out, sent, None)
+}
+
+/// Does the same as [`pack`] for a receiver that has the snapshot `base`. What is the same there is not read, so the digest
+/// covers only the data in the archive.
+pub(super) fn pack_against(
+    root: &Path,
+    out: &mut impl Write,
+    base: Option<Base>,
+) -> io::Result<VolumeContent> {
+    walk(root, out, None, base)
+}
+
+fn walk(
+    root: &Path,
+    out: &mut impl Write,
+    sent: Option<&mut Sent>,
+    base: Option<Base>,
+) -> io::Result<VolumeContent> {
     let mut packer =
-        Packer { out, sent, links: BTreeMap::new(), digest: Digest::default(), buffer: vec![0; PIECE] };
+        Packer { out, sent, base, links: BTreeMap::new(), digest: Digest::default(), buffer: vec![0; PIECE] };
     let mut open = vec![packer.enter(File::open(root)?, Vec::new())?];
     while let Some(folder) = open.last_mut() {
         let Some(name) = folder.names.pop() else {
@@ -50,6 +70,7 @@ pub(super) fn pack(root: &Path, out: &mut impl Write, sent: Option<&mut Sent>) -
 struct Packer<'a, W> {
     out: &'a mut W,
     sent: Option<&'a mut Sent>,
+    base: Option<Base>,
     /// Files with several hard links, by device and inode number, with their first path.
     links: BTreeMap<(u64, u64), Vec<u8>>,
     digest: Digest,
@@ -165,9 +186,20 @@ impl<W: Write> Packer<'_, W> {
             Some(sent) if !has_holes => sent.changes(file, size, threads)?,
             _ => None,
         };
-        let (kind, data) = match changes {
-            Some(changes) => (Kind::Changed { size, data: changes.clone() }, changes),
-            None => (Kind::File { size, data: data.clone() }, data),
+        let difference = match &mut self.base {
+            Some(base) => base.difference(&NewFile {
+                path: &path,
+                file,
+                meta: &meta,
+                attributes: &attributes,
+                data: &data,
+            })?,
+            None => changes.map(|data| Kind::Changed { size, data, former: Vec::new() }),
+        };
+        let kind = difference.unwrap_or(Kind::File { size, data });
+        let data = match &kind {
+            Kind::File { data, .. } | Kind::Changed { data, .. } => data.clone(),
+            _ => Vec::new(),
         };
         if let Some(sent) = &mut sent {
             sent.resize(size, has_holes);

@@ -7,7 +7,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat, openat2, renameat};
+use nix::fcntl::{
+    AtFlags, FallocateFlags, OFlag, OpenHow, ResolveFlag, fallocate, openat, openat2, renameat,
+};
 use nix::sys::stat::{
     FchmodatFlags, Mode, SFlag, UtimensatFlags, fchmodat, makedev, mkdirat, mknodat, utimensat,
 };
@@ -23,6 +25,9 @@ use crate::sys::begin_write_back;
 
 /// Number of bytes of a file after which the disk begins to write them, while more arrive.
 const CACHED: usize = 16 << 20;
+
+/// Writes data into a file at an offset.
+type WriteAt = fn(&File, &[u8], u64) -> io::Result<()>;
 
 /// Unpacks an archive of [`super::pack::pack`] into the empty directory `root`. The attributes for the digest are read
 /// back from the disk, but not the content. `former`: directory of the pass before, from which files that are not in the
@@ -94,7 +99,7 @@ impl<R: Read> Unpacker<'_, R> {
             Kind::File { size, data } => {
                 let file = openat(&folder.file, name, new | OFlag::O_WRONLY, Mode::S_IRUSR | Mode::S_IWUSR)?;
                 let file = File::from(file);
-                let digest = self.fill(&file, size, &data)?;
+                let digest = self.fill(&file, size, &data, File::write_all_at)?;
                 attributes.apply(&file)?;
                 self.digest.file(&path, &file.metadata()?, digest);
             }
@@ -105,10 +110,10 @@ impl<R: Read> Unpacker<'_, R> {
                 }
                 self.digest.file(&path, &made, FileDigest::default());
             }
-            Kind::Changed { size, data } => {
-                let found = self.take(&path, name)?;
+            Kind::Changed { size, data, former } => {
+                let found = self.take(if former.is_empty() { &path } else { &former }, name)?;
                 let file = File::options().read(true).write(true).open(itself(&found))?;
-                let digest = self.fill(&file, size, &data)?;
+                let digest = self.fill(&file, size, &data, overwrite)?;
                 attributes.replace(&file)?;
                 self.digest.file(&path, &file.metadata()?, digest);
             }
@@ -137,7 +142,7 @@ impl<R: Read> Unpacker<'_, R> {
     }
 
     /// Writes a file's data at its offsets; the gaps stay holes.
-    fn fill(&mut self, file: &File, size: u64, data: &[Segment]) -> io::Result<FileDigest> {
+    fn fill(&mut self, file: &File, size: u64, data: &[Segment], write: WriteAt) -> io::Result<FileDigest> {
         let (mut digest, mut stored, mut cached) = (FileDigest::default(), 0, 0);
         for Segment { offset, length } in data {
             let mut done = 0;
@@ -145,7 +150,7 @@ impl<R: Read> Unpacker<'_, R> {
                 let wanted = usize::try_from(length - done).unwrap_or(PIECE).min(PIECE);
                 let piece = &mut self.buffer[..wanted];
                 self.from.read_exact(piece)?;
-                file.write_all_at(piece, offset + done)?;
+                write(file, piece, offset + done)?;
                 digest.add(offset + done, piece);
                 done += wanted as u64;
                 cached += wanted;
@@ -205,8 +210,20 @@ impl<R: Read> Unpacker<'_, R> {
     }
 }
 
+/// Replaces a part of a file. New holes arrive as zeros, and become holes again where the file system can punch them.
+fn overwrite(file: &File, piece: &[u8], offset: u64) -> io::Result<()> {
+    let punch = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    if piece.iter().all(|byte| *byte == 0)
+        && let (Ok(offset), Ok(length)) = (i64::try_from(offset), i64::try_from(piece.len()))
+        && fallocate(file, punch, offset, length).is_ok()
+    {
+        return Ok(());
+    }
+    file.write_all_at(piece, offset)
+}
+
 /// Opens the directory of a path below `root`, without following links, and returns it with the last name.
-fn parent_of<'a>(root: &File, path: &'a [u8]) -> io::Result<(OwnedFd, &'a [u8])> {
+pub(super) fn parent_of<'a>(root: &File, path: &'a [u8]) -> io::Result<(OwnedFd, &'a [u8])> {
     let (parent, name) = match path.iter().rposition(|byte| *byte == b'/') {
         Some(slash) => (&path[..slash], &path[slash + 1..]),
         None => (&b"."[..], path),

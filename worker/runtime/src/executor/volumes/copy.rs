@@ -11,7 +11,8 @@ use futures::future::BoxFuture;
 use swarm_sys::lock;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::executor::volume::{
-    VolumeContent, VolumePiece, VolumeReader, VolumeReading, VolumeStart, VolumeStream, VolumeWriter,
+    ReadSnapshots, VolumeContent, VolumePiece, VolumeReader, VolumeReading, VolumeStart, VolumeStream,
+    VolumeWriter,
 };
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -19,8 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::super::{fatal, temporary};
 use super::NodeVolumes;
-use crate::volume::{Arriving, Sent, VolumeError, Volumes};
-use crate::walk::size;
+use crate::volume::outgoing::Outgoing;
+use crate::volume::{Arriving, VolumeError, Volumes};
 
 /// Limit of pieces that wait for the other node.
 const WINDOW: usize = 32;
@@ -57,36 +58,40 @@ impl NodeVolumes {
 pub(super) struct Reader {
     volumes: NodeVolumes,
     name: String,
-    /// Files that the other node has; none before the first pass.
-    sent: Option<Arc<Mutex<Sent>>>,
+    wanted: ReadSnapshots,
+    outgoing: Arc<Mutex<Outgoing>>,
 }
 
 impl Reader {
     pub(super) fn new(volumes: NodeVolumes, name: String) -> Self {
-        Reader { volumes, name, sent: None }
+        let outgoing = Arc::new(Mutex::new(Outgoing::new(volumes.store.clone(), name.clone())));
+        Reader { volumes, name, wanted: ReadSnapshots::default(), outgoing }
     }
 
     async fn read(&mut self, in_use: bool) -> Result<Option<VolumeReading>, ExecError> {
         let (store, name) = (self.volumes.store.clone(), self.name.clone());
-        let Some(mut start) = store.start_of_copy(&name).map_err(refused)? else { return Ok(None) };
-        let turn = match in_use {
-            true => None,
-            false => Some(store.hold_for_copy(&name).map_err(refused)?),
-        };
-        self.volumes.refuse_used(&name, if in_use { Users::Standalone } else { Users::All }, true)?;
-        if self.sent.is_none() {
-            let data = store.data(&name);
-            start.size_bytes = blocking(move || Ok(size(&data))).await?;
+        let Some(start) = store.start_of_copy(&name).map_err(refused)? else { return Ok(None) };
+        let (wanted, mut turn) = (self.wanted, None);
+        // No container changes a snapshot.
+        if wanted.snapshot.is_none() {
+            if !in_use {
+                turn = Some(store.hold_for_copy(&name).map_err(refused)?);
+            }
+            self.volumes.refuse_used(&name, if in_use { Users::Standalone } else { Users::All }, true)?;
         }
-        let sent = Arc::clone(self.sent.get_or_insert_default());
+        let outgoing = Arc::clone(&self.outgoing);
+        let begun = blocking(move || lock(&outgoing).begin(start, wanted).map_err(refused));
+        let Some(start) = begun.await? else { return Ok(None) };
+        let outgoing = Arc::clone(&self.outgoing);
         let (pieces, receiver) = mpsc::channel::<Piece>(WINDOW);
         let all = || available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS);
         let threads = if in_use { 1 } else { all() };
         let work = move || {
-            let content = store.read_all(&name, Sender(pieces.clone()), Some(&mut *lock(&sent)), threads);
+            let content = lock(&outgoing).read(Sender(pieces.clone()), threads);
+            // Before the end is sent: a move within this node replaces the volume next.
+            drop(turn);
             // Fails if the receiver is gone, which does not matter.
             let _gone = pieces.blocking_send(content.map(VolumePiece::End).map_err(refused));
-            drop(turn);
         };
         drop(tokio::task::spawn_blocking(work));
         Ok(Some(VolumeReading { start, data: ReceiverStream::new(receiver).boxed() }))
@@ -94,6 +99,9 @@ impl Reader {
 }
 
 impl VolumeReader for Reader {
+    fn choose(&mut self, snapshots: ReadSnapshots) {
+        self.wanted = snapshots;
+    }
     fn pass(&mut self, in_use: bool) -> BoxFuture<'_, Result<Option<VolumeReading>, ExecError>> {
         Box::pin(self.read(in_use))
     }
@@ -130,7 +138,9 @@ impl Writer {
     }
 
     async fn write(&mut self, start: VolumeStart, data: VolumeStream) -> Result<VolumeContent, ExecError> {
-        self.volumes.refuse_used(&start.name, Users::Standalone, false)?;
+        if start.snapshot.is_none() {
+            self.volumes.refuse_used(&start.name, Users::Standalone, false)?;
+        }
         let received = Received { data, rest: Bytes::new(), content: None, runtime: Handle::current() };
         self.work(move |arriving| {
             let is_whole = |mut received: Received, copy: &VolumeContent| {
@@ -145,6 +155,9 @@ impl Writer {
     async fn replace(&mut self) -> Result<(), ExecError> {
         let volumes = self.volumes.clone();
         self.work(move |arriving| {
+            if arriving.is_snapshot() {
+                return arriving.put().map_err(refused);
+            }
             let _turn = volumes.store.hold_for_copy(arriving.name()).map_err(refused)?;
             volumes.refuse_used(arriving.name(), Users::All, false)?;
             arriving.put().map_err(refused)
@@ -154,6 +167,9 @@ impl Writer {
 }
 
 impl VolumeWriter for Writer {
+    fn clone_base(&mut self, start: VolumeStart) -> BoxFuture<'_, Result<bool, ExecError>> {
+        Box::pin(self.work(move |arriving| arriving.clone_base(&start).map_err(refused)))
+    }
     fn pass(
         &mut self,
         start: VolumeStart,

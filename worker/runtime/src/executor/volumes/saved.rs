@@ -70,6 +70,8 @@ impl NodeVolumes {
                             labels: restore.labels.clone(),
                             size_bytes: copy.size_bytes,
                             generation: restore.generation,
+                            // A restore takes no volume out of the pool.
+                            needs_reflinks: restore.needs_reflinks || (exists && self.store.has_reflinks(&name)),
                             written: self.store.written_now(),
                             ..VolumeStart::default()
                         };

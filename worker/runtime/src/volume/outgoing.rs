@@ -1,0 +1,119 @@
+//! [`Outgoing`]: reads a volume for another node, in passes.
+//!
+//! With reflinks each pass reads a snapshot, and finds the changes by the blocks that it shares with the one before. Without
+//! them, changed files are read and compared with digests ([`Sent`]).
+
+use std::io::{self, BufWriter, Write};
+use std::path::PathBuf;
+
+use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeContent, VolumeStart};
+
+use super::base::Base;
+use super::extent::changed_ranges;
+use super::pack::{PIECE, pack_against};
+use super::sent::Sent;
+use super::snapshot::Pinned;
+use super::{VolumeError, Volumes, disk};
+use crate::walk::size;
+
+/// A volume that is being read. Its methods block.
+pub(crate) struct Outgoing {
+    volumes: Volumes,
+    name: String,
+    is_begun: bool,
+    /// True if the leader has named a base that is used: such a receiver accepts renamed files.
+    finds_renamed: bool,
+    /// Snapshot that this pass reads; none: the volume itself.
+    current: Option<Pinned>,
+    /// Snapshot that the receiver has.
+    base: Option<Pinned>,
+    /// Files that the receiver has, once a pass was read without snapshots.
+    sent: Option<Sent>,
+}
+
+impl Outgoing {
+    pub(crate) fn new(volumes: Volumes, name: String) -> Outgoing {
+        Outgoing {
+            volumes,
+            name,
+            is_begun: false,
+            finds_renamed: false,
+            current: None,
+            base: None,
+            sent: None,
+        }
+    }
+
+    /// Begins a pass, and completes its description. Returns none if the snapshot to read does not exist.
+    ///
+    /// # Errors
+    /// If the snapshots cannot be read.
+    pub(crate) fn begin(
+        &mut self,
+        mut start: VolumeStart,
+        wanted: ReadSnapshots,
+    ) -> Result<Option<VolumeStart>, VolumeError> {
+        self.current = match wanted.snapshot {
+            None => self.take_snapshot(),
+            Some(id) => {
+                let Some(pinned) = self.volumes.pin_snapshot(&self.name, &id)? else { return Ok(None) };
+                start.snapshot = Some(pinned.about().clone());
+                Some(pinned)
+            }
+        };
+        if std::mem::replace(&mut self.is_begun, true) {
+            return Ok(Some(start));
+        }
+        if let Some(id) = wanted.base.filter(|_| self.current.is_some()) {
+            self.base = self.volumes.pin_snapshot(&self.name, &id)?;
+        }
+        start.base = self.base.as_ref().map(|base| base.about().id);
+        self.finds_renamed = start.base.is_some();
+        if start.base.is_none() {
+            start.size_bytes = size(&self.data());
+        }
+        Ok(Some(start))
+    }
+
+    /// Takes a snapshot that is removed with its pin. A volume that can have none is still copied, only slower.
+    fn take_snapshot(&self) -> Option<Pinned> {
+        let (volumes, name) = (&self.volumes, self.name.as_str());
+        if self.sent.is_some() || !volumes.has_reflinks(name) {
+            return None;
+        }
+        let id = volumes.new_snapshot_id();
+        let taken = volumes.take_snapshot(name, id, SnapshotKind::Base, volumes.clock.wall());
+        match taken.and_then(|pinned| volumes.remove_snapshot(name, &id).map(|()| pinned)) {
+            Ok(pinned) => Some(pinned),
+            Err(e) => {
+                let error = swarm_sys::error::chain(&e);
+                tracing::warn!(volume.name = name, error, "a volume is copied without a snapshot");
+                None
+            }
+        }
+    }
+
+    fn data(&self) -> PathBuf {
+        self.current.as_ref().map_or_else(|| self.volumes.data(&self.name), |pinned| pinned.data().to_owned())
+    }
+
+    /// Writes the archive of the pass that was begun. `threads`: most threads that compare a file with its digests.
+    ///
+    /// # Errors
+    /// If the data cannot be read, or `out` cannot be written.
+    pub(crate) fn read(&mut self, out: impl Write, threads: usize) -> Result<VolumeContent, VolumeError> {
+        if self.current.is_none() && self.base.is_none() {
+            return self.volumes.read_all(&self.name, out, Some(self.sent.get_or_insert_default()), threads);
+        }
+        let data = self.data();
+        // The volume itself is no base, as it changes: after a pass without a snapshot, all is sent again.
+        let former = std::mem::replace(&mut self.base, self.current.take());
+        let read = || -> io::Result<VolumeContent> {
+            let base =
+                former.as_ref().map(|base| Base::open(base.data(), changed_ranges, self.finds_renamed));
+            pack_against(&data, &mut BufWriter::with_capacity(PIECE, out), base.transpose()?)
+        };
+        read().map_err(|source| disk("read", &self.name, source))
+    }
+}
