@@ -1,6 +1,6 @@
 //! Image source: nodes from which another node may fetch an image.
 //!
-//! Reads:   nodes, the tasks on them, and volumes that are being moved.
+//! Reads:   nodes, the tasks on them, and volumes that are being moved or have a standby copy.
 //! Writes:  nothing.
 //! Never:   checks which node has an image: the requested node reports that itself.
 //! Start:   [`may_have`], [`sources`].
@@ -19,10 +19,13 @@ use crate::store::View;
 /// Most nodes that are returned.
 const SOURCES_MAX: usize = 8;
 
-/// True if the node has a task with this image, or gets the volume of one. Other images may be private.
+/// True if the node has a task with this image, or gets the volume of one or its standby copy. Other images may be private.
 pub fn may_have(view: &View, node: &NodeId, image: &str) -> bool {
     let has_it = |task: &Arc<Task>| task.is_wanted() && task.spec.container.image == image;
-    let comes = |volume: &&Arc<Volume>| volume.moving.is_some_and(|moving| moving.to == *node);
+    let comes = |volume: &&Arc<Volume>| {
+        volume.moving.is_some_and(|moving| moving.to == *node)
+            || volume.standby.as_ref().is_some_and(|standby| standby.node == *node)
+    };
     view.tasks_on_node(node).any(has_it)
         || view
             .volumes()

@@ -101,6 +101,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     drop(view);
     let mut probes = JoinSet::new();
     probes.spawn(volume_move::resume(shared.clone(), shared.now()));
+    probes.spawn(crate::standby_copy::run(shared.clone()));
     let driver = Driver {
         shared: shared.clone(),
         core,

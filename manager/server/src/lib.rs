@@ -47,6 +47,7 @@ mod rollout;
 pub mod serve;
 mod sessions;
 mod shared;
+mod standby_copy;
 mod start;
 pub mod state;
 mod status;

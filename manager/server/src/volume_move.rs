@@ -16,20 +16,21 @@ use swarm_manager_core::control::volume_move::{self, Action};
 use swarm_manager_core::control::{self, Denied};
 use swarm_manager_core::store::{Draft, View};
 use swarm_proto::v1;
-use swarm_types::id::VolumeId;
+use swarm_types::id::{NodeId, VolumeId};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Volume, VolumeMove};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Code, Status};
 use v1::move_volume_progress::Step;
+use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 use crate::status::denied;
-use transfer::Transfer;
-pub(crate) use transfer::{AGAIN, connect, lost, outdated};
+pub(crate) use transfer::{AGAIN, Route, connect, lost, outdated, pulls};
+use transfer::{Pass, Transfer};
 
 /// Most messages that wait for a slow receiver; beyond that the sender has to wait.
 const WINDOW: usize = 8;
@@ -61,11 +62,28 @@ pub(crate) async fn start(
     if let Some(moving) = volume.moving.filter(|moving| moving.to == to) {
         return Ok(follow(Arc::clone(shared), volume.id, moving));
     }
+    let name = &volume.spec.annotations.name;
+    let is_there = volume.newest().is_some_and(|(node, _)| node == to);
+    if is_there && volume_move::needs_reflinks(&view, &volume) && has_reflinks(shared, to, name).await? {
+        let node = view.node_name(&to);
+        return Err(Status::failed_precondition(format!("volume {name} is on node {node} already")));
+    }
     let over = shared.leader.over();
     let moving = shared.write(|draft, _| volume_move::begin(draft, &volume.id, to)).await?;
     let (progress, messages) = mpsc::channel(WINDOW);
     spawn(Move::new(shared, &volume, moving, Some(progress)), over);
     Ok(ReceiverStream::new(messages).boxed())
+}
+
+/// True if a node has the volume on a file system with reflinks.
+async fn has_reflinks(shared: &Shared, node: NodeId, name: &str) -> Result<bool, Status> {
+    let request = v1::ListOwnVolumesRequest { name: name.to_owned(), without_sizes: true };
+    let list = async { NodeApiClient::new(shared.node_channel(node).await?).list_own_volumes(request).await };
+    // Not the code of the error: `unavailable` is for a manager that no longer leads.
+    let listed = Box::pin(list)
+        .await
+        .map_err(|e| Status::failed_precondition(format!("move volume {name}: {}", lost(e).message())))?;
+    Ok(listed.into_inner().volumes.iter().any(|volume| volume.name == name && volume.reflinks))
 }
 
 /// Carries out a move until this manager no longer leads. Not owned by the caller's connection: the end of the move must be
@@ -139,7 +157,11 @@ fn follow(shared: Arc<Shared>, id: VolumeId, began: VolumeMove) -> MoveStream {
         loop {
             let volume = view.volume(&id).ok_or_else(|| Status::not_found("the volume was removed"))?;
             let Some(now) = volume.moving.filter(|now| now.began_at == began.began_at) else {
-                if volume.newest().is_none_or(|(node, _)| node != began.to) {
+                let has_arrived = match began.from == began.to {
+                    true => has_reflinks(&shared, began.to, &volume.spec.annotations.name).await?,
+                    false => volume.newest().is_some_and(|(node, _)| node == began.to),
+                };
+                if !has_arrived {
                     let place = view.node_name(&began.from);
                     Err(Status::aborted(format!("the move did not succeed: tasks continue with the data on {place}")))?;
                 }
@@ -263,16 +285,36 @@ impl Move {
         }
     }
 
+    /// Copies all data while tasks use it; to the standby node only the differences to its copy.
+    async fn first_pass(&self, route: &Route) -> Result<Transfer, Status> {
+        let view = self.shared.state.view();
+        let volume = view.volume(&self.id).ok_or_else(|| Status::aborted("the volume was removed"))?;
+        let needs_reflinks = volume_move::needs_reflinks(&view, volume);
+        let mut base = volume_move::base(volume, &self.moving);
+        drop(view);
+        loop {
+            let mut transfer = route.transfer(&self.shared, &self.name, needs_reflinks).await?;
+            let pass = Pass { in_use: true, snapshot: None, base };
+            match transfer.pass(pass, |bytes| self.report(Step::Copying, bytes)).await {
+                Err(e) if e.code() == Code::NotFound && base.is_some() => base = None,
+                done => return done.map(|()| transfer),
+            }
+        }
+    }
+
     /// Copies all data, the last part of it while the tasks are stopped.
     async fn copy(&mut self) -> Result<(), Status> {
         // The images come first, which may take long.
         self.report(Step::Copying, 0);
-        let mut transfer = self.unless_left(Transfer::open(self)).await?;
-        let mut passes: Vec<Duration> = Vec::new();
+        let route =
+            self.unless_left(Box::pin(Route::open(&self.shared, self.moving.from, self.moving.to))).await?;
+        self.unless_left(Box::pin(route.pull_images(&self.shared, &self.name))).await?;
+        let began = Instant::now();
+        let mut transfer = self.unless_left(Box::pin(self.first_pass(&route))).await?;
+        let mut passes: Vec<Duration> = vec![began.elapsed()];
         while volume_move::copies_again(&passes) {
-            let step = if passes.is_empty() { Step::Copying } else { Step::CopyingChanges };
-            let began = Instant::now();
-            self.unless_left(transfer.pass(self, step)).await?;
+            let (began, pass) = (Instant::now(), Pass { in_use: true, ..Pass::default() });
+            self.unless_left(transfer.pass(pass, |bytes| self.report(Step::CopyingChanges, bytes))).await?;
             passes.push(began.elapsed());
         }
         let has_tasks = !users(&self.shared.state.view(), &self.name).is_empty();
@@ -284,7 +326,7 @@ impl Move {
                 Action::GiveUp(why) => return Err(Status::failed_precondition(why)),
                 Action::Copy | Action::Wait(_) | Action::GoBack(_) | Action::End => {}
             }
-            transfer.pass(self, Step::CopyingRest).await?;
+            transfer.pass(Pass::default(), |bytes| self.report(Step::CopyingRest, bytes)).await?;
             transfer.put().await
         };
         self.unless_left(rest).await?;

@@ -18,13 +18,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::id::{NodeId, VolumeId};
+use swarm_types::id::{NodeId, SnapshotId, VolumeId};
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::task::Task;
 use swarm_types::task_state::TaskState;
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove};
+use swarm_types::volume_snapshot::LEVEL;
 
 use super::Denied;
 use super::volume::{on_nodes, users};
@@ -55,11 +56,13 @@ pub enum Action {
     End,
 }
 
-/// Begins to move a volume's data to `to`. Tasks continue to use it.
+/// Begins to move a volume's data to `to`. Tasks continue to use it. A volume that needs reflinks may stay on its node, to get
+/// into the pool there.
 ///
 /// # Errors
 /// Fails if there is no such volume, it is on shared storage or being moved, it has no data or already has it on `to`,
-/// a node is not ready, or a service that uses the volume may not run on `to`.
+/// a node is not ready, or a service that uses the volume may not run on `to`. Fails too if `to` is too old for the
+/// volume, or still has the data from before a failover.
 pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove, Denied> {
     let mut volume = on_nodes(draft, id)?;
     let name = &volume.spec.annotations.name;
@@ -68,7 +71,7 @@ pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove,
             "volume {name} has no data to move: no task has run with it since it was made"
         )));
     };
-    if from == to {
+    if from == to && !needs_reflinks(draft, &volume) {
         return Err(Denied::Precondition(format!(
             "volume {name} is on node {} already",
             draft.node_name(&to)
@@ -83,6 +86,7 @@ pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove,
             )));
         }
     }
+    node_accepts(draft, &volume, &to)?;
     services_allow(draft, name, &to)?;
     let (now, step) = (draft.now(), MoveStep::Copying);
     let moving = VolumeMove { from, to, began_at: now, step, step_at: now, purpose: Purpose::Move };
@@ -90,6 +94,34 @@ pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove,
     volume.nodes.insert(to);
     draft.put_volume(volume);
     Ok(moving)
+}
+
+/// True if a move puts the volume on a file system with reflinks.
+pub fn needs_reflinks(view: &View, volume: &Volume) -> bool {
+    volume.spec.needs_reflinks(view.cluster().is_some_and(|cluster| cluster.spec.volume_pool == Some(true)))
+}
+
+/// Returns the snapshot that both nodes of a move have: the standby copy, if the data goes to its node.
+pub fn base(volume: &Volume, moving: &VolumeMove) -> Option<SnapshotId> {
+    let standby = volume.standby.as_ref().filter(|standby| standby.node == moving.to)?;
+    standby.copy.map(|copy| copy.snapshot)
+}
+
+/// Fails if the node would drop the volume's settings, or has data that a move would destroy.
+fn node_accepts(view: &View, volume: &Volume, to: &NodeId) -> Result<(), Denied> {
+    let (name, node) = (&volume.spec.annotations.name, view.node_name(to));
+    if needs_reflinks(view, volume) && view.node(to).is_some_and(|to| to.description.container_level < LEVEL)
+    {
+        return Err(Denied::Precondition(format!(
+            "volume {name} has snapshots, which the swarmd of node {node} does not support: upgrade it"
+        )));
+    }
+    if volume.failovers.get(to).is_some_and(|failover| failover.kept_as.is_none()) {
+        return Err(Denied::Precondition(format!(
+            "node {node} has data of volume {name} from before a failover, which is not set aside yet: try again in some seconds"
+        )));
+    }
+    Ok(())
 }
 
 /// Fails if a service that uses a volume may not run on the node.
@@ -212,6 +244,10 @@ pub fn resume(draft: &mut Draft, before: Timestamp) -> Vec<(VolumeId, VolumeMove
     let mut resumed = Vec::new();
     for volume in open {
         let Some(moving) = volume.moving else { continue };
+        // A rollback of the stack has stopped the tasks, and continues by itself.
+        if volume.deploy_snapshot.as_ref().is_some_and(|snapshot| snapshot.restoring.is_some()) {
+            continue;
+        }
         if moving.purpose != Purpose::Move {
             // The tasks wait for a call that has ended with the former leader. Their data is whole: a backup replaces it in
             // one step.

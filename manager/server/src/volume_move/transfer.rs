@@ -4,17 +4,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarm_manager_core::control::volume::users;
+use swarm_manager_core::store::View;
 use swarm_proto::v1;
-use swarm_types::id::NodeId;
+use swarm_types::id::{NodeId, SnapshotId};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
-use v1::move_volume_progress::Step;
 use v1::node_api_client::NodeApiClient;
 use v1::{read_own_volume_response as read, write_own_volume_request as write};
 
-use super::{Move, WINDOW};
+use super::WINDOW;
 use crate::node_calls::Closed;
 use crate::shared::Shared;
 
@@ -29,55 +30,122 @@ const CONNECT: Duration = Duration::from_secs(20);
 /// Pause before another attempt.
 pub(crate) const AGAIN: Duration = Duration::from_millis(200);
 
-/// Open calls to both nodes. The new node removes its copy if they end before [`Transfer::put`].
-pub(super) struct Transfer {
+/// Connections to two nodes, which close when this is dropped.
+pub(crate) struct Route {
+    from: (NodeId, NodeApiClient<Channel>),
+    to: (NodeId, NodeApiClient<Channel>),
+    _connections: [Option<Closed>; 2],
+}
+
+impl Route {
+    pub(crate) async fn open(shared: &Shared, from: NodeId, to: NodeId) -> Result<Route, Status> {
+        let (receiver, to_open) = connect(shared, to).await?;
+        let (sender, from_open) = connect(shared, from).await?;
+        Ok(Route { from: (from, sender), to: (to, receiver), _connections: [from_open, to_open] })
+    }
+
+    /// Opens the calls that copy a volume.
+    pub(crate) async fn transfer(
+        &self,
+        shared: &Shared,
+        name: &str,
+        needs_reflinks: bool,
+    ) -> Result<Transfer, Status> {
+        let ((from, mut sender), (to, mut receiver)) = (self.from.clone(), self.to.clone());
+        let (reads, read_requests) = mpsc::channel(1);
+        let data = sender.read_own_volume(ReceiverStream::new(read_requests)).await;
+        let (write, writes) = mpsc::channel(WINDOW);
+        let written = receiver.write_own_volume(ReceiverStream::new(writes)).await;
+        let (data, written) = (
+            data.map_err(|e| outdated(shared, from, e, "copy volumes"))?.into_inner(),
+            written.map_err(|e| outdated(shared, to, e, "copy volumes"))?.into_inner(),
+        );
+        Ok(Transfer { name: name.to_owned(), needs_reflinks, reads, data, write, written })
+    }
+
+    /// Makes sure that the new node has the images of the tasks that will start there.
+    pub(super) async fn pull_images(&self, shared: &Shared, name: &str) -> Result<(), Status> {
+        let (mut to, requests) = (self.to.1.clone(), pulls(&shared.state.view(), name));
+        for request in requests {
+            to.pull_own_image(request).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the requests for the images of the tasks that use a volume.
+pub(crate) fn pulls(view: &View, name: &str) -> Vec<v1::PullOwnImageRequest> {
+    let tasks = users(view, name);
+    let images: BTreeSet<_> =
+        tasks.iter().map(|task| (task.spec.container.image.clone(), task.spec.container.no_pull)).collect();
+    let request = |(image, no_pull): (String, bool)| v1::PullOwnImageRequest {
+        image,
+        for_task: true,
+        no_pull,
+        ..Default::default()
+    };
+    images.into_iter().map(request).collect()
+}
+
+/// Open calls to both nodes of a [`Route`]. The new node removes its copy if they end before [`Transfer::put`].
+pub(crate) struct Transfer {
     name: String,
+    needs_reflinks: bool,
     reads: mpsc::Sender<v1::ReadOwnVolumeRequest>,
     data: Streaming<v1::ReadOwnVolumeResponse>,
     write: mpsc::Sender<v1::WriteOwnVolumeRequest>,
     written: Streaming<v1::WriteOwnVolumeResponse>,
-    _connections: [Option<Closed>; 2],
+}
+
+/// What a pass reads.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Pass {
+    /// True while tasks may use the volume.
+    pub(super) in_use: bool,
+    /// Snapshot that is read instead of the volume.
+    pub(super) snapshot: Option<SnapshotId>,
+    /// For the first pass: a snapshot that both nodes have. If the new node lacks it, the pass fails with `NotFound`.
+    pub(super) base: Option<SnapshotId>,
 }
 
 impl Transfer {
-    /// Connects to both nodes, and makes sure that the new one has the images of the tasks that will start there.
-    pub(super) async fn open(of: &Move) -> Result<Transfer, Status> {
-        let (shared, moving) = (&of.shared, &of.moving);
-        let (mut to, to_open) = connect(shared, moving.to).await?;
-        let (mut from, from_open) = connect(shared, moving.from).await?;
-        let (reads, read_requests) = mpsc::channel(1);
-        let data = from.read_own_volume(ReceiverStream::new(read_requests)).await;
-        let (write, writes) = mpsc::channel(WINDOW);
-        let written = to.write_own_volume(ReceiverStream::new(writes)).await;
-        let (data, written) = (
-            data.map_err(|e| outdated(shared, moving.from, e, "copy volumes"))?.into_inner(),
-            written.map_err(|e| outdated(shared, moving.to, e, "copy volumes"))?.into_inner(),
-        );
-        let tasks = users(&shared.state.view(), &of.name);
-        let images: BTreeSet<_> =
-            tasks.iter().map(|task| (&task.spec.container.image, task.spec.container.no_pull)).collect();
-        for (image, no_pull) in images {
-            let image = image.clone();
-            let request = v1::PullOwnImageRequest { image, for_task: true, no_pull, ..Default::default() };
-            to.pull_own_image(request).await?;
-        }
-        let name = of.name.clone();
-        Ok(Transfer { name, reads, data, write, written, _connections: [from_open, to_open] })
+    /// Gives the new node a snapshot, and leaves its volume as it is. Fails with `NotFound` if that node lacks `base`.
+    pub(crate) async fn copy_snapshot(
+        &mut self,
+        snapshot: SnapshotId,
+        base: Option<SnapshotId>,
+    ) -> Result<(), Status> {
+        self.pass(Pass { in_use: true, snapshot: Some(snapshot), base }, |_| {}).await?;
+        self.put().await
     }
 
-    /// Copies what the new node lacks. It compares a digest of what it wrote with that of the old node.
-    pub(super) async fn pass(&mut self, of: &Move, step: Step) -> Result<(), Status> {
-        of.report(step, 0);
-        let in_use = step != Step::CopyingRest;
-        let patience = if in_use { PATIENCE } else { PATIENCE_WHILE_STOPPED };
-        let request = v1::ReadOwnVolumeRequest { name: self.name.clone(), in_use, ..Default::default() };
+    /// Copies what the new node lacks. It compares a digest of what it wrote with that of the old node. `report` gets the number of
+    /// bytes so far.
+    pub(super) async fn pass(&mut self, pass: Pass, report: impl Fn(u64)) -> Result<(), Status> {
+        report(0);
+        let patience = if pass.in_use { PATIENCE } else { PATIENCE_WHILE_STOPPED };
+        let text = |id: Option<SnapshotId>| id.unwrap_or_default().to_string();
+        let request = v1::ReadOwnVolumeRequest {
+            name: self.name.clone(),
+            in_use: pass.in_use,
+            snapshot_id: text(pass.snapshot),
+            base_id: text(pass.base),
+        };
         // If this fails, the next message is the reason.
         let _gone = self.reads.send(request).await;
         let (mut bytes, mut reported_at) = (0, Instant::now());
         loop {
             let message = next(&mut self.data, patience).await?.message;
             let (message, is_last) = match message {
-                Some(read::Message::Start(start)) => (write::Message::Start(start), false),
+                Some(read::Message::Start(start)) if start.snapshot.is_some() != pass.snapshot.is_some() => {
+                    return Err(Status::failed_precondition(
+                        "a node sends the volume instead of its snapshot: upgrade it",
+                    ));
+                }
+                Some(read::Message::Start(start)) => (
+                    write::Message::Start(v1::VolumeStart { needs_reflinks: self.needs_reflinks, ..start }),
+                    false,
+                ),
                 Some(read::Message::Data(data)) => {
                     bytes += data.len() as u64;
                     (write::Message::Data(data), false)
@@ -92,13 +160,13 @@ impl Transfer {
             }
             if reported_at.elapsed() >= PROGRESS {
                 reported_at = Instant::now();
-                of.report(step, bytes);
+                report(bytes);
             }
         }
         next(&mut self.written, patience).await.map(drop)
     }
 
-    /// Puts the copy in the place of the volume on the new node.
+    /// Puts the copy in the place of the volume on the new node, or stores it there as a snapshot.
     pub(super) async fn put(&mut self) -> Result<(), Status> {
         let request = v1::WriteOwnVolumeRequest { message: Some(write::Message::Put(true)) };
         let _gone = self.write.send(request).await;
@@ -110,7 +178,7 @@ impl Transfer {
 pub(crate) async fn connect(
     shared: &Shared,
     node: NodeId,
-) -> Result<(NodeApiClient<tonic::transport::Channel>, Option<Closed>), Status> {
+) -> Result<(NodeApiClient<Channel>, Option<Closed>), Status> {
     let until = Instant::now() + CONNECT;
     loop {
         match shared.own_node_channel(node).await {

@@ -2,7 +2,9 @@ use std::time::Duration;
 
 use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::id::ServiceId;
+use swarm_types::standby::{Failover, Standby, StandbyCopy};
 use swarm_types::testing::{SpecBuilder, service};
+use swarm_types::volume_snapshot::DeploySnapshot;
 
 use super::*;
 use crate::control::volume_left::Change;
@@ -55,6 +57,14 @@ impl Moving {
     }
     fn newest(&self) -> NodeId {
         self.world.view().volume(&self.id).unwrap().newest().unwrap().0
+    }
+    /// Returns a draft in which the volume is changed.
+    fn draft(&self, change: impl FnOnce(&mut Volume)) -> Draft {
+        let mut draft = Draft::new(self.world.view(), self.world.now);
+        let mut volume = Volume::clone(draft.volume(&self.id).unwrap());
+        change(&mut volume);
+        draft.put_volume(volume);
+        draft
     }
     fn end(&mut self) {
         let (id, moving) = (self.id, self.moving);
@@ -264,4 +274,72 @@ fn passes_are_repeated_as_long_as_they_get_shorter() {
     ] {
         assert_eq!(again(passes), expected, "{passes:?}");
     }
+}
+
+#[test]
+fn only_a_volume_that_needs_reflinks_moves_within_its_node() {
+    let mut m = Moving::begin();
+    m.end();
+    let (id, node) = (m.id, m.moving.from);
+    let why = begin(&mut m.draft(|_| {}), &id, node).unwrap_err().to_string();
+    assert!(why.ends_with("already"), "{why}");
+    let mut moving = None;
+    m.world.change(|d| {
+        let mut volume = Volume::clone(d.volume(&id).unwrap());
+        volume.spec.snapshots = true;
+        d.put_volume(volume);
+        moving = Some(begin(d, &id, node).unwrap());
+    });
+    m.moving = moving.unwrap();
+    m.step(stop);
+    m.world.settle(HOUR);
+    assert_eq!((m.places(), m.next()), (vec![], Action::Copy));
+    m.step(arrive);
+    m.world.settle(SECOND);
+    assert_eq!((m.places(), m.next()), (vec![node], Action::End));
+}
+
+#[test]
+fn a_move_is_refused_if_the_node_is_old_or_has_data_from_before_a_failover() {
+    let mut m = Moving::begin();
+    m.end();
+    let (id, to) = (m.id, m.moving.to);
+    for snapshots in [false, true] {
+        let mut draft = m.draft(|volume| volume.spec.snapshots = snapshots);
+        let mut node = Node::clone(draft.node(&to).unwrap());
+        node.description.container_level = LEVEL - 1;
+        draft.put_node(node);
+        let is_refused = begin(&mut draft, &id, to).is_err_and(|e| e.to_string().ends_with("upgrade it"));
+        assert_eq!(is_refused, snapshots);
+    }
+    let after_failover = |kept_as: Option<String>| {
+        let failover = Failover { kept_as, ..Failover::default() };
+        begin(&mut m.draft(|volume| volume.failovers = [(to, failover)].into()), &id, to)
+    };
+    assert!(after_failover(None).unwrap_err().to_string().contains("not set aside yet"));
+    after_failover(Some("data.before".into())).unwrap();
+}
+
+#[test]
+fn the_standby_node_has_a_base_and_may_fetch_the_image() {
+    let mut m = Moving::begin();
+    m.end();
+    let copy = Some(StandbyCopy { snapshot: "s1".into(), ..StandbyCopy::default() });
+    for (node, expected) in [(m.moving.to, Some(SnapshotId::new("s1"))), (NodeId::new("c"), None)] {
+        let draft =
+            m.draft(|volume| volume.standby = Some(Box::new(Standby { node, copy, ..Standby::default() })));
+        assert_eq!(base(draft.volume(&m.id).unwrap(), &m.moving), expected);
+        assert_eq!(crate::image_source::may_have(&draft, &m.moving.to, "db:1"), expected.is_some());
+    }
+}
+
+#[test]
+fn a_new_leader_leaves_the_tasks_of_a_rollback_stopped() {
+    let m = Moving::begin();
+    let moving = Some(VolumeMove { purpose: Purpose::Restore, step: MoveStep::Stopped, ..m.moving });
+    let snapshot = DeploySnapshot { restoring: Some("s1".into()), ..DeploySnapshot::default() };
+    let mut draft =
+        m.draft(|volume| (volume.moving, volume.deploy_snapshot) = (moving, Some(Box::new(snapshot))));
+    assert!(resume(&mut draft, m.world.now).is_empty());
+    assert_eq!(draft.volume(&m.id).unwrap().moving, moving);
 }

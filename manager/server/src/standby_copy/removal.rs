@@ -1,0 +1,164 @@
+//! Removes the snapshots of standby copies that are of no use any more. Nodes never remove such snapshots by themselves.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use swarm_manager_core::store::View;
+use swarm_proto::v1;
+use swarm_types::id::NodeId;
+use swarm_types::standby::Standby;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
+use v1::node_api_client::NodeApiClient;
+
+use super::{LOOK_EVERY, is_usable};
+use crate::shared::Shared;
+
+/// Time for the calls about one volume on one node.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Pause before the snapshots at a place are removed, and before a failed removal is repeated.
+const AGAIN: Duration = Duration::from_secs(10);
+/// Most places that are worked on at a time.
+const AT_ONCE: usize = 8;
+
+/// Name of a volume, and a node that may have snapshots of it.
+type Place = (String, NodeId);
+
+/// Returns the holders and the standby nodes of all volumes.
+fn used_places(view: &View) -> BTreeSet<Place> {
+    let mut places = BTreeSet::new();
+    for volume in view.volumes() {
+        let Some(standby) = &volume.standby else { continue };
+        for node in [standby.holder, standby.node] {
+            places.insert((volume.spec.annotations.name.clone(), node));
+        }
+    }
+    places
+}
+
+/// Returns the places at which a former leader may have left snapshots.
+fn inherited_places(view: &View) -> BTreeSet<Place> {
+    let mut places = BTreeSet::new();
+    for volume in view.volumes() {
+        if volume.standby.is_some() || volume.spec.snapshots || !volume.failovers.is_empty() {
+            places.extend(view.nodes().map(|node| (volume.spec.annotations.name.clone(), node.id)));
+        }
+    }
+    places
+}
+
+/// Removes the snapshots of nodes that are neither holder nor standby node any more; those of lost nodes when they are back.
+pub(super) async fn run(shared: &Shared) {
+    let mut known = inherited_places(&shared.state.view());
+    let (mut used, mut not_before) = (BTreeSet::new(), Instant::now());
+    loop {
+        let (view, mut notifications) = shared.state.watch();
+        let former = std::mem::replace(&mut used, used_places(&view));
+        if !former.is_subset(&used) {
+            // A snapshot that was being taken or sent may still arrive.
+            not_before = Instant::now() + AGAIN;
+        }
+        known.extend(used.iter().cloned());
+        known.retain(|(_, node)| view.node(node).is_some());
+        let due: Vec<Place> =
+            known.difference(&used).filter(|(_, node)| is_usable(&view, node)).cloned().collect();
+        drop(view);
+        let (count, is_idle) = (due.len(), due.is_empty());
+        if !is_idle && Instant::now() >= not_before {
+            let done = remove_on_all(shared, due).await;
+            if done.len() < count {
+                not_before = Instant::now() + AGAIN;
+            }
+            known.retain(|place| !done.contains(place));
+        }
+        sleep(LOOK_EVERY).await;
+        if is_idle {
+            let _changed = notifications.recv().await;
+        }
+    }
+}
+
+/// Removes the useless snapshots at these places, and returns those at which it has succeeded.
+pub(super) async fn remove_on_all(shared: &Shared, places: Vec<Place>) -> BTreeSet<Place> {
+    let mut removals = Vec::new();
+    for place in places {
+        removals.push(remove_in_time(shared, place));
+    }
+    let done: Vec<Option<Place>> = stream::iter(removals).buffer_unordered(AT_ONCE).collect().await;
+    done.into_iter().flatten().collect()
+}
+
+async fn remove_in_time(shared: &Shared, (name, node): Place) -> Option<Place> {
+    let removed = timeout(PATIENCE, Box::pin(remove(shared, &name, node))).await;
+    match removed.unwrap_or_else(|_| Err(Status::deadline_exceeded("the node does not answer"))) {
+        Err(e) if e.code() != Code::NotFound => {
+            tracing::debug!(volume.name = name, node.id = %node, error = e.message(), "old standby copies cannot be removed yet");
+            None
+        }
+        _ => Some((name, node)),
+    }
+}
+
+async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<(), Status> {
+    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let request = v1::ListOwnSnapshotsRequest { volume: name.to_owned(), changes_since: String::new() };
+    let snapshots = client.list_own_snapshots(request).await?.into_inner().snapshots;
+    // After the list: a former leader, whose view is old, must not remove the copy that its successor has recorded.
+    shared.barrier().await?;
+    let standby = shared.state.view().volume_by_name(name).and_then(|volume| volume.standby.clone());
+    let snapshot_ids = useless(standby.as_deref(), node, snapshots);
+    if !snapshot_ids.is_empty() {
+        client
+            .remove_own_snapshots(v1::RemoveOwnSnapshotsRequest { volume: name.to_owned(), snapshot_ids })
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the ids to remove among the snapshots of a node, which come newest first. The holder and the standby node keep the
+/// recorded copy, and the newest snapshot, whose record may still be committed.
+fn useless(standby: Option<&Standby>, node: NodeId, snapshots: Vec<v1::VolumeSnapshot>) -> Vec<String> {
+    let standby = standby.filter(|standby| standby.holder == node || standby.node == node);
+    let recorded = standby.and_then(|standby| standby.copy).map(|copy| copy.snapshot.to_string());
+    let copies = snapshots.into_iter().filter(|snapshot| snapshot.kind() == v1::SnapshotKind::Standby);
+    let ids = copies.skip(usize::from(standby.is_some())).map(|snapshot| snapshot.id);
+    ids.filter(|id| Some(id) != recorded.as_ref()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::standby::StandbyCopy;
+
+    use super::*;
+
+    #[test]
+    fn the_recorded_copy_and_the_newest_stay_on_both_nodes() {
+        let snapshot = |id: &str, kind: v1::SnapshotKind| v1::VolumeSnapshot {
+            id: id.into(),
+            kind: kind.into(),
+            ..Default::default()
+        };
+        let mut all = vec![snapshot("users", v1::SnapshotKind::Requested)];
+        all.extend(["d", "c", "b", "a"].map(|id| snapshot(id, v1::SnapshotKind::Standby)));
+        let standby = |id: &str| Standby {
+            holder: "w1".into(),
+            node: "w2".into(),
+            copy: Some(StandbyCopy { snapshot: id.into(), ..StandbyCopy::default() }),
+            ..Standby::default()
+        };
+        for (standby, node, expected) in [
+            (Some(standby("d")), "w1", "cba"),
+            (Some(standby("b")), "w1", "ca"),
+            (Some(standby("b")), "w2", "ca"),
+            (Some(standby("b")), "w3", "dcba"),
+            (None, "w2", "dcba"),
+        ] {
+            assert_eq!(
+                useless(standby.as_ref(), node.into(), all.clone()).concat(),
+                expected,
+                "{standby:?} {node}"
+            );
+        }
+    }
+}
