@@ -103,6 +103,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     let mut probes = JoinSet::new();
     probes.spawn(crate::stack_data::resume(shared.clone()));
     probes.spawn(volume_move::resume(shared.clone(), shared.now()));
+    probes.spawn(crate::standby_copy::run(shared.clone()));
     let driver = Driver {
         shared: shared.clone(),
         core,

@@ -51,6 +51,7 @@ pub mod serve;
 mod sessions;
 mod shared;
 mod stack_data;
+mod standby_copy;
 mod start;
 pub mod state;
 mod status;

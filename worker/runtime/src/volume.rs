@@ -11,12 +11,14 @@
 //! `DIR/NAME` is a link into the pool if the volume needs reflinks, and `DIR` has none.
 
 mod attributes;
+mod base;
 mod copy;
 mod digest;
 mod directory;
 mod entry;
 mod generation;
 mod mount;
+pub(crate) mod outgoing;
 mod pack;
 mod pool;
 mod record;
@@ -47,7 +49,6 @@ pub(crate) use pool::Watch;
 pub use pool::missing_for_pool;
 use pool::{Pool, discard_link, is_pooled};
 pub use record::{ContainerKind, Record, Use};
-pub(crate) use sent::Sent;
 pub use turn::Turn;
 use turn::Turns;
 
