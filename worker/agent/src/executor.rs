@@ -13,6 +13,7 @@
 //! | `network.rs` | [`NetworkService`], and [`TaskNetworks`] for the runtime itself | [`Executor::networks`] |
 //! | `volume.rs` | [`VolumeService`] | [`Executor::volumes`] |
 //! | `saved_volume.rs` | [`SavedVolumes`](saved_volume::SavedVolumes) | [`VolumeService::saved`] |
+//! | `snapshot.rs` | [`SnapshotService`](snapshot::SnapshotService) | [`VolumeService::snapshots`] |
 //! | `task_access.rs` | [`TaskAccess`]: files, ports and processes of running containers | [`Executor::tasks`] |
 //! | `exec.rs` | programs that users start in a container | [`Executor::exec`] |
 //! | `log.rs` | output of a container | [`Executor::logs`] |
@@ -25,6 +26,7 @@
 pub mod build;
 pub mod image;
 pub mod saved_volume;
+pub mod snapshot;
 pub mod task_access;
 pub mod volume;
 

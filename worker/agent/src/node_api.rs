@@ -11,6 +11,7 @@ mod networks;
 mod port;
 pub(crate) mod released_managers;
 mod saved_volumes;
+mod snapshots;
 mod usage;
 mod volumes;
 
@@ -262,33 +263,33 @@ impl NodeApiService for NodeApi {
 
     async fn set_own_volume_aside(
         &self,
-        _: Request<v1::SetOwnVolumeAsideRequest>,
+        request: Request<v1::SetOwnVolumeAsideRequest>,
     ) -> Result<Response<v1::SetOwnVolumeAsideResponse>, Status> {
-        Err(Status::unimplemented("SetOwnVolumeAside"))
+        snapshots::set_aside(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
     }
     async fn take_own_snapshots(
         &self,
-        _: Request<Streaming<v1::TakeOwnSnapshotsRequest>>,
+        request: Request<Streaming<v1::TakeOwnSnapshotsRequest>>,
     ) -> Result<Response<Self::TakeOwnSnapshotsStream>, Status> {
-        Err(Status::unimplemented("TakeOwnSnapshots"))
+        Ok(Response::new(snapshots::take(Arc::clone(&self.executor), request.into_inner())))
     }
     async fn list_own_snapshots(
         &self,
-        _: Request<v1::ListOwnSnapshotsRequest>,
+        request: Request<v1::ListOwnSnapshotsRequest>,
     ) -> Result<Response<v1::ListOwnSnapshotsResponse>, Status> {
-        Err(Status::unimplemented("ListOwnSnapshots"))
+        snapshots::list(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
     }
     async fn restore_own_snapshot(
         &self,
-        _: Request<v1::RestoreOwnSnapshotRequest>,
+        request: Request<v1::RestoreOwnSnapshotRequest>,
     ) -> Result<Response<v1::RestoreOwnSnapshotResponse>, Status> {
-        Err(Status::unimplemented("RestoreOwnSnapshot"))
+        snapshots::restore(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
     }
     async fn remove_own_snapshots(
         &self,
-        _: Request<v1::RemoveOwnSnapshotsRequest>,
+        request: Request<v1::RemoveOwnSnapshotsRequest>,
     ) -> Result<Response<v1::RemoveOwnSnapshotsResponse>, Status> {
-        Err(Status::unimplemented("RemoveOwnSnapshots"))
+        snapshots::remove(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
     }
 
     async fn save_volumes(

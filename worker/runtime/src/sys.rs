@@ -65,6 +65,45 @@ pub(crate) fn reflink(file: BorrowedFd<'_>, copy: BorrowedFd<'_>) -> io::Result<
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// Does the same as [`reflink`] for whole blocks at one offset of both files (`FICLONERANGE`). `length` 0: to the end of `file`.
+pub(crate) fn reflink_range(file: BorrowedFd<'_>, copy: BorrowedFd<'_>, offset: u64, length: u64) -> io::Result<()> {
+    const CLONE_RANGE: libc::c_ulong = 0x4020_940d;
+    let range = [u64::from(file.as_raw_fd().cast_unsigned()), offset, length, offset];
+    // SAFETY: the array has the layout of `struct file_clone_range` and lives through the call.
+    let result = unsafe { libc::syscall(libc::SYS_ioctl, copy.as_raw_fd(), CLONE_RANGE, &raw const range) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Part of a file that is in one piece on the disk (`struct fiemap_extent` of linux/fiemap.h).
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct FileExtent {
+    pub(crate) logical: u64,
+    pub(crate) physical: u64,
+    pub(crate) length: u64,
+    reserved: [u64; 2],
+    pub(crate) flags: u32,
+    padding: [u32; 3],
+}
+
+/// Returns the next extents of a file from an offset on (`FS_IOC_FIEMAP`). At offset 0, cached data is written first.
+pub(crate) fn fiemap(file: BorrowedFd<'_>, offset: u64) -> io::Result<Vec<FileExtent>> {
+    #[repr(C)]
+    struct Map {
+        range: [u64; 2],
+        flags: u32,
+        mapped: u32,
+        count: [u32; 2],
+        extents: [FileExtent; 256],
+    }
+    const FIEMAP: libc::c_ulong = 0xc020_660b;
+    let (flags, extents) = (u32::from(offset == 0), [FileExtent::default(); 256]);
+    let mut map = Map { range: [offset, u64::MAX - offset], flags, mapped: 0, count: [256, 0], extents };
+    // SAFETY: the structure has the kernel's layout, room for `count` extents, and lives through the call.
+    let result = unsafe { libc::syscall(libc::SYS_ioctl, file.as_raw_fd(), FIEMAP, &raw mut map) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(map.extents[..map.mapped as usize].to_vec()) }
+}
+
 /// Exchanges two paths in one step.
 pub(crate) fn exchange(a: &Path, b: &Path) -> io::Result<()> {
     let text =

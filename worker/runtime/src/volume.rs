@@ -12,12 +12,14 @@ mod attributes;
 mod copy;
 mod digest;
 mod entry;
+pub(crate) mod extent;
 mod generation;
 mod mount;
 mod pack;
 mod record;
 pub mod saved;
 mod sent;
+pub(crate) mod snapshot;
 mod turn;
 mod unpack;
 

@@ -13,6 +13,7 @@ use swarm_types::volume::VolumeSpec;
 
 use super::ExecError;
 use super::saved_volume::{NoSavedVolumes, SavedVolumes};
+use super::snapshot::SnapshotService;
 use crate::standalone::Refusal;
 
 /// Volumes of this node. Only volumes with data in a folder of the node can be copied, not those on a file server.
@@ -30,6 +31,10 @@ pub trait VolumeService: Send + Sync {
     /// # Errors
     /// The mark cannot be written to the disk.
     fn keep(&self, task: TaskId) -> Result<(), ExecError>;
+    /// Returns the access to snapshots; none if this node can have none.
+    fn snapshots(&self) -> Option<&dyn SnapshotService> {
+        None
+    }
     /// Opens a volume for copying it to another node.
     fn reader(&self, name: String) -> Box<dyn VolumeReader>;
     /// Prepares a copy from another node.

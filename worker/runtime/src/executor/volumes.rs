@@ -6,6 +6,7 @@ mod dump;
 mod frozen;
 mod save;
 mod saved;
+mod snapshot;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeSpec;
 use swarm_worker_agent::executor::saved_volume::SavedVolumes;
+use swarm_worker_agent::executor::snapshot::SnapshotService;
 use swarm_worker_agent::executor::volume::{VolumeContent, VolumeReader, VolumeWriter};
 use swarm_worker_agent::executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 use swarm_worker_agent::standalone::Refusal;
@@ -255,6 +257,9 @@ impl VolumeService for NodeVolumes {
     fn keep(&self, task: TaskId) -> Result<(), ExecError> {
         let own = self.store.of(task.as_str()).map_err(temporary)?;
         own.iter().try_for_each(|name| self.store.keep(name)).map_err(temporary)
+    }
+    fn snapshots(&self) -> Option<&dyn SnapshotService> {
+        Some(self)
     }
     fn reader(&self, name: String) -> Box<dyn VolumeReader> {
         Box::new(Reader::new(self.clone(), name))

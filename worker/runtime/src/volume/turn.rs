@@ -5,10 +5,15 @@ use std::sync::{Arc, Mutex};
 
 use swarm_sys::lock;
 
+use super::snapshot::Pins;
 use super::{VolumeError, Volumes};
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Turns(Arc<Mutex<BTreeMap<String, Work>>>);
+pub(super) struct Turns {
+    work: Arc<Mutex<BTreeMap<String, Work>>>,
+    /// Snapshots that are in use.
+    pub(super) pins: Pins,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Work {
@@ -30,7 +35,7 @@ impl Volumes {
     /// # Errors
     /// If one is being copied.
     pub fn hold_for_start(&self, names: Vec<String>) -> Result<Turn, VolumeError> {
-        let mut all = lock(&self.turns.0);
+        let mut all = lock(&self.turns.work);
         if let Some(name) = names.iter().find(|name| all.get(*name) == Some(&Work::Copy)) {
             return Err(VolumeError::Copying(name.clone()));
         }
@@ -44,7 +49,7 @@ impl Volumes {
 
     /// True if a container is being started with one of these volumes.
     pub(crate) fn has_starts(&self, names: &[String]) -> bool {
-        let all = lock(&self.turns.0);
+        let all = lock(&self.turns.work);
         names.iter().any(|name| matches!(all.get(name), Some(Work::Starts(_))))
     }
 
@@ -53,7 +58,7 @@ impl Volumes {
     /// # Errors
     /// If the volume is locked already.
     pub fn hold_for_copy(&self, name: &str) -> Result<Turn, VolumeError> {
-        let mut all = lock(&self.turns.0);
+        let mut all = lock(&self.turns.work);
         match all.get(name) {
             Some(Work::Copy) => Err(VolumeError::Copying(name.to_owned())),
             Some(Work::Starts(_)) => Err(VolumeError::Starting(name.to_owned())),
@@ -67,7 +72,7 @@ impl Volumes {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut all = lock(&self.turns.0);
+        let mut all = lock(&self.turns.work);
         for name in &self.names {
             match all.get_mut(name) {
                 Some(Work::Starts(count)) if *count > 1 => *count -= 1,

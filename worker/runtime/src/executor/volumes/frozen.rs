@@ -10,7 +10,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swarm_sys::file::sync_dir;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_shim::config::Mount;
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -51,6 +50,8 @@ pub(super) struct Frozen {
     ids: BTreeSet<String>,
     record: PathBuf,
     still: Still,
+    /// Time shortly before the first one was frozen.
+    pub(super) since: Instant,
 }
 
 /// State of the containers that can write to volumes.
@@ -70,7 +71,7 @@ impl Writers {
             return Ok(());
         }
         Err(ExecError::Temporary(format!(
-            "save volumes: a container has started with them, after it had waited for {} s: try again",
+            "read volumes: a container has started with them, after it had waited for {} s: try again",
             START_MAX.as_secs()
         )))
     }
@@ -78,7 +79,7 @@ impl Writers {
 
 impl NodeVolumes {
     /// Returns the running containers that can write to one of these volumes.
-    fn writers(&self, names: &[String]) -> Result<BTreeSet<String>, ExecError> {
+    pub(super) fn writers(&self, names: &[String]) -> Result<BTreeSet<String>, ExecError> {
         let data: Vec<PathBuf> = names.iter().map(|name| self.store.data(name)).collect();
         let mut ids = BTreeSet::new();
         for containers in self.containers.all() {
@@ -103,7 +104,7 @@ impl NodeVolumes {
             if Instant::now() > until {
                 let names = names.join(", ");
                 return Err(ExecError::Temporary(format!(
-                    "save volumes: a container has been starting with {names} for {} s: try again later",
+                    "freeze containers: one has been starting with {names} for {} s: try again later",
                     PATIENCE.as_secs()
                 )));
             }
@@ -132,8 +133,9 @@ impl NodeVolumes {
         }
     }
 
-    /// Freezes all containers that can write to these volumes, but for those that a user has paused.
-    pub(super) async fn freeze(&self, names: &[String], process: &mut Process) -> Result<Writers, ExecError> {
+    /// Freezes all containers that can write to these volumes, but for those that a user has paused. `process` thaws them if
+    /// this daemon ends; without one, the next daemon does.
+    pub(super) async fn freeze(&self, names: &[String], process: Option<&mut Process>) -> Result<Writers, ExecError> {
         let still = self.hold_still(names).await?;
         let running = self.writers(names)?;
         if running.is_empty() {
@@ -142,32 +144,30 @@ impl NodeVolumes {
         let ids: BTreeSet<String> =
             running.into_iter().filter(|id| !self.containers.with(id).is_frozen(id)).collect();
         let record = self.saving.dir.join(format!("{RECORD}{}", self.saving.number()));
-        let write = || -> io::Result<()> {
-            fs::write(&record, ids.iter().map(|id| format!("{id}\n")).collect::<String>())?;
-            fs::File::open(&record)?.sync_all()?;
-            sync_dir(&self.saving.dir)
-        };
-        write().map_err(|e| {
+        // Not synced: no container is frozen after a power loss.
+        fs::write(&record, ids.iter().map(|id| format!("{id}\n")).collect::<String>()).map_err(|e| {
             ExecError::Temporary(format!("freeze containers: write {}: {e}", record.display()))
         })?;
         // From here on, dropping this thaws them.
-        let frozen = Frozen { containers: self.containers.clone(), ids, record, still };
-        let freezers: Vec<PathBuf> =
-            frozen.ids.iter().filter_map(|id| self.containers.with(id).freezer(id)).collect();
-        process.set_freezers(&freezers).await;
+        let frozen = Frozen { containers: self.containers.clone(), ids, record, still, since: Instant::now() };
+        if let Some(process) = process {
+            let freezers: Vec<PathBuf> =
+                frozen.ids.iter().filter_map(|id| self.containers.with(id).freezer(id)).collect();
+            process.set_freezers(&freezers).await;
+        }
         for id in &frozen.ids {
             if let Err(error) = self.containers.with(id).freeze(id, true) {
                 if self.containers.with(id).processes(id).is_empty() {
                     continue; // it has ended meanwhile
                 }
-                tracing::warn!(task.id = id, %error, "a container cannot be frozen for a backup");
+                tracing::warn!(task.id = id, %error, "a container cannot be frozen for a backup or snapshot");
                 return Ok(Writers::Running);
             }
         }
         let until = Instant::now() + PATIENCE;
         while !frozen.ids.iter().all(|id| self.containers.with(id).stands_still(id)) {
             if Instant::now() > until {
-                tracing::warn!("containers did not freeze in time for a backup");
+                tracing::warn!("containers did not freeze in time for a backup or snapshot");
                 return Ok(Writers::Running);
             }
             sleep(Duration::from_millis(1)).await;
@@ -195,7 +195,7 @@ fn thaw<'a>(containers: &NodeContainers, ids: impl Iterator<Item = &'a str>, rec
             // It has ended meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(task.id = id, %error, "a container stays frozen after a backup: unpause it");
+                tracing::error!(task.id = id, %error, "a container stays frozen after a backup or snapshot: unpause it");
                 all_continue = false;
             }
             Ok(()) => {}

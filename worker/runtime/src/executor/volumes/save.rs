@@ -169,7 +169,7 @@ impl NodeVolumes {
                 frozen.as_ref().map_or(Ok(()), Writers::check)?;
                 match message {
                     Message::Prepared => {
-                        let writers = self.freeze(&save.volumes, &mut process).await?;
+                        let writers = self.freeze(&save.volumes, Some(&mut process)).await?;
                         let method = match &writers {
                             Writers::Frozen(_) => {
                                 freeze.since = Some(Instant::now());

@@ -1,0 +1,96 @@
+//! Copies single files into a snapshot. Nothing else changes the directories of the copies.
+
+use std::ffi::OsStr;
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
+
+use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat, openat2, readlinkat};
+use nix::sys::stat::{FchmodatFlags, Mode, SFlag, UtimensatFlags, fchmodat, fstatat, mknodat, utimensat};
+use nix::sys::time::TimeSpec;
+use nix::unistd::{Gid, Uid, fchownat, linkat, symlinkat};
+
+use super::super::attributes::Attributes;
+use super::super::extent::changed_ranges;
+use crate::sys::{reflink, reflink_range};
+
+/// Most bytes that are cloned in one call, during which programs cannot write to the file.
+const PIECE: u64 = 16 << 20;
+
+/// Gives the regular file `name` in `folder`, which is created if needed, the content and attributes of `file`. Returns its
+/// inode number.
+pub(super) fn clone_file(file: &File, meta: &Metadata, folder: &File, name: &OsStr) -> io::Result<u64> {
+    let flags = OFlag::O_CREAT | OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+    let copy = File::from(openat(folder, name, flags, Mode::S_IRUSR | Mode::S_IWUSR)?);
+    let before = copy.metadata()?;
+    if before.len() == 0 && meta.len() <= PIECE {
+        reflink(file.as_fd(), copy.as_fd())?;
+    } else {
+        if before.len() != meta.len() {
+            copy.set_len(meta.len())?;
+        }
+        match clone_changes(file, &copy, meta.len()) {
+            // The file has become shorter meanwhile, or a range does not consist of whole blocks.
+            Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {
+                copy.set_len(0)?;
+                reflink(file.as_fd(), copy.as_fd())?;
+            }
+            other => other?,
+        }
+    }
+    Attributes::of(meta).with_extended(file)?.replace(&copy)?;
+    Ok(before.ino())
+}
+
+/// Clones the ranges that `copy` does not share with `file`. Both have `size` bytes, unless a program changes that meanwhile.
+fn clone_changes(file: &File, copy: &File, size: u64) -> io::Result<()> {
+    for range in changed_ranges(copy, file)? {
+        let mut at = range.start;
+        while at < range.end {
+            let end = range.end.min(at + PIECE);
+            if end >= size {
+                // The last block need not be full.
+                return reflink_range(file.as_fd(), copy.as_fd(), at, 0);
+            }
+            reflink_range(file.as_fd(), copy.as_fd(), at, end - at)?;
+            at = end;
+        }
+    }
+    Ok(())
+}
+
+/// Creates the copy of a symbolic link, FIFO or device. Returns its inode number.
+pub(super) fn make_special(found: &File, meta: &Metadata, folder: &File, name: &OsStr) -> io::Result<u64> {
+    let attributes = Attributes::of(meta);
+    if meta.is_symlink() {
+        symlinkat(readlinkat(found, "")?.as_os_str(), folder, name)?;
+    } else {
+        mknodat(folder, name, SFlag::from_bits_truncate(meta.mode() & libc::S_IFMT), Mode::empty(), meta.rdev())?;
+    }
+    let (uid, gid) = (Uid::from_raw(attributes.uid), Gid::from_raw(attributes.gid));
+    fchownat(folder, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+    if !meta.is_symlink() {
+        fchmodat(folder, name, Mode::from_bits_truncate(attributes.mode), FchmodatFlags::FollowSymlink)?;
+    }
+    utimensat(folder, name, &TimeSpec::UTIME_OMIT, &attributes.modified(), UtimensatFlags::NoFollowSymlink)?;
+    Ok(fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW)?.st_ino)
+}
+
+/// Creates a hard link to the file at the path `first` below `root`.
+pub(super) fn link(root: &File, first: &[u8], folder: &File, name: &OsStr) -> io::Result<()> {
+    let (parent, target) = parent_of(root, first)?;
+    Ok(linkat(&parent, target, folder, name, AtFlags::empty())?)
+}
+
+/// Opens the directory of a path below `root`, without following links, and returns it with the last name.
+pub(super) fn parent_of<'a>(root: &File, path: &'a [u8]) -> io::Result<(File, &'a [u8])> {
+    let (parent, name) = match path.iter().rposition(|byte| *byte == b'/') {
+        Some(slash) => (&path[..slash], &path[slash + 1..]),
+        None => (&b"."[..], path),
+    };
+    let how = OpenHow::new()
+        .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    Ok((openat2(root, parent, how)?.into(), name))
+}

@@ -1,0 +1,156 @@
+//! Compares a volume with a snapshot, gives it the files of one, and keeps the data that is replaced. Callers hold the volume's
+//! turn for a change, and no container runs with it.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use nix::unistd::syncfs;
+use swarm_sys::file::sync_dir;
+use swarm_types::container_volume::DATA_DIR;
+use swarm_types::replaced_volume;
+use swarm_types::time::Timestamp;
+use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
+
+use super::super::extent::changed_ranges;
+use super::super::pack::{look, open};
+use super::super::{Record, VolumeError, Volumes, discard, disk};
+use super::inode::parent_of;
+use super::{Pinned, check_name, clone_tree, is_outdated};
+use crate::sys::exchange;
+use crate::walk::{Walk, is_gone, open_plain};
+
+impl Volumes {
+    /// Returns the bytes of a volume's files that it does not share with one of its snapshots.
+    pub(crate) fn changed_bytes(&self, snapshot: &Pinned) -> Result<u64, VolumeError> {
+        let name = &snapshot.about().volume;
+        let count = || match self.exists(name)? {
+            true => count_changes(snapshot, &self.data(name)),
+            false => Ok(0),
+        };
+        count().map_err(|source| disk("read", name, source))
+    }
+
+    /// Gives a volume the files of a snapshot; none if that does not exist. After an error, the volume has its former data or all of
+    /// the snapshot's.
+    pub(crate) fn restore_snapshot(&self, restore: &RestoreSnapshot) -> Result<Option<Replaced>, VolumeError> {
+        let name = &restore.name;
+        let failed = |source| disk("restore", name, source);
+        check_name(name).map_err(failed)?;
+        let Some(snapshot) = self.pin_snapshot(&restore.volume, &restore.id)? else { return Ok(None) };
+        if *name == restore.volume && is_outdated(snapshot.generation, restore.generation) {
+            return Ok(None);
+        }
+        let known = self.record(name).map_err(failed)?;
+        if !known.options.is_empty() {
+            return Err(failed(io::Error::other("its data is on a file system that is mounted from elsewhere")));
+        }
+        let now_ms = self.clock.wall().0;
+        let record = Record {
+            labels: restore.labels.clone(),
+            created_at_ms: if known.created_at_ms > 0 { known.created_at_ms } else { now_ms },
+            written_at_ms: now_ms,
+            generation: Some(restore.generation),
+            needs_reflinks: true,
+            ..Record::default()
+        };
+        let making = self.prepare(name, &record, false).map_err(failed)?;
+        let data = making.join(DATA_DIR);
+        let fill = || -> io::Result<()> {
+            clone_tree(snapshot.data(), &data)?;
+            Ok(syncfs(File::open(&data)?)?)
+        };
+        let replaced = fill().map_err(failed).and_then(|()| self.put_restored(restore, &making));
+        // It has the former data now, or the unfinished copy.
+        if making.symlink_metadata().is_ok()
+            && let Err(error) = discard(&making)
+        {
+            tracing::warn!(path = %making.display(), %error, "an old copy of a volume cannot be removed yet");
+        }
+        replaced.map(Some)
+    }
+
+    /// Puts the directory `making` in the place of the volume, whose data is kept.
+    fn put_restored(&self, restore: &RestoreSnapshot, making: &Path) -> Result<Replaced, VolumeError> {
+        let (name, place) = (&restore.name, self.dir.join(&restore.name));
+        let failed = |source| disk("restore", name, source);
+        if !self.exists(name).map_err(failed)? {
+            fs::rename(making, &place).and_then(|()| sync_dir(&self.dir)).map_err(failed)?;
+            return Ok(Replaced::Nothing);
+        }
+        if !self.has_reflinks(name) {
+            return self.replace(name, making).map(Replaced::Volume);
+        }
+        let id = if restore.replaced_id.is_empty() { self.new_snapshot_id() } else { restore.replaced_id };
+        let at = if restore.replaced_at.is_zero() { self.clock.wall() } else { restore.replaced_at };
+        // The snapshot is listed with the volume as it will be, even if the data is older than that.
+        self.change(name, |record| record.generation = record.generation.max(Some(restore.generation)))?;
+        let replaced = self.take_snapshot(name, id, SnapshotKind::Replaced, at)?;
+        exchange(making, &place).and_then(|()| sync_dir(&self.dir)).map_err(failed)?;
+        Ok(Replaced::Snapshot(replaced.about().clone()))
+    }
+
+    /// Renames a volume to one that stays until a user removes it, and returns that name; none if there is no such volume. A second
+    /// call with the same time returns the same.
+    pub(crate) fn set_aside(&self, name: &str, mut at: Timestamp) -> Result<Option<String>, VolumeError> {
+        let mut rename = || -> io::Result<Option<String>> {
+            check_name(name)?;
+            // The data that a restore has replaced in the same second has such a name too.
+            while self.record(&replaced_volume::name(name, at))?.kept_until_ms > 0 {
+                at = at.plus(Duration::from_secs(1));
+            }
+            let kept_as = replaced_volume::name(name, at);
+            if !self.exists(&kept_as)? {
+                if !self.exists(name)? {
+                    return Ok(None);
+                }
+                fs::rename(self.dir.join(name), self.dir.join(&kept_as))?;
+            }
+            sync_dir(&self.dir).map(|()| Some(kept_as))
+        };
+        let Some(kept_as) = rename().map_err(|source| disk("rename", name, source))? else { return Ok(None) };
+        self.change(&kept_as, |record| {
+            (record.is_local, record.is_removed, record.kept_until_ms) = (true, false, 0);
+            record.owner.clear();
+        })?;
+        Ok(Some(kept_as))
+    }
+}
+
+fn count_changes(snapshot: &Pinned, data: &Path) -> io::Result<u64> {
+    let (root, states) = (File::open(snapshot.data())?, snapshot.states()?);
+    let (mut seen, mut bytes) = (BTreeSet::new(), 0);
+    for entry in Walk::new(data)? {
+        let entry = entry?;
+        let (path, meta) = (entry.path.as_os_str().as_bytes(), &entry.about);
+        let is_same = states.get(path) == Some(&(meta.ino(), meta.ctime(), meta.ctime_nsec()));
+        if !meta.is_file() || is_same || !seen.insert(meta.ino()) {
+            continue;
+        }
+        bytes += match (unless_gone(open_in(&root, path))?, unless_gone(open_plain(&entry.real))?) {
+            (Some(old), Some(new)) => changed_ranges(&old, &new)?.iter().map(|range| range.end - range.start).sum::<u64>(),
+            (None, Some(_)) => meta.len().min(meta.blocks().saturating_mul(512)),
+            (_, None) => 0,
+        };
+    }
+    Ok(bytes)
+}
+
+/// Opens a regular file below `root`, without following links.
+fn open_in(root: &File, path: &[u8]) -> io::Result<File> {
+    let (parent, name) = parent_of(root, path)?;
+    let found = look(&parent, name)?;
+    if found.metadata()?.is_file() { open(&found) } else { Err(io::Error::from_raw_os_error(libc::ENOENT)) }
+}
+
+fn unless_gone(opened: io::Result<File>) -> io::Result<Option<File>> {
+    match opened {
+        Err(e) if is_gone(&e) => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,247 @@
+//! [`Tree`]: reflinks of all files of a directory, which each pass brings up to date.
+//!
+//! As in `pack.rs`, names are opened one by one in open directories and links are never followed, since containers may change
+//! the source meanwhile. The result is of one time if they do not during the last pass.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use nix::fcntl::{OFlag, openat};
+use nix::sys::stat::{Mode, mkdirat};
+use swarm_sys::file::if_exists;
+use swarm_types::time::Timestamp;
+
+use super::super::attributes::Attributes;
+use super::super::pack::{below, itself, look, open, shown};
+use super::inode;
+
+/// Age in milliseconds from which a change cannot have the same time as one that follows: see `sent.rs`.
+const SETTLED_MS: i64 = 3000;
+
+/// Device and inode number.
+type FileId = (u64, u64);
+
+/// Copy of a directory that shares its blocks.
+pub(super) struct Tree {
+    to: PathBuf,
+    /// All entries of the copy, by relative path.
+    entries: BTreeMap<Vec<u8>, Entry>,
+    /// Disk usage of the source in the last pass.
+    pub(super) size_bytes: u64,
+}
+
+/// A file of the source, as it was copied.
+#[derive(Clone, Copy)]
+struct Entry {
+    id: FileId,
+    /// File type, as in `st_mode`.
+    kind: u32,
+    /// Its ctime; none: it can change without getting another one.
+    changed: Option<(i64, i64)>,
+    /// Inode number of the copy; 0 for directories.
+    copy: u64,
+}
+
+fn id(meta: &Metadata) -> FileId {
+    (meta.dev(), meta.ino())
+}
+
+fn ctime(meta: &Metadata) -> (i64, i64) {
+    (meta.ctime(), meta.ctime_nsec())
+}
+
+impl Entry {
+    fn is_current(&self, meta: &Metadata) -> bool {
+        self.id == id(meta) && self.changed == Some(ctime(meta))
+    }
+
+    /// True if the copy can stay for this file. `first`: entry of an earlier hard link to it.
+    fn fits(&self, meta: &Metadata, first: Option<&Entry>) -> bool {
+        self.kind == meta.mode() & libc::S_IFMT
+            && match first {
+                Some(first) => self.copy == first.copy,
+                None if meta.is_file() => self.id == id(meta),
+                None => meta.is_dir() || self.is_current(meta),
+            }
+    }
+}
+
+impl Tree {
+    /// Begins a copy in an empty directory.
+    pub(super) fn new(to: PathBuf) -> Tree {
+        Tree { to, entries: BTreeMap::new(), size_bytes: 0 }
+    }
+
+    /// Makes the copy equal to `from`, but for sockets. Fails if it is not done at `until`. After an error, the copy is useless.
+    pub(super) fn pass(&mut self, from: &Path, now: Timestamp, until: Option<Instant>) -> io::Result<()> {
+        let mut pass = Pass {
+            root: File::open(&self.to)?,
+            former: std::mem::take(&mut self.entries),
+            entries: BTreeMap::new(),
+            links: BTreeMap::new(),
+            settled_ms: i64::try_from(now.0).unwrap_or(i64::MAX).saturating_sub(SETTLED_MS),
+            size_bytes: 0,
+        };
+        let (known, to) = (pass.former.remove(b"".as_slice()), File::open(&self.to)?);
+        let root = pass.enter(File::open(from)?, to, Vec::new(), known)?;
+        let root_id = id(&root.meta);
+        let mut folders = vec![root];
+        while let Some(folder) = folders.last_mut() {
+            if until.is_some_and(|until| Instant::now() > until) {
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "its containers were frozen for too long"));
+            }
+            let Some(name) = folder.names.pop() else {
+                folder.leave()?;
+                folders.pop();
+                continue;
+            };
+            let path = below(&folder.path, name.as_bytes());
+            let added = pass.add(folder, &name, &path);
+            folders.extend(added.map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", shown(&path))))?);
+        }
+        // A volume is renamed before its files are removed.
+        if if_exists(fs::metadata(from))?.is_none_or(|meta| id(&meta) != root_id) {
+            return Err(io::Error::other("it was replaced or removed meanwhile"));
+        }
+        (self.entries, self.size_bytes) = (pass.entries, pass.size_bytes);
+        Ok(())
+    }
+
+    /// Returns path, inode number and ctime of each regular file that cannot have changed without another ctime.
+    pub(super) fn states(&self) -> impl Iterator<Item = (&[u8], u64, (i64, i64))> {
+        let files = self.entries.iter().filter(|(_, entry)| entry.kind == libc::S_IFREG);
+        files.filter_map(|(path, entry)| Some((path.as_slice(), entry.id.1, entry.changed?)))
+    }
+}
+
+/// A directory that is being copied.
+struct Folder {
+    from: File,
+    to: File,
+    path: Vec<u8>,
+    meta: Metadata,
+    /// Remaining names.
+    names: Vec<OsString>,
+    /// True if the attributes of the copy must be set.
+    is_changed: bool,
+}
+
+impl Folder {
+    fn remove(&mut self, name: &OsStr) -> io::Result<()> {
+        self.is_changed = true;
+        let path = itself(&self.to).join(name);
+        if fs::symlink_metadata(&path)?.is_dir() { swarm_sys::tree::remove(&path) } else { fs::remove_file(path) }
+    }
+
+    fn leave(&self) -> io::Result<()> {
+        match self.is_changed {
+            true => Attributes::of(&self.meta).with_extended(&self.from)?.replace(&self.to),
+            false => Ok(()),
+        }
+    }
+}
+
+fn names(folder: &File) -> io::Result<Vec<OsString>> {
+    let names = fs::read_dir(itself(folder))?.map(|entry| entry.map(|entry| entry.file_name()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.sort_unstable();
+    // A name that is created again meanwhile may be listed twice.
+    names.dedup();
+    Ok(names)
+}
+
+struct Pass {
+    /// Root of the copy.
+    root: File,
+    /// Entries of the pass before that were not found yet in this one.
+    former: BTreeMap<Vec<u8>, Entry>,
+    entries: BTreeMap<Vec<u8>, Entry>,
+    /// Files with several hard links, with their first path.
+    links: BTreeMap<FileId, (Vec<u8>, Entry)>,
+    /// Time in milliseconds since 1970 before which changes are settled.
+    settled_ms: i64,
+    size_bytes: u64,
+}
+
+impl Pass {
+    fn entry(&self, meta: &Metadata, copy: u64) -> Entry {
+        let is_settled = meta.ctime().saturating_mul(1000) < self.settled_ms;
+        Entry { id: id(meta), kind: meta.mode() & libc::S_IFMT, changed: is_settled.then(|| ctime(meta)), copy }
+    }
+
+    /// Lists a directory, and removes from its copy what it does not have any more.
+    fn enter(&mut self, from: File, to: File, path: Vec<u8>, known: Option<Entry>) -> io::Result<Folder> {
+        let meta = from.metadata()?;
+        let is_changed = !known.is_some_and(|known| known.is_current(&meta));
+        let entry = self.entry(&meta, 0);
+        self.entries.insert(path.clone(), entry);
+        let mut folder = Folder { names: names(&from)?, from, to, path, meta, is_changed };
+        if known.is_some() && is_changed {
+            for name in names(&folder.to)? {
+                if folder.names.binary_search(&name).is_err() {
+                    folder.remove(&name)?;
+                }
+            }
+        }
+        Ok(folder)
+    }
+
+    /// Copies the entry `name`. Returns it if it is a directory, whose content must be copied next.
+    fn add(&mut self, folder: &mut Folder, name: &OsStr, path: &[u8]) -> io::Result<Option<Folder>> {
+        let found = if_exists(look(&folder.from, name.as_bytes()))?;
+        let meta = found.as_ref().map(File::metadata).transpose()?;
+        let meta = meta.filter(|meta| !meta.file_type().is_socket());
+        let first = meta.as_ref().filter(|meta| !meta.is_dir()).and_then(|meta| self.links.get(&id(meta)).cloned());
+        let former = self.former.remove(path);
+        let first_entry = first.as_ref().map(|(_, entry)| entry);
+        let known = former.filter(|former| meta.as_ref().is_some_and(|meta| former.fits(meta, first_entry)));
+        if former.is_some() && known.is_none() {
+            folder.remove(name)?;
+        }
+        let (Some(found), Some(meta)) = (found, meta) else { return Ok(None) };
+        folder.is_changed |= known.is_none();
+        if let Some((first, entry)) = first {
+            if known.is_none() {
+                inode::link(&self.root, &first, &folder.to, name)?;
+            }
+            self.entries.insert(path.to_vec(), entry);
+            return Ok(None);
+        }
+        self.size_bytes += meta.blocks().saturating_mul(512);
+        if meta.is_dir() {
+            if known.is_none() {
+                mkdirat(&folder.to, name, Mode::S_IRWXU)?;
+            }
+            let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+            let to = File::from(openat(&folder.to, name, flags, Mode::empty())?);
+            return self.enter(open(&found)?, to, path.to_vec(), known).map(Some);
+        }
+        let entry = match known {
+            Some(known) if known.is_current(&meta) => known,
+            _ => self.copy(&found, &meta, &folder.to, name)?,
+        };
+        if meta.nlink() > 1 {
+            self.links.insert(entry.id, (path.to_vec(), entry));
+        }
+        self.entries.insert(path.to_vec(), entry);
+        Ok(None)
+    }
+
+    /// Creates the copy of an entry that is no directory, or updates that of a regular file.
+    fn copy(&self, found: &File, meta: &Metadata, folder: &File, name: &OsStr) -> io::Result<Entry> {
+        let copy = match meta.is_file() {
+            true => inode::clone_file(&open(found)?, meta, folder, name)?,
+            false => inode::make_special(found, meta, folder, name)?,
+        };
+        let entry = self.entry(meta, copy);
+        // Otherwise the copy may be newer than its ctime.
+        let is_unchanged = ctime(&found.metadata()?) == ctime(meta);
+        Ok(Entry { changed: entry.changed.filter(|_| is_unchanged), ..entry })
+    }
+}
