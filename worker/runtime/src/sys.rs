@@ -66,7 +66,12 @@ pub(crate) fn reflink(file: BorrowedFd<'_>, copy: BorrowedFd<'_>) -> io::Result<
 }
 
 /// Does the same as [`reflink`] for whole blocks at one offset of both files (`FICLONERANGE`). `length` 0: to the end of `file`.
-pub(crate) fn reflink_range(file: BorrowedFd<'_>, copy: BorrowedFd<'_>, offset: u64, length: u64) -> io::Result<()> {
+pub(crate) fn reflink_range(
+    file: BorrowedFd<'_>,
+    copy: BorrowedFd<'_>,
+    offset: u64,
+    length: u64,
+) -> io::Result<()> {
     const CLONE_RANGE: libc::c_ulong = 0x4020_940d;
     let range = [u64::from(file.as_raw_fd().cast_unsigned()), offset, length, offset];
     // SAFETY: the array has the layout of `struct file_clone_range` and lives through the call.

@@ -283,9 +283,7 @@ impl Volumes {
     /// # Errors
     /// If its files cannot be removed.
     pub fn remove(&self, name: &str) -> Result<(), VolumeError> {
-        let generation = self.record(name).unwrap_or_default().generation.unwrap_or(0);
-        // The standby copy of a later volume of this name stays.
-        match self.remove_snapshots(name, generation.max(1)) {
+        match self.remove_snapshots(name, 0) {
             Err(e) if self.has_reflinks(name) => return Err(e),
             // A pool that does not mount must not keep the volumes outside of it.
             _ => {}

@@ -98,6 +98,6 @@ pub enum Replaced {
     Nothing,
     /// A snapshot of the volume.
     Snapshot(VolumeSnapshot),
-    /// Another volume of this node, as the data was on a file system without reflinks.
+    /// Another volume of this node, as the data was on a file system without reflinks, or of an earlier generation.
     Volume(String),
 }

@@ -196,7 +196,7 @@ impl NodeVolumes {
         };
         let is_newer = *generation > 0 && record.generation.unwrap_or(0) > *generation;
         if is_newer {
-            return Ok(());
+            return remove_snapshots();
         }
         let mut users = self.users()?.remove(&self.store.data(name)).unwrap_or_default();
         users.extend(Some(TaskId::new(&record.owner)).filter(|owner| !owner.is_empty()));
@@ -213,8 +213,8 @@ impl NodeVolumes {
             true => self.store.remove(name).map_err(temporary)?,
             false => self.store.mark_removed(name).map_err(temporary)?,
         }
-        // The directory may be older than a standby copy.
-        if *generation > record.generation.unwrap_or(0) { remove_snapshots() } else { Ok(()) }
+        // A standby copy goes only with the volume of the cluster.
+        if *generation > 0 && volume_name(name).is_ok() { remove_snapshots() } else { Ok(()) }
     }
 }
 

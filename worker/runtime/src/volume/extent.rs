@@ -53,7 +53,9 @@ fn extents(file: &File) -> io::Result<Vec<Extent>> {
     let (mut all, mut offset) = (Vec::new(), 0);
     loop {
         let found = match fiemap(file.as_fd(), offset) {
-            Err(e) if matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOTTY)) => return Ok(unknown()),
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOTTY)) => {
+                return Ok(unknown());
+            }
             found => found?,
         };
         for extent in &found {

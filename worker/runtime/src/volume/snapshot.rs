@@ -164,7 +164,9 @@ impl Volumes {
             let pin = self.turns.pins.pin(snapshot_dir(&root, name, id)?);
             let current = self.record(name)?.generation.unwrap_or(0);
             match read_record(&pin.dir)?.filter(|(_, generation)| !is_outdated(*generation, current)) {
-                Some((about, generation)) => Ok(Some(Pinned { data: pin.dir.join(DATA_DIR), pin, about, generation })),
+                Some((about, generation)) => {
+                    Ok(Some(Pinned { data: pin.dir.join(DATA_DIR), pin, about, generation }))
+                }
                 None => pin.release().map(|()| None),
             }
         };
@@ -180,9 +182,13 @@ impl Volumes {
         remove().map_err(|source| disk("remove a snapshot of", name, source))
     }
 
-    /// Removes the snapshots of a volume up to a generation; 0: all.
+    /// Removes the snapshots of a volume that the cluster has removed, up to a generation. 0: only this node's data goes, so a
+    /// standby copy stays, on which the managers rely.
     pub(crate) fn remove_snapshots(&self, name: &str, up_to: u64) -> Result<(), VolumeError> {
-        let removed = self.remove_snapshots_if(name, |generation| up_to == 0 || generation <= up_to);
+        let removed = self.remove_snapshots_if(name, |kind, generation| match up_to {
+            0 => kind != SnapshotKind::Standby,
+            _ => generation <= up_to,
+        });
         removed.map_err(|source| disk("remove the snapshots of", name, source))
     }
 
@@ -199,10 +205,15 @@ impl Volumes {
     }
 
     /// Turns `data`, a directory on the file system with reflinks, into a snapshot. If that exists, `data` stays where it is.
-    pub(crate) fn store_snapshot(&self, about: &VolumeSnapshot, generation: u64, data: &Path) -> Result<(), VolumeError> {
+    pub(crate) fn store_snapshot(
+        &self,
+        about: &VolumeSnapshot,
+        generation: u64,
+        data: &Path,
+    ) -> Result<(), VolumeError> {
         let name = &about.volume;
         let store = || -> io::Result<()> {
-            self.remove_snapshots_if(name, |known| is_outdated(known, generation))?;
+            self.remove_snapshots_if(name, |_, known| is_outdated(known, generation))?;
             let Some(pin) = self.create_snapshot_dir(name, &about.id)? else { return Ok(()) };
             fs::rename(data, pin.dir.join(DATA_DIR))?;
             self.commit_snapshot(pin, about.clone(), generation, Duration::ZERO).map(drop)
@@ -231,10 +242,10 @@ impl Volumes {
         Ok(all)
     }
 
-    /// Removes the snapshots of a volume for whose generation `goes` is true.
-    fn remove_snapshots_if(&self, name: &str, goes: impl Fn(u64) -> bool) -> io::Result<()> {
+    /// Removes the snapshots of a volume for whose kind and generation `goes` is true.
+    fn remove_snapshots_if(&self, name: &str, goes: impl Fn(SnapshotKind, u64) -> bool) -> io::Result<()> {
         for dir in self.snapshot_dirs(name)? {
-            if read_record(&dir)?.is_some_and(|(_, generation)| goes(generation)) {
+            if read_record(&dir)?.is_some_and(|(about, generation)| goes(about.kind, generation)) {
                 self.remove_snapshot_at(dir)?;
             }
         }
@@ -254,7 +265,8 @@ impl Volumes {
         if dir.join(RECORD).try_exists()? {
             return Ok(None);
         }
-        let busy = || io::Error::other(format!("snapshot {} is being taken or removed: try again", id.short()));
+        let busy =
+            || io::Error::other(format!("snapshot {} is being taken or removed: try again", id.short()));
         let pin = pin.ok_or_else(busy)?;
         swarm_sys::tree::remove_if_exists(&dir)?;
         // Closed to other users, as volumes have set-user-ID programs.
@@ -263,7 +275,13 @@ impl Volumes {
     }
 
     /// Syncs the files of a snapshot, and then writes its record. `keep` zero: it stays for the time of its kind.
-    fn commit_snapshot(&self, pin: Pin, mut about: VolumeSnapshot, generation: u64, keep: Duration) -> io::Result<Pinned> {
+    fn commit_snapshot(
+        &self,
+        pin: Pin,
+        mut about: VolumeSnapshot,
+        generation: u64,
+        keep: Duration,
+    ) -> io::Result<Pinned> {
         syncfs(File::open(&pin.dir)?)?;
         let keep = if keep.is_zero() { about.kind.kept_for() } else { Some(keep) };
         about.kept_until = keep.map_or(Timestamp::ZERO, |keep| self.clock.wall().plus(keep));

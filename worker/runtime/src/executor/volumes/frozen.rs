@@ -135,7 +135,11 @@ impl NodeVolumes {
 
     /// Freezes all containers that can write to these volumes, but for those that a user has paused. `process` thaws them if
     /// this daemon ends; without one, the next daemon does.
-    pub(super) async fn freeze(&self, names: &[String], process: Option<&mut Process>) -> Result<Writers, ExecError> {
+    pub(super) async fn freeze(
+        &self,
+        names: &[String],
+        process: Option<&mut Process>,
+    ) -> Result<Writers, ExecError> {
         let still = self.hold_still(names).await?;
         let running = self.writers(names)?;
         if running.is_empty() {
@@ -149,7 +153,8 @@ impl NodeVolumes {
             ExecError::Temporary(format!("freeze containers: write {}: {e}", record.display()))
         })?;
         // From here on, dropping this thaws them.
-        let frozen = Frozen { containers: self.containers.clone(), ids, record, still, since: Instant::now() };
+        let frozen =
+            Frozen { containers: self.containers.clone(), ids, record, still, since: Instant::now() };
         if let Some(process) = process {
             let freezers: Vec<PathBuf> =
                 frozen.ids.iter().filter_map(|id| self.containers.with(id).freezer(id)).collect();

@@ -19,9 +19,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::super::{blocking, temporary};
+use super::super::{blocking, fatal, temporary};
 use super::NodeVolumes;
 use super::frozen::Writers;
+use crate::volume::VolumeError;
 use crate::volume::snapshot::{Pinned, Taking};
 
 /// Longest time for which containers are frozen.
@@ -39,6 +40,14 @@ struct Group {
     takings: Vec<Taking>,
     /// Volumes that have dropped out, each with the reason.
     refused: BTreeMap<String, String>,
+}
+
+/// Describes an error without the name of the volume, which the caller adds.
+fn reason(error: &VolumeError) -> String {
+    match error {
+        VolumeError::Disk { source, .. } => chain(source),
+        other => chain(other),
+    }
 }
 
 impl Group {
@@ -59,29 +68,34 @@ impl Group {
     }
 
     fn pass(&mut self, until: Option<std::time::Instant>) {
-        self.keep_if(|taking| taking.pass(until).map_err(|e| chain(&e)));
+        self.keep_if(|taking| taking.pass(until).map_err(|e| reason(&e)));
     }
 
     /// Fails if a volume was refused.
     fn whole(self) -> Result<Group, ExecError> {
-        match self.refused.values().next().cloned() {
-            Some(why) => Err(ExecError::Temporary(why)),
-            None => Ok(self),
+        if let Some((name, why)) = self.refused.first_key_value() {
+            return Err(ExecError::Temporary(format!("take a snapshot of volume {name}: {why}")));
         }
+        Ok(self)
     }
 }
 
 impl NodeVolumes {
     /// Takes snapshots of all these volumes at one time. Returns them in the order of `names`, and the length of the freeze; zero: no
     /// container ran.
-    pub(super) async fn take_snapshots(&self, names: &[String], kind: SnapshotKind) -> Result<(Vec<Pinned>, Duration), ExecError> {
+    pub(super) async fn take_snapshots(
+        &self,
+        names: &[String],
+        kind: SnapshotKind,
+    ) -> Result<(Vec<Pinned>, Duration), ExecError> {
         let (id, taken_at) = (self.store.new_snapshot_id(), self.store.written_now());
         let take = TakeSnapshots { volumes: names.to_vec(), id, kind, taken_at, keep: Duration::ZERO };
         let group = self.clone_running(take).await?.whole()?;
         let (group, frozen) = self.clone_frozen(group, || (), std::future::ready(())).await?;
         let group = group.whole()?;
         let finish = |taking: Taking| taking.finish(Duration::ZERO).map_err(temporary);
-        let all = blocking(move || group.takings.into_iter().map(finish).collect::<Result<Vec<_>, _>>()).await?;
+        let all =
+            blocking(move || group.takings.into_iter().map(finish).collect::<Result<Vec<_>, _>>()).await?;
         Ok((all, frozen))
     }
 
@@ -98,7 +112,7 @@ impl NodeVolumes {
         if steps.next().await.is_none() {
             return Err(ExecError::Temporary("take snapshots: the call has ended before the freeze".into()));
         }
-        let ended = steps.for_each(std::future::ready);
+        let ended = async move { while steps.next().await.is_some() {} };
         let (mut group, frozen) = self.clone_frozen(group, || report(TakeEvent::Frozen), ended).await?;
         blocking(move || {
             // Again, as a task may have started meanwhile.
@@ -109,7 +123,7 @@ impl NodeVolumes {
                 match taking.finish(keep) {
                     Ok(pinned) => taken.snapshots.push(pinned.about().clone()),
                     Err(e) => {
-                        taken.refused.insert(name, chain(&e));
+                        taken.refused.insert(name, reason(&e));
                     }
                 }
             }
@@ -127,7 +141,12 @@ impl NodeVolumes {
                 if group.takings.iter().any(|taking| taking.name() == name.as_str()) {
                     continue;
                 }
-                let begin = |()| volumes.store.begin_snapshot(name, take.id, take.kind, take.taken_at).map_err(|e| chain(&e));
+                let begin = |()| {
+                    volumes
+                        .store
+                        .begin_snapshot(name, take.id, take.kind, take.taken_at)
+                        .map_err(|e| reason(&e))
+                };
                 match volumes.check_leases(name, take.kind).and_then(begin) {
                     Ok(taking) => group.takings.push(taking),
                     Err(why) => {
@@ -160,12 +179,13 @@ impl NodeVolumes {
             on_frozen();
             return Ok((group, Duration::ZERO));
         }
-        let failed = |why: &str| ExecError::Temporary(format!("take a snapshot of {}: {why}", names.join(", ")));
+        let failed =
+            |why: &str| ExecError::Temporary(format!("freeze the containers of {}: {why}", names.join(", ")));
         let writers = self.freeze(&names, None).await?;
         let (since, limit) = match &writers {
             Writers::Frozen(frozen) => (Some(frozen.since), FROZEN_MAX),
             Writers::Stopped(_) => (None, STOPPED_MAX),
-            Writers::Running => return Err(failed("its containers cannot be frozen: see the log of this node")),
+            Writers::Running => return Err(failed("they have not stopped: see the log of this node")),
         };
         on_frozen();
         let until = since.unwrap_or_else(Instant::now) + limit;
@@ -174,8 +194,11 @@ impl NodeVolumes {
             group.pass(Some(until.into_std()));
             Ok(group)
         });
-        let group = timeout_at(until, pass).await.map_err(|_| too_long("the last changes were not cloned"))??;
-        timeout_at(until, may_thaw).await.map_err(|_| too_long("other nodes have not frozen their containers"))?;
+        let group =
+            timeout_at(until, pass).await.map_err(|_| too_long("the last changes were not cloned"))??;
+        timeout_at(until, may_thaw)
+            .await
+            .map_err(|_| too_long("other nodes have not frozen their containers"))?;
         writers.check()?;
         drop(writers);
         Ok((group, since.map_or(Duration::ZERO, |since| since.elapsed())))
@@ -187,10 +210,11 @@ impl NodeVolumes {
             return Ok(());
         }
         let writers = self.writers(&[name.to_owned()]).map_err(|e| e.to_string())?;
-        let is_unleased = |id: &String| self.containers.tasks.config(id).is_some_and(|config| !config.has_lease);
+        let is_unleased =
+            |id: &String| self.containers.tasks.config(id).is_some_and(|config| !config.has_lease);
         match writers.into_iter().find(is_unleased) {
             Some(id) => Err(format!(
-                "copy volume {name}: task {id} writes to it without a lease: `swarmctl service update --force` replaces it"
+                "task {id} writes to it without a lease: `swarmctl service update --force` replaces it"
             )),
             None => Ok(()),
         }
@@ -208,7 +232,9 @@ impl NodeVolumes {
             let _turn = volumes.store.hold_for_copy(&name).map_err(temporary)?;
             let users = volumes.running_with(&name, false)?.join(", ");
             if !users.is_empty() {
-                return Err(ExecError::Fatal(format!("{what} volume {name}: it is in use by {users}: stop that first")));
+                return Err(ExecError::Fatal(format!(
+                    "{what} volume {name}: it is in use by {users}: stop that first"
+                )));
             }
             change(&volumes)
         })
@@ -217,7 +243,11 @@ impl NodeVolumes {
 }
 
 impl SnapshotService for NodeVolumes {
-    fn take_together(&self, take: TakeSnapshots, steps: BoxStream<'static, ()>) -> BoxStream<'static, Result<TakeEvent, ExecError>> {
+    fn take_together(
+        &self,
+        take: TakeSnapshots,
+        steps: BoxStream<'static, ()>,
+    ) -> BoxStream<'static, Result<TakeEvent, ExecError>> {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let (volumes, mut work) = (self.clone(), JoinSet::new());
         // Goes on while the reader of the stream stands still, which would keep containers frozen otherwise.
@@ -248,15 +278,22 @@ impl SnapshotService for NodeVolumes {
 
     fn restore_from(&self, restore: RestoreSnapshot) -> BoxFuture<'_, Result<Option<Replaced>, ExecError>> {
         let name = restore.name.clone();
-        Box::pin(self.change_unused("restore", name, move |volumes| volumes.store.restore_snapshot(&restore).map_err(temporary)))
+        // Errors are permanent: the leader repeats the call after others, while the tasks are stopped.
+        Box::pin(self.change_unused("restore", name, move |volumes| {
+            volumes.store.restore_snapshot(&restore).map_err(fatal)
+        }))
     }
 
     fn remove_by_id(&self, volume: String, ids: Vec<SnapshotId>) -> BoxFuture<'_, Result<(), ExecError>> {
         let store = self.store.clone();
-        Box::pin(blocking(move || ids.iter().try_for_each(|id| store.remove_snapshot(&volume, id)).map_err(temporary)))
+        Box::pin(blocking(move || {
+            ids.iter().try_for_each(|id| store.remove_snapshot(&volume, id)).map_err(temporary)
+        }))
     }
 
     fn set_aside(&self, name: String, at: Timestamp) -> BoxFuture<'_, Result<Option<String>, ExecError>> {
-        Box::pin(self.change_unused("rename", name.clone(), move |volumes| volumes.store.set_aside(&name, at).map_err(temporary)))
+        Box::pin(self.change_unused("rename", name.clone(), move |volumes| {
+            volumes.store.set_aside(&name, at).map_err(temporary)
+        }))
     }
 }

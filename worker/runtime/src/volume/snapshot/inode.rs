@@ -66,7 +66,13 @@ pub(super) fn make_special(found: &File, meta: &Metadata, folder: &File, name: &
     if meta.is_symlink() {
         symlinkat(readlinkat(found, "")?.as_os_str(), folder, name)?;
     } else {
-        mknodat(folder, name, SFlag::from_bits_truncate(meta.mode() & libc::S_IFMT), Mode::empty(), meta.rdev())?;
+        mknodat(
+            folder,
+            name,
+            SFlag::from_bits_truncate(meta.mode() & libc::S_IFMT),
+            Mode::empty(),
+            meta.rdev(),
+        )?;
     }
     let (uid, gid) = (Uid::from_raw(attributes.uid), Gid::from_raw(attributes.gid));
     fchownat(folder, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;

@@ -38,7 +38,10 @@ impl Volumes {
 
     /// Gives a volume the files of a snapshot; none if that does not exist. After an error, the volume has its former data or all of
     /// the snapshot's.
-    pub(crate) fn restore_snapshot(&self, restore: &RestoreSnapshot) -> Result<Option<Replaced>, VolumeError> {
+    pub(crate) fn restore_snapshot(
+        &self,
+        restore: &RestoreSnapshot,
+    ) -> Result<Option<Replaced>, VolumeError> {
         let name = &restore.name;
         let failed = |source| disk("restore", name, source);
         check_name(name).map_err(failed)?;
@@ -48,7 +51,9 @@ impl Volumes {
         }
         let known = self.record(name).map_err(failed)?;
         if !known.options.is_empty() {
-            return Err(failed(io::Error::other("its data is on a file system that is mounted from elsewhere")));
+            return Err(failed(io::Error::other(
+                "its data is on a file system that is mounted from elsewhere",
+            )));
         }
         let now_ms = self.clock.wall().0;
         let record = Record {
@@ -83,13 +88,13 @@ impl Volumes {
             fs::rename(making, &place).and_then(|()| sync_dir(&self.dir)).map_err(failed)?;
             return Ok(Replaced::Nothing);
         }
-        if !self.has_reflinks(name) {
+        // Snapshots of a removed volume would not be listed.
+        let generation = self.record(name).map_err(failed)?.generation.unwrap_or(0);
+        if !self.has_reflinks(name) || is_outdated(generation, restore.generation) {
             return self.replace(name, making).map(Replaced::Volume);
         }
         let id = if restore.replaced_id.is_empty() { self.new_snapshot_id() } else { restore.replaced_id };
         let at = if restore.replaced_at.is_zero() { self.clock.wall() } else { restore.replaced_at };
-        // The snapshot is listed with the volume as it will be, even if the data is older than that.
-        self.change(name, |record| record.generation = record.generation.max(Some(restore.generation)))?;
         let replaced = self.take_snapshot(name, id, SnapshotKind::Replaced, at)?;
         exchange(making, &place).and_then(|()| sync_dir(&self.dir)).map_err(failed)?;
         Ok(Replaced::Snapshot(replaced.about().clone()))
@@ -133,7 +138,9 @@ fn count_changes(snapshot: &Pinned, data: &Path) -> io::Result<u64> {
             continue;
         }
         bytes += match (unless_gone(open_in(&root, path))?, unless_gone(open_plain(&entry.real))?) {
-            (Some(old), Some(new)) => changed_ranges(&old, &new)?.iter().map(|range| range.end - range.start).sum::<u64>(),
+            (Some(old), Some(new)) => {
+                changed_ranges(&old, &new)?.iter().map(|range| range.end - range.start).sum::<u64>()
+            }
             (None, Some(_)) => meta.len().min(meta.blocks().saturating_mul(512)),
             (_, None) => 0,
         };

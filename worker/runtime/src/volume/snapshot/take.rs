@@ -29,7 +29,13 @@ fn failed(name: &str, source: io::Error) -> VolumeError {
 
 impl Volumes {
     /// Takes a snapshot without a freeze: for stopped volumes, and for passes of moves. Returns the one with this id, if it exists.
-    pub(crate) fn take_snapshot(&self, name: &str, id: SnapshotId, kind: SnapshotKind, taken_at: Timestamp) -> Result<Pinned, VolumeError> {
+    pub(crate) fn take_snapshot(
+        &self,
+        name: &str,
+        id: SnapshotId,
+        kind: SnapshotKind,
+        taken_at: Timestamp,
+    ) -> Result<Pinned, VolumeError> {
         if let Some(known) = self.pin_snapshot(name, &id)? {
             return Ok(known);
         }
@@ -39,14 +45,21 @@ impl Volumes {
     }
 
     /// Begins a snapshot, which has no files before its first pass.
-    pub(crate) fn begin_snapshot(&self, name: &str, id: SnapshotId, kind: SnapshotKind, taken_at: Timestamp) -> Result<Taking, VolumeError> {
+    pub(crate) fn begin_snapshot(
+        &self,
+        name: &str,
+        id: SnapshotId,
+        kind: SnapshotKind,
+        taken_at: Timestamp,
+    ) -> Result<Taking, VolumeError> {
         let begin = || -> io::Result<Taking> {
             let generation = self.check_for_snapshot(name)?;
             let exists = || io::Error::other(format!("it has a snapshot {} already", id.short()));
             let pin = self.create_snapshot_dir(name, &id)?.ok_or_else(exists)?;
             let data = pin.dir.join(DATA_DIR);
             fs::create_dir(&data)?;
-            let about = VolumeSnapshot { id, volume: name.to_owned(), kind, taken_at, ..VolumeSnapshot::default() };
+            let about =
+                VolumeSnapshot { id, volume: name.to_owned(), kind, taken_at, ..VolumeSnapshot::default() };
             Ok(Taking { volumes: self.clone(), pin, tree: Tree::new(data), about, generation })
         };
         begin().map_err(|source| failed(name, source))
@@ -56,7 +69,7 @@ impl Volumes {
     fn check_for_snapshot(&self, name: &str) -> io::Result<u64> {
         check_name(name)?;
         if !self.exists(name)? {
-            return Err(io::Error::other("this node has none of that name"));
+            return Err(io::Error::other("its node has no volume of that name"));
         }
         let record = self.record(name)?;
         if !record.options.is_empty() {

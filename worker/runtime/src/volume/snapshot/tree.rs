@@ -94,7 +94,10 @@ impl Tree {
         let mut folders = vec![root];
         while let Some(folder) = folders.last_mut() {
             if until.is_some_and(|until| Instant::now() > until) {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "its containers were frozen for too long"));
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "its containers were frozen for too long",
+                ));
             }
             let Some(name) = folder.names.pop() else {
                 folder.leave()?;
@@ -136,7 +139,11 @@ impl Folder {
     fn remove(&mut self, name: &OsStr) -> io::Result<()> {
         self.is_changed = true;
         let path = itself(&self.to).join(name);
-        if fs::symlink_metadata(&path)?.is_dir() { swarm_sys::tree::remove(&path) } else { fs::remove_file(path) }
+        if fs::symlink_metadata(&path)?.is_dir() {
+            swarm_sys::tree::remove(&path)
+        } else {
+            fs::remove_file(path)
+        }
     }
 
     fn leave(&self) -> io::Result<()> {
@@ -172,7 +179,12 @@ struct Pass {
 impl Pass {
     fn entry(&self, meta: &Metadata, copy: u64) -> Entry {
         let is_settled = meta.ctime().saturating_mul(1000) < self.settled_ms;
-        Entry { id: id(meta), kind: meta.mode() & libc::S_IFMT, changed: is_settled.then(|| ctime(meta)), copy }
+        Entry {
+            id: id(meta),
+            kind: meta.mode() & libc::S_IFMT,
+            changed: is_settled.then(|| ctime(meta)),
+            copy,
+        }
     }
 
     /// Lists a directory, and removes from its copy what it does not have any more.
@@ -197,7 +209,8 @@ impl Pass {
         let found = if_exists(look(&folder.from, name.as_bytes()))?;
         let meta = found.as_ref().map(File::metadata).transpose()?;
         let meta = meta.filter(|meta| !meta.file_type().is_socket());
-        let first = meta.as_ref().filter(|meta| !meta.is_dir()).and_then(|meta| self.links.get(&id(meta)).cloned());
+        let first =
+            meta.as_ref().filter(|meta| !meta.is_dir()).and_then(|meta| self.links.get(&id(meta)).cloned());
         let former = self.former.remove(path);
         let first_entry = first.as_ref().map(|(_, entry)| entry);
         let known = former.filter(|former| meta.as_ref().is_some_and(|meta| former.fits(meta, first_entry)));

@@ -1,0 +1,126 @@
+//! Snapshots of volumes to which a task writes.
+
+mod support;
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::channel::mpsc;
+use support::{Place, within};
+use swarm_types::container::{Mount, MountKind, VolumeMount};
+use swarm_types::id::SnapshotId;
+use swarm_types::task::{Task, TaskSpec};
+use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_worker_agent::executor::Executor;
+use swarm_worker_agent::executor::snapshot::{
+    Replaced, RestoreSnapshot, SnapshotService, TakeEvent, TakeSnapshots, TakenSnapshots,
+};
+
+/// XFS in a sparse file, as the directory of the volumes.
+struct Mounted(PathBuf);
+
+impl Mounted {
+    fn new(place: &Place) -> Mounted {
+        let (image, dir) = (place.path("disk"), place.path("volumes"));
+        File::create(&image).and_then(|image| image.set_len(320 << 20)).expect("make a disk");
+        fs::create_dir_all(&dir).expect("mkdir");
+        let run = |command: &mut Command| assert!(command.status().expect("start").success(), "{command:?}");
+        run(Command::new("mkfs.xfs").args(["-q", "-m", "reflink=1"]).arg(&image));
+        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(&dir));
+        Mounted(dir)
+    }
+}
+
+impl Drop for Mounted {
+    fn drop(&mut self) {
+        let _unmounted = nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH);
+    }
+}
+
+/// Returns a task that appends a line to a file of `one`, then to one of `two`, and so on.
+fn writer() -> Task {
+    let mount = |name: &str| Mount {
+        kind: MountKind::Volume(VolumeMount::default()),
+        source: name.into(),
+        target: format!("/{name}"),
+        read_only: false,
+    };
+    let script = "trap 'exit 0' TERM; add() { echo >> /one/log; echo >> /two/log; }; add; echo up; while :; do add; sleep 0.01; done";
+    let mut spec = TaskSpec::default();
+    spec.container.image = "test:1".into();
+    spec.container.args = ["sh", "-c", script].map(str::to_owned).to_vec();
+    spec.container.mounts = vec![mount("one"), mount("two")];
+    Task { id: "t1".into(), slot: 1, spec: Arc::new(spec), ..Task::default() }
+}
+
+/// Takes snapshots as the leader does. `frozen` is called before the containers may continue.
+async fn take(
+    snapshots: &dyn SnapshotService,
+    id: &str,
+    kind: SnapshotKind,
+    frozen: impl FnOnce(),
+) -> TakenSnapshots {
+    let volumes = ["one", "none", "two"].map(str::to_owned).to_vec();
+    let take = TakeSnapshots { volumes, id: SnapshotId::new(id), kind, ..TakeSnapshots::default() };
+    let (steps, receiver) = mpsc::unbounded();
+    let mut events = snapshots.take_together(take, receiver.boxed());
+    assert_eq!(within(events.next()).await.expect("event").expect("prepare"), TakeEvent::Prepared);
+    steps.unbounded_send(()).expect("send");
+    assert_eq!(within(events.next()).await.expect("event").expect("freeze"), TakeEvent::Frozen);
+    frozen();
+    drop(steps);
+    match within(events.next()).await {
+        Some(Ok(TakeEvent::Taken(taken))) => taken,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn snapshots_have_the_frozen_state_of_all_volumes() {
+    let place = Place::default();
+    let _mounted = Mounted::new(&place);
+    let executor = place.executor();
+    let archive = support::archive(&place.path("image"), "test:1");
+    executor.images().load(futures::stream::once(async { Ok(archive.into()) }).boxed()).await.expect("load");
+    let (writer, snapshots) = (writer(), executor.volumes().snapshots().expect("snapshots"));
+    within(executor.start(&writer)).await.expect("start");
+    place.until_written("t1", "up").await;
+    let lines = || {
+        ["one", "two"]
+            .map(|name| fs::read(place.path("volumes").join(name).join("_data/log")).expect("read").len())
+    };
+
+    let mut at_freeze = [0; 2];
+    let taken = take(snapshots, "first", SnapshotKind::Requested, || {
+        assert!(place.containers.is_frozen("t1"));
+        at_freeze = lines();
+    })
+    .await;
+    assert!(!place.containers.is_frozen("t1") && !taken.frozen.is_zero());
+    assert_eq!(taken.snapshots.iter().map(|about| about.volume.as_str()).collect::<Vec<_>>(), ["one", "two"]);
+    assert!(taken.refused["none"].contains("no volume of that name"), "{taken:?}");
+    let standby = take(snapshots, "copy", SnapshotKind::Standby, || ()).await;
+    assert!(
+        standby.snapshots.is_empty() && standby.refused["one"].contains("without a lease"),
+        "{standby:?}"
+    );
+
+    let restore = |name: &str| {
+        let (volume, name, id) = (name.to_owned(), name.to_owned(), SnapshotId::new("first"));
+        snapshots.restore_from(RestoreSnapshot { volume, id, name, ..RestoreSnapshot::default() })
+    };
+    let in_use = restore("one").await.expect_err("t1 runs");
+    assert!(in_use.to_string().contains("in use by"), "{in_use}");
+    fs::write(place.path("volumes/one/_data/later"), "").expect("write");
+    within(executor.shutdown(writer.id)).await.expect("shutdown");
+    for name in ["one", "two"] {
+        let replaced = restore(name).await.expect("restore");
+        assert!(matches!(replaced, Some(Replaced::Snapshot(_))), "{replaced:?}");
+    }
+    assert_eq!(lines(), at_freeze);
+    assert!(!place.path("volumes/one/_data/later").exists());
+    executor.remove(writer.id).await.expect("remove");
+}
