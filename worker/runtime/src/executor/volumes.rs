@@ -6,6 +6,7 @@ mod dump;
 mod frozen;
 mod save;
 mod saved;
+mod snapshot;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::valid::volume_name;
 use swarm_types::volume::VolumeSpec;
 use swarm_worker_agent::executor::saved_volume::SavedVolumes;
+use swarm_worker_agent::executor::snapshot::SnapshotService;
 use swarm_worker_agent::executor::volume::{PoolState, VolumeContent, VolumeReader, VolumeWriter};
 use swarm_worker_agent::executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 use swarm_worker_agent::standalone::Refusal;
@@ -194,7 +196,7 @@ impl NodeVolumes {
         };
         let is_newer = *generation > 0 && record.generation.unwrap_or(0) > *generation;
         if is_newer {
-            return Ok(());
+            return remove_snapshots();
         }
         let mut users = self.users()?.remove(&self.store.data(name)).unwrap_or_default();
         users.extend(Some(TaskId::new(&record.owner)).filter(|owner| !owner.is_empty()));
@@ -211,8 +213,8 @@ impl NodeVolumes {
             true => self.store.remove(name).map_err(temporary)?,
             false => self.store.mark_removed(name).map_err(temporary)?,
         }
-        // The directory may be older than a standby copy.
-        if *generation > record.generation.unwrap_or(0) { remove_snapshots() } else { Ok(()) }
+        // A standby copy goes only with the volume of the cluster.
+        if *generation > 0 && volume_name(name).is_ok() { remove_snapshots() } else { Ok(()) }
     }
 }
 
@@ -264,6 +266,9 @@ impl VolumeService for NodeVolumes {
     fn keep(&self, task: TaskId) -> Result<(), ExecError> {
         let own = self.store.of(task.as_str()).map_err(temporary)?;
         own.iter().try_for_each(|name| self.store.keep(name)).map_err(temporary)
+    }
+    fn snapshots(&self) -> Option<&dyn SnapshotService> {
+        Some(self)
     }
     fn reader(&self, name: String) -> Box<dyn VolumeReader> {
         Box::new(Reader::new(self.clone(), name))
