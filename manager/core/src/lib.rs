@@ -42,6 +42,7 @@ pub mod cluster_event;
 
 pub mod dispatcher;
 pub mod image_source;
+pub mod image_transfer;
 pub mod role;
 
 pub mod leader;

@@ -23,6 +23,7 @@ pub mod container;
 pub mod health;
 pub mod image_collection;
 pub mod image_config;
+pub mod layer_offer;
 pub mod standalone;
 pub mod template;
 
