@@ -1,5 +1,5 @@
-//! Client connections to any node of the cluster, for one purpose: to request the present list of managers from a node
-//! that was a manager.
+//! Client connections to any node of the cluster, for two purposes: to request the present list of managers from a node
+//! that was a manager, and to read layers, which are verified by their digests.
 //!
 //! All other calls go to managers only ([`crate::tls`]). A worker's answer is a hint: the managers in it must still
 //! prove that they are managers.

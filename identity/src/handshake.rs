@@ -113,8 +113,8 @@ where
     start(stream, Arc::new(config), identity.server_name(), limit).await
 }
 
-/// Connects to any node of this cluster, to request the addresses of the managers, or to name them. No other call may use
-/// such a connection.
+/// Connects to any node of this cluster, to request the addresses of the managers, to name them, or to read layers that are
+/// verified by their digests. No other call may use such a connection.
 pub async fn connect_to_any<S>(
     stream: S,
     identity: &TlsIdentity,

@@ -4,7 +4,7 @@
 //!   client certificate, which is optional, because a joining node has none. A certificate that is sent must be valid.
 //! - A client accepts only managers of its cluster: their name is `manager.<cluster>` and their purpose "server", which
 //!   the authority grants to managers alone. (The verification of certificates itself ignores CN, OU and O.) The only
-//!   exception is a request for the addresses of the managers, which may go to any node: [`crate::any_node`].
+//!   exceptions are requests for the addresses of the managers and for layers, which may go to any node: [`crate::any_node`].
 //! - Sessions are never resumed: a resumed session would outlive the replacement of its certificate or root.
 //! - The end of a certificate's validity is checked against the given [`Clock`], its start is not. A node whose own
 //!   certificate has expired may still connect, to renew it: [`crate::dates`].
@@ -139,7 +139,7 @@ impl TlsIdentity {
 }
 
 impl TlsIdentity {
-    /// Returns the settings for a connection to any node that only requests the addresses of the managers.
+    /// Returns the settings for a connection to any node that only requests the addresses of the managers, or layers.
     pub(crate) fn asking_config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.current.load().asking)
     }

@@ -12,9 +12,10 @@ use arc_swap::ArcSwapOption;
 use swarm_manager_server::authorize::{self, Membership};
 use swarm_manager_server::{Calls, Peer, user_rights};
 use swarm_proto::refusal::Refusal;
-use swarm_proto::roles::Caller;
+use swarm_proto::roles::{self, Caller};
+use swarm_proto::v1::layers_server::LayersServer;
 use swarm_proto::{LEADER_METADATA, NODE_METADATA};
-use swarm_worker_agent::Status;
+use swarm_worker_agent::{CallingNode, Handle, LayerApi, Status};
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -51,9 +52,10 @@ pub(crate) struct ManagerApi {
 /// Membership of this node in a cluster.
 pub(crate) struct Place {
     /// Status of the node's agent.
-    pub(crate) agent: watch::Receiver<Status>,
+    agent: watch::Receiver<Status>,
     /// `host:port` at which other nodes reach this node.
-    pub(crate) addr: String,
+    addr: String,
+    layers: LayerApi,
 }
 
 impl ManagerCalls {
@@ -127,6 +129,10 @@ impl ManagerCalls {
 }
 
 impl Place {
+    pub(crate) fn new(agent: &Handle, addr: &str) -> Self {
+        Place { agent: agent.status(), addr: addr.to_owned(), layers: agent.layers().clone() }
+    }
+
     /// Returns the manager with which this node's agent has a session. Without a session it returns none: two former
     /// managers could otherwise refer a caller to each other for ever.
     fn manager(&self) -> Option<String> {
@@ -182,6 +188,14 @@ fn is_own(request: &http::Request<Body>) -> bool {
         || path.starts_with("/swarm.v1.NodeApi/") && !request.headers().contains_key(NODE_METADATA)
 }
 
+/// Returns the caller if it is a node that reads layers. Whether it may read these is decided by the leader's offers, for which
+/// a worker needs no state of the cluster.
+fn reader_of_layers(request: &http::Request<Body>) -> Option<CallingNode> {
+    let (path, peer) = (request.uri().path(), request.extensions().get::<Peer>()?);
+    let is_allowed = path.starts_with("/swarm.v1.Layers/") && roles::allowed(path, peer.caller);
+    peer.identity.as_ref().filter(|_| is_allowed).map(|identity| CallingNode(identity.node))
+}
+
 impl Service<http::Request<Body>> for ApiRouter {
     type Response = http::Response<Body>;
     type Error = Infallible;
@@ -191,7 +205,13 @@ impl Service<http::Request<Body>> for ApiRouter {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        if let Some(reader) = reader_of_layers(&request)
+            && let Some(place) = self.manager.place.load_full()
+        {
+            request.extensions_mut().insert(reader);
+            return Box::pin(LayersServer::new(place.layers.clone()).oneshot(request));
+        }
         if let Some(local) = self.local.clone().filter(|_| is_own(&request)) {
             let peer = request.extensions().get::<Peer>();
             return match peer.is_some_and(|peer| peer.remote.is_some()) {

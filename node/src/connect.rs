@@ -133,6 +133,13 @@ impl Dialer for Connector {
         own.expires.since(own.not_before.plus(BACKDATE))
     }
 
+    fn dial_node(&self, node: NodeId, addr: String) -> BoxFuture<'_, Result<Channel, DialError>> {
+        Box::pin(async move {
+            let channel = any_node(&addr, &self.identity, Some(node), Traffic::Bulk).await;
+            channel.map_err(|e| DialError::Failed(chain(&e)))
+        })
+    }
+
     fn dial(&self, addr: String, traffic: Traffic) -> BoxFuture<'_, Result<Channel, DialError>> {
         let identity = self.identity.clone();
         Box::pin(async move {
@@ -175,6 +182,7 @@ async fn any_node(
     addr: &str,
     identity: &Arc<TlsIdentity>,
     expected: Option<NodeId>,
+    traffic: Traffic,
 ) -> Result<Channel, tonic::transport::Error> {
     let target = addr.to_owned();
     let identity = identity.clone();
@@ -190,7 +198,7 @@ async fn any_node(
             }
         }
     });
-    endpoint(addr, Traffic::Calls).connect_with_connector(connector).await
+    endpoint(addr, traffic).connect_with_connector(connector).await
 }
 
 /// Returns the address of the manager that a former manager names. A former manager answers every call with it
@@ -202,7 +210,7 @@ async fn ask_the_way(addr: &str, identity: &Arc<TlsIdentity>) -> Option<String> 
 /// Returns the address of the manager that the node at `addr` names, or else `addr`: it may be a manager itself. None if no
 /// node of the cluster answers there.
 pub(crate) async fn manager_of(addr: &str, identity: &Arc<TlsIdentity>) -> Option<String> {
-    let channel = any_node(addr, identity, None).await.ok()?;
+    let channel = any_node(addr, identity, None, Traffic::Calls).await.ok()?;
     let refusal = CaClient::new(channel).get_root_certificate(v1::GetRootCertificateRequest {}).await.err();
     let named = refusal.as_ref().and_then(|status| status.metadata().get(LEADER_METADATA)?.to_str().ok());
     Some(named.unwrap_or(addr).to_owned())
@@ -218,7 +226,7 @@ pub(crate) async fn name_managers(
     identity: &Arc<TlsIdentity>,
     request: v1::FollowManagersRequest,
 ) -> Result<(), String> {
-    let channel = any_node(addr, identity, Some(node)).await.map_err(|e| chain(&e))?;
+    let channel = any_node(addr, identity, Some(node), Traffic::Calls).await.map_err(|e| chain(&e))?;
     let answer = LocalNodeClient::new(channel).follow_managers(request).await;
     answer.map(drop).map_err(|status| status.message().to_owned())
 }

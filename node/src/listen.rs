@@ -1,5 +1,5 @@
 //! The listeners of a node: the local socket, always open, and the port for other nodes. The port is open while the node
-//! is a manager, and afterwards for nodes that still take it for one ([`crate::api_router`]).
+//! is a manager, and at times on a worker ([`crate::worker_port`]).
 //!
 //! Both answer gRPC, which uses HTTP/2, and Docker's API, which uses HTTP/1.
 

@@ -145,8 +145,7 @@ impl Member {
         // The log of a manager that was removed from the Raft group still contains addresses for its agent.
         let group = manager.as_ref().map(|role| role.manager.manager_addrs()).unwrap_or_default();
         let (agent, agent_task) = start_agent(machine, connector.clone(), &record, group, &stop)?;
-        let place = Place { agent: agent.status(), addr: record.advertise_addr.clone() };
-        machine.manager_calls.set_place(Some(place));
+        machine.manager_calls.set_place(Some(Place::new(&agent, &record.advertise_addr)));
         let (not_renewed, confirmed) = (None, None);
         let mut active = Member {
             record,
@@ -169,9 +168,9 @@ impl Member {
     /// Opens or closes the port for other nodes of a node that is no manager.
     async fn follow_port(&mut self, machine: &Machine) {
         if self.manager.is_none() {
-            let has_session = self.agent.status().borrow().session.is_some();
-            self.worker_port.follow(machine, &self.identity, &self.record, has_session).await;
+            return self.worker_port.follow(machine, &self.identity, &self.record, &self.agent).await;
         }
+        self.agent.layers().set_port(Some(self.record.advertise_addr.clone()));
     }
 
     /// The role in the certificate.

@@ -3,12 +3,15 @@
 //! A former manager answers callers with the addresses of the managers. A node that has had no manager for a while may know
 //! only lost ones: the manager of a restored cluster calls it ([`crate::api_router`]). After that call it answers like a former
 //! manager for a week, so that a second restore finds the first one, whose address is in no earlier backup.
+//!
+//! A node that the leader has named as the source of an image is called by the node that needs it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_identity::tls::TlsIdentity;
 use swarm_types::time::Timestamp;
+use swarm_worker_agent::Handle;
 
 use crate::listen::Door;
 use crate::member::Machine;
@@ -37,18 +40,24 @@ impl WorkerPort {
         machine: &Machine,
         identity: &Arc<TlsIdentity>,
         record: &NodeRecord,
-        has_session: bool,
+        agent: &Handle,
     ) {
-        let now = machine.clock.now();
+        let (now, layers) = (machine.clock.now(), agent.layers());
+        let has_session = agent.status().borrow().session.is_some();
         self.alone_since = if has_session { None } else { self.alone_since.or(Some(now)) };
         let is_alone = self.alone_since.is_some_and(|since| now.since(since) >= ALONE);
         let was_called = record.restored_at_ms.is_some_and(|at| now.since(Timestamp(at)) < AFTER_RESTORE);
-        if !record.was_manager && !is_alone && !was_called {
+        if !record.was_manager && !is_alone && !was_called && !layers.needs_port() {
+            layers.set_port(None);
             return self.close().await;
         }
-        if self.door.is_some() {
-            return;
+        if self.door.is_none() {
+            self.open(machine, identity, record).await;
         }
+        layers.set_port(self.door.is_some().then(|| record.advertise_addr.clone()));
+    }
+
+    async fn open(&mut self, machine: &Machine, identity: &Arc<TlsIdentity>, record: &NodeRecord) {
         let (addr, calls) = (&record.listen_addr, machine.remote_calls.clone());
         let (docker, manager) = (machine.docker.clone(), machine.manager_calls.clone());
         match Door::open(addr, identity.clone(), calls, docker, manager).await {

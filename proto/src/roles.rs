@@ -98,6 +98,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Control/Watch", USERS),
     ("/swarm.v1.Dispatcher/FetchArchive", NODES),
     ("/swarm.v1.Dispatcher/FetchImage", NODES),
+    ("/swarm.v1.Dispatcher/FindImageSource", NODES),
     ("/swarm.v1.Dispatcher/GetRegistryLogin", NODES),
     ("/swarm.v1.Dispatcher/Goodbye", NODES),
     ("/swarm.v1.Dispatcher/Heartbeat", NODES),
@@ -109,6 +110,8 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Dispatcher/Session", NODES),
     ("/swarm.v1.Dispatcher/UpdateNetworkStatus", NODES),
     ("/swarm.v1.Dispatcher/UpdateTaskStatus", NODES),
+    ("/swarm.v1.Layers/GetManifests", NODES),
+    ("/swarm.v1.Layers/ReadLayer", NODES),
     ("/swarm.v1.LocalNode/FollowManagers", MANAGERS),
     // Except for `Info` and `ListBackups`, only available on the local socket and to clients of Docker's API.
     ("/swarm.v1.LocalNode/ConnectContainer", &[Admin]),
@@ -167,6 +170,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.NodeApi/FindImage", USERS),
     ("/swarm.v1.NodeApi/CopyImage", USERS),
     ("/swarm.v1.NodeApi/GetMachineState", USERS),
+    ("/swarm.v1.NodeApi/OfferImage", MANAGERS),
     // Only available on the local socket and to clients of Docker's API.
     ("/swarm.v1.Standalone/ChangeContainer", &[Admin]),
     ("/swarm.v1.Standalone/CreateContainer", &[Admin]),

@@ -19,6 +19,7 @@ use v1::session_message::Message;
 
 use crate::commands::Answer;
 use crate::image_relay::{self, ArchiveStream};
+use crate::image_transfer;
 use crate::images;
 use crate::leadership::not_leader;
 use crate::peer::Peer;
@@ -235,6 +236,14 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
             Ok(data) => Ok(v1::ArchiveChunk { data }),
             Err(e) => Err(Status::internal(format!("read the archive: {e}"))),
         }))))
+    }
+
+    async fn find_image_source(
+        &self,
+        request: Request<v1::FindImageSourceRequest>,
+    ) -> Result<Response<v1::FindImageSourceResponse>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        image_transfer::find(&self.shared, node, request.get_ref()).await.map(Response::new)
     }
 
     async fn fetch_image(

@@ -1,6 +1,5 @@
-//! Transfers images from one node to another. A node that lacks an image requests it from the leader, which makes a
-//! node that has it send it. Managers open no connections to workers, nor workers to each other, and nothing is stored
-//! on the way.
+//! Passes an image from one node to another through the leader, for released nodes and for nodes that cannot connect to
+//! each other ([`crate::image_transfer`] is for all others). Nothing is stored on the way.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,6 +8,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use swarm_manager_core::control::registry_login;
 use swarm_manager_core::image_source;
+use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use tokio::time::timeout;
@@ -24,12 +24,18 @@ const PATIENCE: Duration = Duration::from_secs(15);
 
 pub(crate) type ArchiveStream = Pin<Box<dyn Stream<Item = Result<v1::ArchiveChunk, Status>> + Send>>;
 
+/// Refuses a node that may not have the image.
+pub(crate) fn check_need(view: &View, node: NodeId, image: &str) -> Result<(), Status> {
+    match image_source::may_have(view, &node, image) {
+        true => Ok(()),
+        false => Err(Status::permission_denied(format!("no task of this node needs the image {image}"))),
+    }
+}
+
 /// Returns the image for a task of `node`, from the first other node that has it.
 pub(crate) async fn fetch(shared: &Arc<Shared>, node: NodeId, image: &str) -> Result<ArchiveStream, Status> {
     let view = shared.state.view();
-    if !image_source::may_have(&view, &node, image) {
-        return Err(Status::permission_denied(format!("no task of this node needs the image {image}")));
-    }
+    check_need(&view, node, image)?;
     let room = Arc::clone(&shared.image_relays).acquire_owned().await;
     let room = room.map_err(|_| Status::unavailable("this manager stops"))?;
     for source in image_source::sources(&view, &node, image) {
@@ -63,9 +69,7 @@ pub(crate) fn login(
     image: &str,
 ) -> Result<v1::GetRegistryLoginResponse, Status> {
     let view = shared.state.view();
-    if !image_source::may_have(&view, &node, image) {
-        return Err(Status::permission_denied(format!("no task of this node needs the image {image}")));
-    }
+    check_need(&view, node, image)?;
     let auth = registry_login::find(&view, image)
         .map(|login| v1::RegistryAuth { username: login.username, password: login.password });
     Ok(v1::GetRegistryLoginResponse { auth })

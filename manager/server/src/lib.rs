@@ -29,6 +29,7 @@ pub mod forward;
 mod gate;
 mod host_probe;
 mod image_relay;
+mod image_transfer;
 pub mod images;
 pub mod leader;
 pub mod leadership;

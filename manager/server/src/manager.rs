@@ -166,6 +166,7 @@ impl Manager {
             node_calls: Arc::default(),
             transfers,
             image_relays: Arc::new(Semaphore::new(image_relay::AT_ONCE)),
+            image_transfers: crate::image_transfer::ImageTransfers::default(),
             dry_runs: Arc::new(Semaphore::new(1)),
             sent_images: SentImages::default(),
             leader: line,

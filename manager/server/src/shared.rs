@@ -24,6 +24,7 @@ use crate::author;
 use crate::authorize::Membership;
 use crate::backup_trouble::BackupTrouble;
 use crate::commands::CommandHub;
+use crate::image_transfer::ImageTransfers;
 use crate::images::Transfers;
 use crate::leader::LeaderLine;
 use crate::leadership::{Leadership, Target, not_leader};
@@ -59,6 +60,7 @@ pub(crate) struct Shared {
     pub(crate) transfers: Transfers,
     /// Permits for images that pass through this manager.
     pub(crate) image_relays: Arc<Semaphore>,
+    pub(crate) image_transfers: ImageTransfers,
     /// Permit for the one dry run at a time: each needs a processor, and memory for its copy of the state.
     pub(crate) dry_runs: Arc<Semaphore>,
     pub(crate) sent_images: SentImages,

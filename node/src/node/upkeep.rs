@@ -68,6 +68,8 @@ impl Node {
         let mut agent = Some(active.agent.status());
         let mut raft = active.manager.as_ref().map(|m| m.manager.raft().watch());
         let mut unlock_key = active.manager.as_ref().map(|m| m.manager.unlock_key());
+        // An offer waits until the port for other nodes is open.
+        let offers = Some(active.agent.layers().offers());
         // A cloned receiver counts the present value as unseen, and would report it as a change again and again.
         agent.iter_mut().for_each(watch::Receiver::mark_unchanged);
         raft.iter_mut().for_each(watch::Receiver::mark_unchanged);
@@ -75,6 +77,7 @@ impl Node {
         Box::pin(async move {
             tokio::select! {
                 () = changed(agent) => {}
+                () = changed(offers) => {}
                 () = changed(raft) => {}
                 () = changed(unlock_key) => {}
             }

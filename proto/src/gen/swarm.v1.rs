@@ -11729,6 +11729,148 @@ pub struct FetchImageRequest {
     pub image: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindImageSourceRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    /// As the task's spec names it.
+    #[prost(string, tag = "2")]
+    pub image: ::prost::alloc::string::String,
+    /// Of the last response; empty in the first request.
+    #[prost(string, tag = "3")]
+    pub digest: ::prost::alloc::string::String,
+    #[prost(enumeration = "find_image_source_request::State", tag = "4")]
+    pub state: i32,
+    #[prost(string, tag = "5")]
+    pub source_id: ::prost::alloc::string::String,
+    /// Of the compressed layers, those included that the node had before.
+    #[prost(uint64, tag = "6")]
+    pub received_bytes: u64,
+    /// Of all compressed layers; 0: not known yet.
+    #[prost(uint64, tag = "7")]
+    pub size_bytes: u64,
+    /// False: the registry has failed, or is not to be used.
+    #[prost(bool, tag = "8")]
+    pub may_pull: bool,
+}
+/// Nested message and enum types in `FindImageSourceRequest`.
+pub mod find_image_source_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// It has no source.
+        Searching = 0,
+        /// It receives from `source_id`.
+        Fetching = 1,
+        /// It receives from the registry.
+        Pulling = 2,
+        /// `source_id` has stopped sending, or sent wrong data.
+        Broken = 3,
+        /// No connection to `source_id` could be opened.
+        Unreachable = 4,
+        /// It has the image.
+        Complete = 5,
+        /// It has stopped without the image.
+        Ended = 6,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Searching => "STATE_SEARCHING",
+                Self::Fetching => "STATE_FETCHING",
+                Self::Pulling => "STATE_PULLING",
+                Self::Broken => "STATE_BROKEN",
+                Self::Unreachable => "STATE_UNREACHABLE",
+                Self::Complete => "STATE_COMPLETE",
+                Self::Ended => "STATE_ENDED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_SEARCHING" => Some(Self::Searching),
+                "STATE_FETCHING" => Some(Self::Fetching),
+                "STATE_PULLING" => Some(Self::Pulling),
+                "STATE_BROKEN" => Some(Self::Broken),
+                "STATE_UNREACHABLE" => Some(Self::Unreachable),
+                "STATE_COMPLETE" => Some(Self::Complete),
+                "STATE_ENDED" => Some(Self::Ended),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindImageSourceResponse {
+    /// Digest of the image's manifest or index: that in its name, or that which a manager has for its tag. Empty: none has it.
+    #[prost(string, tag = "1")]
+    pub digest: ::prost::alloc::string::String,
+    /// Absent: no other node sends it.
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<SourceNode>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceNode {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// `host:port`. May be empty if the node is the one in the request.
+    #[prost(string, tag = "2")]
+    pub addr: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetManifestsRequest {
+    /// As in the offer.
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetManifestsResponse {
+    /// Indexes, manifests and the configuration, in any order.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub documents: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLayerRequest {
+    /// As in the offer.
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub diff_id: ::prost::alloc::string::String,
+    /// The caller has the bytes before `offset` of this compressed form.
+    #[prost(string, tag = "3")]
+    pub blob: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+}
+/// Without `data`: the sender waits for more of the layer. It sends one each second meanwhile.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LayerChunk {
+    /// Digest and size of the compressed layer. If the sender has another one than the caller, it begins at offset 0.
+    #[prost(string, tag = "1")]
+    pub blob: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRegistryLoginRequest {
     #[prost(string, tag = "1")]
     pub session_id: ::prost::alloc::string::String,
@@ -12057,7 +12199,33 @@ pub mod dispatcher_client {
                 .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FetchArchive"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it.
+        /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
+        pub async fn find_image_source(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindImageSourceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindImageSourceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/FindImageSource",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FindImageSource"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
+        /// nodes, and for nodes that do not reach each other.
         pub async fn fetch_image(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchImageRequest>,
@@ -12268,13 +12436,22 @@ pub mod dispatcher_server {
             tonic::Response<Self::FetchArchiveStream>,
             tonic::Status,
         >;
+        /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
+        async fn find_image_source(
+            &self,
+            request: tonic::Request<super::FindImageSourceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindImageSourceResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the FetchImage method.
         type FetchImageStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ArchiveChunk, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it.
+        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
+        /// nodes, and for nodes that do not reach each other.
         async fn fetch_image(
             &self,
             request: tonic::Request<super::FetchImageRequest>,
@@ -12757,6 +12934,51 @@ pub mod dispatcher_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.Dispatcher/FindImageSource" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindImageSourceSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::FindImageSourceRequest>
+                    for FindImageSourceSvc<T> {
+                        type Response = super::FindImageSourceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindImageSourceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::find_image_source(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindImageSourceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/swarm.v1.Dispatcher/FetchImage" => {
                     #[allow(non_camel_case_types)]
                     struct FetchImageSvc<T: Dispatcher>(pub Arc<T>);
@@ -13024,6 +13246,392 @@ pub mod dispatcher_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "swarm.v1.Dispatcher";
     impl<T> tonic::server::NamedService for DispatcherServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod layers_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
+    /// (`NodeApi.OfferImage`), and the caller verifies all of it by digests.
+    #[derive(Debug, Clone)]
+    pub struct LayersClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LayersClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LayersClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LayersClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LayersClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Waits for them if this node still fetches the image itself.
+        pub async fn get_manifests(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetManifestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetManifestsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Layers/GetManifests",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Layers", "GetManifests"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Follows a layer that this node still fetches itself.
+        pub async fn read_layer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadLayerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::LayerChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Layers/ReadLayer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Layers", "ReadLayer"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod layers_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LayersServer.
+    #[async_trait]
+    pub trait Layers: std::marker::Send + std::marker::Sync + 'static {
+        /// Waits for them if this node still fetches the image itself.
+        async fn get_manifests(
+            &self,
+            request: tonic::Request<super::GetManifestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetManifestsResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ReadLayer method.
+        type ReadLayerStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::LayerChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Follows a layer that this node still fetches itself.
+        async fn read_layer(
+            &self,
+            request: tonic::Request<super::ReadLayerRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReadLayerStream>, tonic::Status>;
+    }
+    /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
+    /// (`NodeApi.OfferImage`), and the caller verifies all of it by digests.
+    #[derive(Debug)]
+    pub struct LayersServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LayersServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LayersServer<T>
+    where
+        T: Layers,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/swarm.v1.Layers/GetManifests" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetManifestsSvc<T: Layers>(pub Arc<T>);
+                    impl<
+                        T: Layers,
+                    > tonic::server::UnaryService<super::GetManifestsRequest>
+                    for GetManifestsSvc<T> {
+                        type Response = super::GetManifestsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetManifestsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Layers>::get_manifests(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetManifestsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Layers/ReadLayer" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadLayerSvc<T: Layers>(pub Arc<T>);
+                    impl<
+                        T: Layers,
+                    > tonic::server::ServerStreamingService<super::ReadLayerRequest>
+                    for ReadLayerSvc<T> {
+                        type Response = super::LayerChunk;
+                        type ResponseStream = T::ReadLayerStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadLayerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Layers>::read_layer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadLayerSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LayersServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "swarm.v1.Layers";
+    impl<T> tonic::server::NamedService for LayersServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -15023,6 +15631,23 @@ pub struct CopyImageResponse {
     pub data: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferImageRequest {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    /// The node that may read it for the next minute. Empty: none.
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferImageResponse {
+    /// Of its manifest or index, if the image is complete here.
+    #[prost(string, tag = "1")]
+    pub digest: ::prost::alloc::string::String,
+    /// `host:port` of the open port for other nodes. Empty: no node was named, or this one neither has nor fetches the image.
+    #[prost(string, tag = "2")]
+    pub addr: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckLoginRequest {
     /// Host and port; `docker.io` is Docker Hub.
     #[prost(string, tag = "1")]
@@ -16929,6 +17554,31 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "CopyImage"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Looks an image up, and lets another node read it with the service `Layers`.
+        pub async fn offer_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OfferImageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferImageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/OfferImage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "OfferImage"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Clock, disk and certificate of this machine.
         pub async fn get_machine_state(
             &mut self,
@@ -17403,6 +18053,14 @@ pub mod node_api_server {
             &self,
             request: tonic::Request<super::CopyImageRequest>,
         ) -> std::result::Result<tonic::Response<Self::CopyImageStream>, tonic::Status>;
+        /// Looks an image up, and lets another node read it with the service `Layers`.
+        async fn offer_image(
+            &self,
+            request: tonic::Request<super::OfferImageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferImageResponse>,
+            tonic::Status,
+        >;
         /// Clock, disk and certificate of this machine.
         async fn get_machine_state(
             &self,
@@ -19330,6 +19988,51 @@ pub mod node_api_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/OfferImage" => {
+                    #[allow(non_camel_case_types)]
+                    struct OfferImageSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::OfferImageRequest>
+                    for OfferImageSvc<T> {
+                        type Response = super::OfferImageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OfferImageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::offer_image(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OfferImageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use v1::logs_message::Message as LogMessage;
 use v1::watch_message::Message;
 
-async fn create(control: &mut Control, spec: v1::ServiceSpec) -> Result<String, Status> {
+pub(crate) async fn create(control: &mut Control, spec: v1::ServiceSpec) -> Result<String, Status> {
     Ok(control.create_service(v1::CreateServiceRequest { spec: Some(spec) }).await?.into_inner().service_id)
 }
 
@@ -28,7 +28,7 @@ fn state(task: &v1::Task) -> u32 {
     task.status.as_ref().unwrap().state
 }
 
-async fn all_running(cluster: &Cluster, service: &str, count: usize) -> Vec<v1::Task> {
+pub(crate) async fn all_running(cluster: &Cluster, service: &str, count: usize) -> Vec<v1::Task> {
     eventually(&format!("{count} tasks of {service} run"), || async {
         let mut found = tasks(&mut cluster.any().control(), service).await;
         found.retain(|t| state(t) == TaskState::Running as u32);
@@ -286,7 +286,7 @@ async fn old_versions_and_doubtful_names_are_refused() {
     assert_eq!(none.code(), Code::NotFound, "{none:?}");
 }
 
-/// A node gets a missing image from another one; the archive of a fake runtime is the image's name.
+/// A node gets a missing image from another one through the leader; the archive of a fake runtime is the image's name.
 #[tokio::test]
 async fn nodes_take_images_from_each_other() {
     let cluster = Cluster::start(1, 2).await;

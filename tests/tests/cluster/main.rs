@@ -10,6 +10,7 @@ mod certificates;
 mod docker_api;
 mod dry_run;
 mod intruders;
+mod layers;
 mod metrics;
 mod middlewares;
 mod networks;

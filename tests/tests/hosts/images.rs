@@ -112,8 +112,8 @@ fn images_from_other_nodes() {
     hosts.end();
 }
 
-/// Debian's registry on the loopback of a host.
-struct Registry(Child);
+/// Debian's registry on port 5000 of a host.
+pub(crate) struct Registry(Child);
 
 impl Drop for Registry {
     fn drop(&mut self) {
@@ -122,11 +122,11 @@ impl Drop for Registry {
     }
 }
 
-fn registry(h: &Hosts, host: &str) -> Registry {
+pub(crate) fn registry(h: &Hosts, host: &str) -> Registry {
     let config = h.scratch().join("registry.yml");
     let data = h.scratch().join("registry");
     let text = format!(
-        "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: 127.0.0.1:5000}}\n",
+        "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: 0.0.0.0:5000}}\n",
         data.display()
     );
     std::fs::write(&config, text).unwrap();

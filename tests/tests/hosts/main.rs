@@ -15,6 +15,7 @@ mod docker_course;
 mod faults;
 mod health;
 mod https;
+mod image_transfer;
 mod images;
 mod jobs;
 mod joining;

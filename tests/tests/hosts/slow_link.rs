@@ -19,7 +19,7 @@ fn images_and_logs_do_not_disconnect_a_node_on_a_slow_link() {
     );
     let task = hosts.until_running("m1", "talker", 1).remove(0);
     hosts.until_log("m1", "talker", "line 19999 ");
-    slow_down(&hosts, "w1");
+    slow_down(&hosts, "w1", RATE);
     let file = hosts.image_file("slow:1");
     let said = hosts.ok("m1", &format!("image load -i {}", file.display()));
     assert!(said.contains("Loaded image: slow:1 (m1, w1)"), "{said}");
@@ -29,11 +29,11 @@ fn images_and_logs_do_not_disconnect_a_node_on_a_slow_link() {
     hosts.end();
 }
 
-/// Limits the rate in both directions.
-fn slow_down(h: &Hosts, host: &str) {
+/// Limits the rate in both directions, in a unit of `tc`.
+pub(crate) fn slow_down(h: &Hosts, host: &str, rate: &str) {
     let name = h.cluster.name();
     for (place, device) in [(format!("swarm-{name}-sw"), host), (format!("swarm-{name}-{host}"), "eth0")] {
-        let shape = format!("qdisc replace dev {device} root tbf rate {RATE} burst 16kb latency 500ms");
+        let shape = format!("qdisc replace dev {device} root tbf rate {rate} burst 16kb latency 500ms");
         let mut tc = Command::new("ip");
         tc.args(["netns", "exec", &place, "tc"]).args(shape.split(' '));
         assert!(tc.status().unwrap().success(), "tc {shape}");

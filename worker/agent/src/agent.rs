@@ -17,6 +17,7 @@ use crate::dial::Dialer;
 use crate::driver::Driver;
 use crate::executor::Executor;
 use crate::journal::Journal;
+use crate::layer_api::LayerApi;
 use crate::managers::Managers;
 use crate::network_file;
 use crate::own_tasks::OwnTasks;
@@ -50,6 +51,7 @@ pub struct Agent {
     pub(crate) tasks: OwnTasks,
     pub(crate) leave: CancellationToken,
     pub(crate) named_leader: NamedLeader,
+    pub(crate) layers: LayerApi,
 }
 
 /// Address of a leader that the daemon has learned from elsewhere, until the agent dials it.
@@ -62,9 +64,15 @@ pub struct Handle {
     tasks: OwnTasks,
     leave: CancellationToken,
     named_leader: NamedLeader,
+    layers: LayerApi,
 }
 
 impl Handle {
+    /// Returns the service for other nodes, which the daemon serves on its port for them.
+    pub fn layers(&self) -> &LayerApi {
+        &self.layers
+    }
+
     /// Returns the agent's current status and its changes.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.clone()
@@ -100,13 +108,15 @@ impl Agent {
         let leave = CancellationToken::new();
         let tasks = OwnTasks::default();
         let named_leader = NamedLeader::default();
+        let layers = LayerApi::new(Arc::clone(&executor), Arc::clone(&clock));
         let handle = Handle {
             status: watcher,
             tasks: tasks.clone(),
             leave: leave.clone(),
             named_leader: named_leader.clone(),
+            layers: layers.clone(),
         };
-        (Self { settings, dialer, executor, clock, seed, status, tasks, leave, named_leader }, handle)
+        (Self { settings, dialer, executor, clock, seed, status, tasks, leave, named_leader, layers }, handle)
     }
 
     /// Runs until the node has left the cluster, or until `shutdown`: then containers continue to run and

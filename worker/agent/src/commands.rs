@@ -19,6 +19,7 @@ use v1::dispatcher_client::DispatcherClient;
 
 use crate::dial::Dialer;
 use crate::executor::{ArchiveStream, ExecError, Executor};
+use crate::layer_api::LayerApi;
 use crate::node_api::{self, released_managers};
 use crate::task_states::TaskStates;
 
@@ -39,6 +40,7 @@ pub(crate) struct Context {
     pub(crate) node: NodeId,
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) states: Arc<TaskStates>,
+    pub(crate) layers: Option<LayerApi>,
 }
 
 /// Opens a separate connection for images and logs, so that they do not delay the heartbeats.

@@ -6,6 +6,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use swarm_proto::Traffic;
+use swarm_types::id::NodeId;
 use swarm_types::time::Timestamp;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -24,6 +25,12 @@ pub trait Dialer: Send + Sync + 'static {
     /// Connects to the manager at `addr` (`host:port`), with mutual authentication. The agent drops the
     /// future after its timeout.
     fn dial(&self, addr: String, traffic: Traffic) -> BoxFuture<'_, Result<Channel, DialError>>;
+
+    /// Connects to `node` at `addr` (`host:port`), manager or worker, with mutual authentication, to read layers.
+    fn dial_node(&self, node: NodeId, _addr: String) -> BoxFuture<'_, Result<Channel, DialError>> {
+        let refused = DialError::Failed(format!("this node connects to managers only, not to node {node}"));
+        Box::pin(std::future::ready(Err(refused)))
+    }
 
     /// Returns the end of the certificate with which this node authenticates; zero if there is none.
     fn certificate_end(&self) -> Timestamp {

@@ -26,7 +26,7 @@ use crate::executor::NetworkStatus;
 use crate::journal::{Journal, JournalError};
 use crate::managers::Managers;
 use crate::operation;
-use crate::other_nodes::ClusterImages;
+use crate::other_nodes::{ClusterImages, Link};
 use crate::session::{Event, Order, Session, SessionError};
 use crate::task_states::TaskStates;
 
@@ -127,6 +127,8 @@ impl Driver {
 
     pub(crate) async fn run(&mut self, shutdown: CancellationToken) {
         self.serve(shutdown).await;
+        // The executor outlives the agent, and would keep the connection open.
+        self.other_nodes.set_session(None);
         self.flush_networks();
     }
 
@@ -185,8 +187,8 @@ impl Driver {
 
     fn event(&mut self, event: Event) {
         match event {
-            Event::Connected { session, term, addr } => {
-                self.other_nodes.set_session(Some((session, addr.clone())));
+            Event::Connected { session, term, addr, client } => {
+                self.other_nodes.set_session(Some(Link { session, addr: addr.clone(), client: *client }));
                 self.agent.status.send_modify(|status| {
                     status.session = Some(session);
                     status.manager = Some(addr);
@@ -387,6 +389,7 @@ impl Driver {
             dialer: Arc::clone(&self.agent.dialer),
             executor: Arc::clone(&self.agent.executor),
             states: Arc::clone(&self.states),
+            layers: Some(self.agent.layers.clone()),
             others: self.managers.others(&addr),
             addr,
             events: self.events_in.clone(),

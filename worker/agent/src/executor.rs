@@ -10,6 +10,7 @@
 //! | File | Interface | Returned by |
 //! |---|---|---|
 //! | `image.rs`, `build.rs` | [`ImageService`] | [`Executor::images`] |
+//! | `layer.rs` | [`LayerStore`](layer::LayerStore) | [`ImageService::layers`] |
 //! | `network.rs` | [`NetworkService`], and [`TaskNetworks`] for the runtime itself | [`Executor::networks`] |
 //! | `volume.rs` | [`VolumeService`] | [`Executor::volumes`] |
 //! | `saved_volume.rs` | [`SavedVolumes`](saved_volume::SavedVolumes) | [`VolumeService::saved`] |
@@ -24,6 +25,7 @@
 
 pub mod build;
 pub mod image;
+pub mod layer;
 pub mod saved_volume;
 pub mod task_access;
 pub mod volume;

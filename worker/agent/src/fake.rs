@@ -5,6 +5,7 @@
 //! of the daemon.
 
 mod images;
+mod layers;
 mod networks;
 
 use std::collections::BTreeMap;

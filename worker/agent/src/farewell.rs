@@ -41,6 +41,7 @@ pub async fn say_goodbye(
             dialer: Arc::clone(&dialer),
             executor: Arc::clone(&executor),
             states: Arc::default(),
+            layers: None,
             addr,
             others,
             events,

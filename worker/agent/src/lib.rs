@@ -11,6 +11,8 @@ mod other_nodes;
 
 mod commands;
 mod farewell;
+mod layer_api;
+mod layer_client;
 mod log_source;
 mod logs;
 mod managers;
@@ -34,5 +36,6 @@ pub mod fake;
 pub use agent::{Agent, Handle, Settings};
 pub use dial::{DialError, Dialer};
 pub use farewell::say_goodbye;
+pub use layer_api::{CallingNode, LayerApi};
 pub use node_api::node_api;
 pub use status::Status;

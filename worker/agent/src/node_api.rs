@@ -31,6 +31,7 @@ use v1::node_api_server::{NodeApi as NodeApiService, NodeApiServer};
 use crate::commands::Context;
 use crate::dial::Dialer;
 use crate::executor::{ExecError, Executor, Missing, RemoveVolume};
+use crate::layer_api::LayerApi;
 use crate::task_states::TaskStates;
 
 /// Number of messages that may wait for the manager.
@@ -59,6 +60,7 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
         executor: Arc::clone(&context.executor),
         states: Arc::clone(&context.states),
         dialer: Some(Arc::clone(&context.manager.0)),
+        layers: context.layers.clone(),
     });
     // The stream of connections has one element and does not end, because the server would stop at its end.
     let incoming = stream::once(std::future::ready(Ok::<_, std::io::Error>(ours))).chain(stream::pending());
@@ -72,7 +74,7 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
 
 /// Returns the service, for clients on this machine.
 pub fn node_api(executor: Arc<dyn Executor>) -> NodeApiServer<impl NodeApiService> {
-    service(NodeApi { executor, states: Arc::default(), dialer: None })
+    service(NodeApi { executor, states: Arc::default(), dialer: None, layers: None })
 }
 
 fn service(api: NodeApi) -> NodeApiServer<impl NodeApiService> {
@@ -89,9 +91,19 @@ struct NodeApi {
     states: Arc<TaskStates>,
     /// Has the node's certificate. `None` for clients on this machine, which use `Info`.
     dialer: Option<Arc<dyn Dialer>>,
+    /// `None` for clients on this machine: only the leader makes offers.
+    layers: Option<LayerApi>,
 }
 
-fn status(error: ExecError) -> Status {
+impl NodeApi {
+    fn layers(&self) -> Result<&LayerApi, Status> {
+        self.layers
+            .as_ref()
+            .ok_or_else(|| Status::permission_denied("only the leader offers layers to nodes"))
+    }
+}
+
+pub(crate) fn status(error: ExecError) -> Status {
     match error {
         ExecError::Temporary(text) => Status::unavailable(shortened(text)),
         ExecError::Fatal(text) | ExecError::Missing(Missing::BindSource, text) => {
@@ -351,6 +363,13 @@ impl NodeApiService for NodeApi {
         request: Request<v1::CopyImageRequest>,
     ) -> Result<Response<Self::CopyImageStream>, Status> {
         images::copy(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
+    }
+
+    async fn offer_image(
+        &self,
+        request: Request<v1::OfferImageRequest>,
+    ) -> Result<Response<v1::OfferImageResponse>, Status> {
+        self.layers()?.offer_image(request.into_inner()).await.map(Response::new)
     }
 
     async fn check_login(

@@ -1,4 +1,4 @@
-//! [`ClusterImages`]: fetches images from other nodes through the leader, and registry logins from it.
+//! [`ClusterImages`]: finds the sources of images with the leader, connects to them, and fetches registry logins.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,17 +13,29 @@ use v1::dispatcher_client::DispatcherClient;
 
 use crate::commands::{bulk, bytes};
 use crate::dial::Dialer;
+use crate::executor::layer::LayerReader;
 use crate::executor::{ArchiveStream, ExecError, OtherNodes, RegistryAuth};
+use crate::layer_client::LayerClient;
 
 /// Timeout for an image: transfers to other nodes may come first, and each may take long.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// Timeout for data that the manager has in memory.
 const MEMORY_PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout for a source: the leader calls other nodes first.
+const SOURCE_PATIENCE: Duration = Duration::from_secs(15);
+
+/// A session, with the address of its manager and its own connection.
+#[derive(Clone)]
+pub(crate) struct Link {
+    pub(crate) session: SessionId,
+    pub(crate) addr: String,
+    pub(crate) client: DispatcherClient<Channel>,
+}
 
 /// Client of the manager that this node has a session with.
 pub(crate) struct ClusterImages {
     dialer: Arc<dyn Dialer>,
-    session: Mutex<Option<(SessionId, String)>>,
+    session: Mutex<Option<Link>>,
 }
 
 impl ClusterImages {
@@ -31,20 +43,45 @@ impl ClusterImages {
         ClusterImages { dialer, session: Mutex::default() }
     }
 
-    /// Sets the current session and the address of its manager.
-    pub(crate) fn set_session(&self, session: Option<(SessionId, String)>) {
+    /// Sets the current session.
+    pub(crate) fn set_session(&self, session: Option<Link>) {
         *self.session.lock().unwrap_or_else(PoisonError::into_inner) = session;
     }
 
+    fn link(&self) -> Result<Link, ExecError> {
+        let link = self.session.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        link.ok_or_else(|| ExecError::Temporary("no manager answers this node".into()))
+    }
+
     async fn dial(&self) -> Result<(SessionId, DispatcherClient<Channel>), ExecError> {
-        let session = self.session.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let (session, addr) =
-            session.ok_or_else(|| ExecError::Temporary("no manager answers this node".into()))?;
+        let Link { session, addr, .. } = self.link()?;
         Ok((session, bulk(Arc::clone(&self.dialer), addr).await?))
     }
 }
 
 impl OtherNodes for ClusterImages {
+    fn find_source(
+        &self,
+        request: v1::FindImageSourceRequest,
+    ) -> BoxFuture<'_, Result<v1::FindImageSourceResponse, ExecError>> {
+        Box::pin(async move {
+            let Link { session, mut client, .. } = self.link()?;
+            let request = v1::FindImageSourceRequest { session_id: session.to_string(), ..request };
+            match timeout(SOURCE_PATIENCE, client.find_image_source(request)).await {
+                Ok(Ok(answer)) => Ok(answer.into_inner()),
+                Ok(Err(status)) => Err(ExecError::Temporary(status.message().to_owned())),
+                Err(_) => Err(ExecError::Temporary("the manager does not answer".into())),
+            }
+        })
+    }
+
+    fn connect(&self, source: v1::SourceNode) -> BoxFuture<'_, Result<Box<dyn LayerReader>, ExecError>> {
+        Box::pin(async move {
+            let client: Box<dyn LayerReader> = Box::new(LayerClient::connect(&*self.dialer, source).await?);
+            Ok(client)
+        })
+    }
+
     fn fetch_image(&self, image: String) -> BoxFuture<'_, Result<ArchiveStream, ExecError>> {
         Box::pin(async move {
             let (session, mut manager) = self.dial().await?;

@@ -30,6 +30,7 @@ use self::call::{heart, period, refused, report, report_networks};
 use crate::commands;
 use crate::dial::{DIAL_TIMEOUT, DialError, Dialer, first_to_answer};
 use crate::executor::Executor;
+use crate::layer_api::LayerApi;
 use crate::task_states::TaskStates;
 
 /// Timeout for a registration and for a status report: both wait for a Raft commit.
@@ -41,6 +42,8 @@ pub(crate) struct Session {
     pub(crate) dialer: Arc<dyn Dialer>,
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) states: Arc<TaskStates>,
+    /// `None`: the node offers no layers.
+    pub(crate) layers: Option<LayerApi>,
     /// Manager to dial, `host:port`.
     pub(crate) addr: String,
     /// Other managers, and the delay before they are dialled as well.
@@ -54,7 +57,7 @@ pub(crate) struct Session {
 /// Event of a session, for the driver.
 #[derive(Debug)]
 pub(crate) enum Event {
-    Connected { session: SessionId, term: u64, addr: String },
+    Connected { session: SessionId, term: u64, addr: String, client: Box<DispatcherClient<Channel>> },
     Cluster(Box<ClusterView>),
     Assigned(SessionId, AssignmentsMessage),
     Networks(SessionId, NetworksMessage),
@@ -165,8 +168,8 @@ impl Session {
         let session: SessionId =
             registered.session_id.parse().map_err(|e| self.malformed(format!("session_id: {e}")))?;
         info!(manager.addr = self.addr, session.id = %session, "connected to a manager");
-        let term = registered.term;
-        self.tell(Event::Connected { session, term, addr: self.addr.clone() }).await?;
+        let (term, addr) = (registered.term, self.addr.clone());
+        self.tell(Event::Connected { session, term, addr, client: Box::new(client.clone()) }).await?;
         let (beat, period) = watch::channel(period(registered.heartbeat_period_ms));
         let mut live =
             Live { client, session, parts: JoinSet::new(), commands: BTreeMap::new(), beat, leader: None };
@@ -275,6 +278,7 @@ impl Session {
             node: self.node,
             executor: Arc::clone(&self.executor),
             states: Arc::clone(&self.states),
+            layers: self.layers.clone(),
         };
         let id = command.id.clone();
         let handle = live.parts.spawn(async move {

@@ -3,7 +3,8 @@
 //! Reading order: [`Reference`] and [`Digest`] identify images and content, [`ImageConfig`] has the settings for
 //! running an image, [`ImageStore`] stores images, [`unpack`] extracts a layer into a directory,
 //! [`pull`](ImageStore::pull) and [`load_archive`](ImageStore::load_archive) add images, and
-//! [`export`](ImageStore::export) copies them to another node.
+//! [`export`](ImageStore::export) copies them to another node. `serve.rs` and `receive.rs` are the ends of a direct
+//! transfer between two nodes.
 
 mod archive;
 mod auth;
@@ -14,6 +15,7 @@ mod compression;
 mod config;
 mod details;
 mod digest;
+mod download;
 mod error;
 mod event;
 mod export;
@@ -27,10 +29,12 @@ mod parents;
 mod platform;
 mod pull;
 mod push;
+mod receive;
 mod reference;
 mod registry;
 mod remove;
 mod search;
+mod serve;
 mod store;
 mod tags;
 mod tar_reader;
@@ -50,14 +54,17 @@ pub(crate) use built::is_archive;
 pub use config::ImageConfig;
 pub use details::Usage;
 pub use digest::{Digest, DigestError};
+pub(crate) use download::Expectation;
 pub use error::{
     ErrorClass, ExportError, LeaseError, LoadError, OpenError, PullError, PushError, RemoveError, StoreError,
 };
 pub use event::Event;
+pub(crate) use flight::Flights;
 pub(crate) use ingest::{Ingest, LayerError, Temp, prepare_layer};
 pub use load::LoadedImage;
 pub(crate) use platform::architecture;
 pub use pull::{Looked, Progress, PullProgress, Pulled};
+pub(crate) use receive::{ReceiveError, Receiver};
 pub use reference::{Reference, ReferenceError};
 pub use registry::RegistrySettings;
 pub use remove::Removed;

@@ -13,6 +13,7 @@ use swarm_types::placement::Platform;
 use swarm_types::time::Timestamp;
 
 use super::build::{Build, BuildEvent};
+use super::layer::LayerStore;
 use super::{ExecError, RegistryAuth};
 
 /// Image archive in pieces.
@@ -99,6 +100,8 @@ pub trait ImageService: Send + Sync {
     fn remove(&self, reference: String, force: bool) -> BoxFuture<'_, Result<Vec<String>, ExecError>>;
     /// Returns the image under this name only, as an OCI layout tar for [`ImageService::load`].
     fn export(&self, reference: String) -> BoxFuture<'_, Result<ArchiveStream, ExecError>>;
+    /// Returns the images of this node as a source for other nodes.
+    fn layers(&self) -> &dyn LayerStore;
 
     /// Checks a login with a registry.
     fn check_login(&self, registry: String, auth: RegistryAuth) -> BoxFuture<'_, Result<(), ExecError>>;

@@ -2,11 +2,20 @@
 
 use futures::future::BoxFuture;
 
+use super::layer::{FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode};
 use super::{ArchiveStream, ExecError};
 
-/// Other nodes of the cluster, as a source of images that no registry has.
+/// Other nodes of the cluster, as a source of images.
 pub trait OtherNodes: Send + Sync + 'static {
-    /// Fetches the image of a task, named as in its spec, as an archive for
+    /// Reports to the leader how far this node is with the image of a task, and returns its source. The session is
+    /// filled in.
+    fn find_source(
+        &self,
+        request: FindImageSourceRequest,
+    ) -> BoxFuture<'_, Result<FindImageSourceResponse, ExecError>>;
+    /// Connects to a node that the leader has named.
+    fn connect(&self, source: SourceNode) -> BoxFuture<'_, Result<Box<dyn LayerReader>, ExecError>>;
+    /// Fetches the image of a task through the leader, named as in its spec, as an archive for
     /// [`ImageService::load`](super::ImageService::load). The sending node is not trusted: the caller must accept only
     /// the image with this name from the archive.
     fn fetch_image(&self, image: String) -> BoxFuture<'_, Result<ArchiveStream, ExecError>>;

@@ -10,6 +10,7 @@ use crate::executor::image::{
     Commit, GetDiskUsageResponse, ImageDetails, ImageEvent, LayerState, PruneImagesRequest,
     PruneImagesResponse, PullStep, SearchedImage,
 };
+use crate::executor::layer::LayerStore;
 use crate::executor::{ArchiveStream, ExecError, ImageInfo, ImageService, RegistryAuth};
 
 fn unsupported<T>(action: &str) -> Result<T, ExecError> {
@@ -84,6 +85,10 @@ impl ImageService for FakeExecutor {
             Ok(stream::iter([Ok(Bytes::from(reference))]).boxed())
         }
         .boxed()
+    }
+
+    fn layers(&self) -> &dyn LayerStore {
+        self
     }
 
     /// Succeeds for every image, as simulated containers run without one.

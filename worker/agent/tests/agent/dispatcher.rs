@@ -186,6 +186,13 @@ impl Dispatcher for Manager {
         Err(Status::unimplemented("no test asks"))
     }
 
+    async fn find_image_source(
+        &self,
+        _: Request<v1::FindImageSourceRequest>,
+    ) -> Answer<v1::FindImageSourceResponse> {
+        Err(Status::unimplemented("find_image_source"))
+    }
+
     /// No login is stored.
     async fn get_registry_login(
         &self,

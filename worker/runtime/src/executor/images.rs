@@ -4,6 +4,7 @@ mod collection;
 mod disk;
 mod fetch;
 mod registry;
+mod transfer;
 
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use swarm_worker_agent::executor::image::{
     Commit, GetDiskUsageResponse, ImageDetails, ImageEvent, PruneImagesRequest, PruneImagesResponse,
     PullStep, SearchedImage,
 };
+use swarm_worker_agent::executor::layer::LayerStore;
 use swarm_worker_agent::executor::{
     ArchiveStream, ExecError, ImageInfo, ImageService, Known, Missing, OtherNodes, RegistryAuth, TaskNetworks,
 };
@@ -173,6 +175,10 @@ impl ImageService for NodeImages {
             let stream: ArchiveStream = ReaderStream::with_capacity(reader, PIECE).boxed();
             Ok(stream)
         })
+    }
+
+    fn layers(&self) -> &dyn LayerStore {
+        &self.store
     }
 
     fn events(&self) -> BoxStream<'static, ImageEvent> {

@@ -1,13 +1,11 @@
 //! Pulls images from registries, and verifies them against their digests.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{Seek, SeekFrom, Write};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use sha2::{Digest as _, Sha256};
 use swarm_types::placement::Platform;
 use tracing::{info, warn};
 
@@ -15,9 +13,10 @@ use super::archive::JSON_MAX;
 use super::auth::RegistryAuth;
 use super::config::ImageConfig;
 use super::digest::Digest;
-use super::error::{PullError, StoreError};
+use super::download::{Download, Parts};
+use super::error::PullError;
 use super::event::Event;
-use super::ingest::{Arrival, Ingest, LayerError, Temp};
+use super::ingest::{Arrival, Ingest};
 use super::manifest::{self, Descriptor, Document, Manifest};
 use super::platform;
 use super::reference::Reference;
@@ -159,13 +158,14 @@ impl ImageStore {
             manifest: found.path[0].0.clone(),
             layers: found.manifest.layers.len(),
         });
+        let top = found.path.last().expect("a manifest was found on some path").0.clone();
+        self.inner.downloads.describe(reference, found.parts(&top, &config_bytes, &config));
         // Collected first: a lazy closure over references would make this future not `Send`.
         let layers = found.manifest.layers.iter().zip(&config.diff_ids);
         let fetches: Vec<BoxFuture<'_, Result<(), PullError>>> =
             layers.map(|(layer, diff_id)| Box::pin(pull.layer(layer, diff_id)) as BoxFuture<'_, _>).collect();
         let fetches = stream::iter(fetches).buffer_unordered(settings.parallel_layers.max(1));
         fetches.try_collect::<Vec<()>>().await?;
-        let top = found.path.last().expect("a manifest was found on some path").0.clone();
         let repo_digest = reference.with_digest(top);
         // Users search for the tag even if the name has a digest. A tag of another image stays there.
         let is_free =
@@ -206,6 +206,15 @@ pub struct Looked {
 struct Found {
     manifest: Manifest,
     path: Vec<(Digest, Vec<u8>)>,
+}
+
+impl Found {
+    fn parts(&self, top: &Digest, config_bytes: &[u8], config: &ImageConfig) -> Parts {
+        let documents = self.path.iter().map(|(_, bytes)| bytes.as_slice()).chain([config_bytes]);
+        let sizes = self.manifest.layers.iter().map(|layer| layer.size);
+        let layers = config.diff_ids.iter().cloned().zip(sizes).collect();
+        Parts { top: top.clone(), documents: documents.map(Bytes::copy_from_slice).collect(), layers }
+    }
 }
 
 async fn find(registry: &Registry<'_>, reference: &Reference) -> Result<Found, PullError> {
@@ -284,24 +293,19 @@ impl Pull<'_> {
     }
 
     async fn fetch_layer(&self, layer: &Descriptor, diff_id: &Digest) -> Result<(), PullError> {
-        let temp = self.ingest.temp();
         self.ingest.pin(&layer.digest);
-        let mut download = Download::new(&temp, layer, self.progress)?;
-        self.registry.blob(&layer.digest, layer.size, &mut download).await?;
-        let actual = Digest::from_hasher(download.hasher);
-        if actual != layer.digest {
-            return Err(PullError::Digest { what: "layer".into(), wanted: layer.digest.clone(), actual });
+        let download = Download::open(self.store, diff_id, &layer.digest, layer.size)?;
+        let is_resumed = download.offset() > 0;
+        let mut sink = LayerSink { download, reported: 0, progress: self.progress };
+        self.registry.blob(&layer.digest, layer.size, &mut sink).await?;
+        // Its start may have come from another node.
+        if is_resumed && sink.download.verify().is_err() {
+            self.registry.blob(&layer.digest, layer.size, &mut sink).await?;
         }
+        sink.download.verify()?;
         (self.progress)(PullProgress::Unpacking { layer: layer.digest.clone() });
-        let (ingest, diff_id, blob) = (Arc::clone(self.ingest), diff_id.clone(), layer.digest.clone());
-        let unpacked = tokio::task::spawn_blocking(move || ingest.put_layer(&diff_id, &blob, &temp.0));
-        match unpacked.await.map_err(|_| PullError::Interrupted)? {
-            Ok(()) => (self.progress)(PullProgress::Done { layer: layer.digest.clone() }),
-            Err(LayerError::Unpack(source)) => {
-                return Err(PullError::Unpack { digest: layer.digest.clone(), source });
-            }
-            Err(LayerError::Store(e)) => return Err(e.into()),
-        }
+        sink.download.unpack(self.ingest).await?;
+        (self.progress)(PullProgress::Done { layer: layer.digest.clone() });
         Ok(())
     }
 }
@@ -319,46 +323,26 @@ impl BlobSink for Memory {
     }
 }
 
-/// Sink that writes a blob to disk and hashes it. It blocks only briefly: small chunks go to the page cache.
-struct Download<'a> {
-    file: File,
-    hasher: Sha256,
-    layer: &'a Descriptor,
+/// Sink for a layer, which reports its progress.
+struct LayerSink<'a> {
+    download: Download,
     reported: u64,
     progress: Progress<'a>,
 }
 
-impl<'a> Download<'a> {
-    fn new(temp: &Temp, layer: &'a Descriptor, progress: Progress<'a>) -> Result<Self, PullError> {
-        let file = File::create(&temp.0).map_err(StoreError::of(format!("write layer {}", layer.digest)))?;
-        Ok(Download { file, hasher: Sha256::new(), layer, reported: 0, progress })
+impl BlobSink for LayerSink<'_> {
+    fn offset(&self) -> u64 {
+        self.download.offset()
     }
 
-    fn put(&mut self, offset: u64, bytes: &[u8]) -> std::io::Result<()> {
-        if offset == 0 {
-            self.file.set_len(0)?;
-            self.file.seek(SeekFrom::Start(0))?;
-            self.hasher = Sha256::new();
-            self.reported = 0;
-        }
-        self.file.write_all(bytes)?;
-        self.hasher.update(bytes);
-        Ok(())
-    }
-}
-
-impl BlobSink for Download<'_> {
     fn write<'a>(&'a mut self, offset: u64, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), PullError>> {
-        let done =
-            self.put(offset, bytes).map_err(StoreError::of(format!("write layer {}", self.layer.digest)));
-        let (now, total) = (offset + bytes.len() as u64, self.layer.size);
+        let done = self.download.write(offset, bytes);
+        self.reported = self.reported.min(offset);
+        let (now, total) = (offset + bytes.len() as u64, self.download.size());
         if now - self.reported >= REPORT_EVERY || now == total {
             self.reported = now;
-            (self.progress)(PullProgress::Downloading {
-                layer: self.layer.digest.clone(),
-                bytes: now,
-                total,
-            });
+            let layer = self.download.blob().clone();
+            (self.progress)(PullProgress::Downloading { layer, bytes: now, total });
         }
         Box::pin(std::future::ready(done.map_err(PullError::from)))
     }

@@ -135,7 +135,7 @@ impl<'a> Registry<'a> {
         }
     }
 
-    /// Reads a blob into `sink` from the start. An interrupted stream continues where it ended, as long as that brings
+    /// Reads the rest of a blob into `sink`. An interrupted stream continues where it ended, as long as that brings
     /// progress, so `sink` receives the offset of each piece. The caller must check the digest.
     pub(crate) async fn blob(
         &self,
@@ -145,7 +145,7 @@ impl<'a> Registry<'a> {
     ) -> Result<(), PullError> {
         let what = format!("get blob {digest}");
         let mut tries = Tries::new(self.settings);
-        let (mut offset, mut furthest) = (0, 0);
+        let (mut offset, mut furthest) = (sink.offset(), sink.offset());
         while offset < size {
             self.check_pause()?;
             let failed = self.blob_once(digest, size, &mut offset, sink).await?;
@@ -285,6 +285,11 @@ impl<'a> Registry<'a> {
 
 /// Receiver of a blob.
 pub(crate) trait BlobSink: Send {
+    /// Returns the number of bytes that it has already.
+    fn offset(&self) -> u64 {
+        0
+    }
+
     /// Receives `bytes` at `offset`: the end of the previous piece, or 0 to start again.
     fn write<'a>(
         &'a mut self,

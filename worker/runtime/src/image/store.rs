@@ -35,6 +35,7 @@ use super::auth::RegistryAuth;
 use super::build_cache::BuildCache;
 use super::config::ImageConfig;
 use super::digest::Digest;
+use super::download::Downloads;
 use super::error::{OpenError, PullError, StoreError};
 use super::event::{self, Event};
 use super::flight::Flights;
@@ -71,6 +72,7 @@ pub(crate) struct Inner {
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) pulls: Flights<PullKey, Result<Pulled, Arc<PullError>>>,
     pub(crate) layer_flights: Flights<Digest, bool>,
+    pub(crate) downloads: Downloads,
     _lock: Flock<File>,
 }
 
@@ -138,6 +140,7 @@ impl ImageStore {
             events: event::channel(),
             pulls: Flights::new(),
             layer_flights: Flights::new(),
+            downloads: Downloads::default(),
             _lock: lock,
         };
         let store = ImageStore { inner: Arc::new(inner) };

@@ -114,6 +114,9 @@ mod tests {
 
     use futures::future::BoxFuture;
     use swarm_types::time::Clock;
+    use swarm_worker_agent::executor::layer::{
+        FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode,
+    };
     use swarm_worker_agent::executor::{ArchiveStream, Executor, OtherNodes};
     use swarm_worker_core::image_collection::Rules;
 
@@ -132,6 +135,15 @@ mod tests {
     /// Managers whose services need these images.
     struct Managers(Result<Vec<String>, ()>);
     impl OtherNodes for Managers {
+        fn find_source(
+            &self,
+            _: FindImageSourceRequest,
+        ) -> BoxFuture<'_, Result<FindImageSourceResponse, ExecError>> {
+            Box::pin(async { Ok(FindImageSourceResponse::default()) })
+        }
+        fn connect(&self, _: SourceNode) -> BoxFuture<'_, Result<Box<dyn LayerReader>, ExecError>> {
+            Box::pin(async { Err(ExecError::Fatal("no other node".into())) })
+        }
         fn fetch_image(&self, _: String) -> BoxFuture<'_, Result<ArchiveStream, ExecError>> {
             Box::pin(async { Err(ExecError::Fatal("no other node".into())) })
         }

@@ -1,8 +1,10 @@
 //! [`Fetcher`]: fetches images that a task needs and this node lacks, from their registry or from other nodes.
 //!
-//! A name with a digest identifies the same image everywhere: it is pulled from the registry, and from other nodes if
-//! the registry fails or does not answer for a moment. A name without a digest means the image that the managers have
-//! under this name: a registry may not have it, or have another one by now.
+//! A name with a digest identifies the same image everywhere: it comes from a node that has or fetches it, and else from the
+//! registry. If that fails or does not answer for a moment, all nodes are searched. A name without a digest means the image
+//! that the managers have under this name: a registry may not have it, or have another one by now.
+//!
+//! Where no direct [`Transfer`] is possible, the leader passes the image on.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,7 +16,8 @@ use tokio_util::io::StreamReader;
 
 use super::super::{fatal, temporary};
 use super::registry::{login, refused};
-use crate::image::{Image, ImageStore, PullError, PullProgress, Pulled, Reference};
+use super::transfer::Transfer;
+use crate::image::{Flights, Image, ImageStore, PullError, PullProgress, Pulled, Reference};
 
 /// Time without an answer from a registry, after which other nodes are tried as well.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -22,13 +25,15 @@ const SILENCE: Duration = Duration::from_secs(3);
 pub(super) struct Fetcher {
     images: ImageStore,
     others: RwLock<Option<Arc<dyn OtherNodes>>>,
-    /// Held while an image is fetched: tasks that start together mostly need the same one.
+    /// Running fetches, by name and `no_pull`: tasks that start together mostly need the same image.
+    fetches: Flights<(String, bool), Result<Image, ExecError>>,
+    /// Held while an image comes through the leader.
     turn: Mutex<()>,
 }
 
 impl Fetcher {
     pub(super) fn new(images: ImageStore) -> Self {
-        Fetcher { images, others: RwLock::default(), turn: Mutex::default() }
+        Fetcher { images, others: RwLock::default(), fetches: Flights::new(), turn: Mutex::default() }
     }
 
     pub(super) fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
@@ -44,8 +49,38 @@ impl Fetcher {
 
     /// Fetches an image from any source; with `no_pull`, only from other nodes.
     pub(super) async fn get(&self, reference: &str, no_pull: bool) -> Result<Image, ExecError> {
+        let key = (reference.to_owned(), no_pull);
+        self.fetches.join(&key, || Box::pin(self.get_and_report(reference, no_pull))).await.0
+    }
+
+    async fn get_and_report(&self, reference: &str, no_pull: bool) -> Result<Image, ExecError> {
         let name = Reference::parse(reference).map_err(fatal)?;
-        let others = || Box::pin(self.get_from_others(reference, &name));
+        if let Some(image) = self.images.resolve(reference) {
+            return Ok(image);
+        }
+        let others = self.others.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let transfer = Transfer::new(&self.images, others, reference, &name);
+        let direct = match name.digest().is_some() && !no_pull {
+            true => Box::pin(transfer.fetch(true)).await,
+            false => None,
+        };
+        let image = match direct {
+            Some(image) => Ok(image),
+            None => Box::pin(self.get_elsewhere(&transfer, reference, &name, no_pull)).await,
+        };
+        transfer.end(image.is_ok()).await;
+        image
+    }
+
+    /// Fetches an image that no node is known to have or to fetch, or whose name has no digest.
+    async fn get_elsewhere(
+        &self,
+        transfer: &Transfer<'_>,
+        reference: &str,
+        name: &Reference,
+        no_pull: bool,
+    ) -> Result<Image, ExecError> {
+        let others = || Box::pin(self.get_from_others(transfer, reference, name));
         if no_pull {
             return others().await.map_err(|why| {
                 ExecError::Temporary(format!(
@@ -63,7 +98,12 @@ impl Fetcher {
         }
         let has_answered = AtomicBool::new(false);
         let note = |_: PullProgress| has_answered.store(true, Ordering::Relaxed);
-        let mut pull = Box::pin(self.pull(reference, &name, &note));
+        let mut pull = Box::pin(async {
+            tokio::select! {
+                done = self.pull(reference, name, &note) => done,
+                never = transfer.report_pull() => match never {},
+            }
+        });
         let mut pulled = tokio::select! {
             done = &mut pull => Some(done),
             () = silence(&has_answered) => None,
@@ -92,8 +132,8 @@ impl Fetcher {
                 Err(e) => why = Some(e),
             }
         }
-        let advice = if e.is_refusal() { login_advice(&name) } else { String::new() };
-        Err(self.explain(refused(reference, &e), advice, why, &name))
+        let advice = if e.is_refusal() { login_advice(name) } else { String::new() };
+        Err(self.explain(refused(reference, &e), advice, why, name))
     }
 
     /// Pulls an image, with the cluster's login for the registry if there is one.
@@ -121,7 +161,15 @@ impl Fetcher {
         self.images.pull(name, None, note).await.map_err(|_| refused)
     }
 
-    async fn get_from_others(&self, reference: &str, name: &Reference) -> Result<Image, ExecError> {
+    async fn get_from_others(
+        &self,
+        transfer: &Transfer<'_>,
+        reference: &str,
+        name: &Reference,
+    ) -> Result<Image, ExecError> {
+        if let Some(image) = Box::pin(transfer.fetch(false)).await {
+            return Ok(image);
+        }
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner).clone();
         let others = others.ok_or_else(|| ExecError::Temporary("this node is in no cluster".into()))?;
         let _turn = self.turn.lock().await;
@@ -132,7 +180,7 @@ impl Fetcher {
         self.images.load_only(StreamReader::new(archive), name).await.map_err(temporary)?;
         let image = self.images.resolve(reference);
         let image = image.ok_or_else(|| ExecError::Temporary("another image came".into()))?;
-        tracing::info!(image.reference = reference, image.id = %image.id, "image fetched from another node");
+        tracing::info!(image.reference = reference, image.id = %image.id, "image fetched through the leader");
         Ok(image)
     }
 

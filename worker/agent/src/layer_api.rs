@@ -1,0 +1,129 @@
+//! Service `Layers`: sends layers to other nodes, as far as the leader has offered them to these nodes.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::BoxStream;
+use swarm_proto::v1;
+use swarm_types::id::NodeId;
+use swarm_types::time::Clock;
+use swarm_worker_core::layer_offer::{Content, Offers};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status};
+
+use crate::executor::Executor;
+use crate::executor::layer::Presence;
+use crate::node_api::status;
+
+/// Time limit for the daemon to open the port for other nodes. Shorter than the leader waits.
+const PORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Extension of a request: the node whose certificate the connection has.
+#[derive(Debug, Clone, Copy)]
+pub struct CallingNode(pub NodeId);
+
+/// Offers of this node, and the service that honours them. Clones share them.
+#[derive(Clone)]
+pub struct LayerApi {
+    executor: Arc<dyn Executor>,
+    clock: Arc<dyn Clock>,
+    offers: Arc<watch::Sender<Offers>>,
+    /// Address of the port for other nodes, while it is open.
+    port: Arc<watch::Sender<Option<String>>>,
+    /// Has a receiver for each layer that is being sent.
+    readers: Arc<watch::Sender<()>>,
+}
+
+impl fmt::Debug for LayerApi {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LayerApi").finish_non_exhaustive()
+    }
+}
+
+impl LayerApi {
+    pub(crate) fn new(executor: Arc<dyn Executor>, clock: Arc<dyn Clock>) -> Self {
+        LayerApi { executor, clock, offers: Arc::default(), port: Arc::default(), readers: Arc::default() }
+    }
+
+    /// True while the port for other nodes has to be open: an offer is valid, or a layer is being sent.
+    pub fn needs_port(&self) -> bool {
+        self.readers.receiver_count() > 0 || self.offers.borrow().is_open(self.clock.now())
+    }
+
+    /// Returns a receiver that is notified of each later offer.
+    pub fn offers(&self) -> watch::Receiver<Offers> {
+        self.offers.subscribe()
+    }
+
+    /// Sets `host:port` of the port for other nodes; `None` while it is closed.
+    pub fn set_port(&self, addr: Option<String>) {
+        self.port.send_replace(addr);
+    }
+
+    /// Answers `NodeApi.OfferImage`.
+    pub(crate) async fn offer_image(
+        &self,
+        request: v1::OfferImageRequest,
+    ) -> Result<v1::OfferImageResponse, Status> {
+        let digest = match self.executor.images().layers().presence(&request.image) {
+            Presence::Complete(digest) => digest,
+            Presence::Fetching => String::new(),
+            Presence::Absent => return Ok(v1::OfferImageResponse::default()),
+        };
+        let addr = self.offer(&request.node_id, Content::Image(request.image)).await?;
+        Ok(v1::OfferImageResponse { digest, addr })
+    }
+
+    /// Lets a node read `content`, and returns the address of the port when that is open. Without a node it does nothing.
+    async fn offer(&self, node_id: &str, content: Content) -> Result<String, Status> {
+        if node_id.is_empty() {
+            return Ok(String::new());
+        }
+        let node: NodeId = node_id.parse().map_err(|_| Status::invalid_argument("node_id: malformed"))?;
+        self.offers.send_modify(|offers| offers.add(node, content, self.clock.now()));
+        let mut port = self.port.subscribe();
+        let opened = tokio::time::timeout(PORT_TIMEOUT, port.wait_for(Option::is_some)).await;
+        let addr = opened.ok().and_then(Result::ok).and_then(|addr| Option::clone(&addr));
+        addr.ok_or_else(|| Status::failed_precondition("open the port for other nodes: see the node's log"))
+    }
+
+    /// Refuses a caller to which `content` was not offered.
+    fn check<T>(&self, request: &Request<T>, content: Content) -> Result<(), Status> {
+        let caller = request.extensions().get::<CallingNode>();
+        match caller.is_some_and(|caller| self.offers.borrow().allows(caller.0, content, self.clock.now())) {
+            true => Ok(()),
+            false => Err(Status::permission_denied("the leader has not offered this to the calling node")),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl v1::layers_server::Layers for LayerApi {
+    type ReadLayerStream = BoxStream<'static, Result<v1::LayerChunk, Status>>;
+
+    async fn get_manifests(
+        &self,
+        request: Request<v1::GetManifestsRequest>,
+    ) -> Result<Response<v1::GetManifestsResponse>, Status> {
+        self.check(&request, Content::Image(request.get_ref().image.clone()))?;
+        let documents =
+            self.executor.images().layers().manifests(request.into_inner()).await.map_err(status)?;
+        Ok(Response::new(v1::GetManifestsResponse { documents }))
+    }
+
+    async fn read_layer(
+        &self,
+        request: Request<v1::ReadLayerRequest>,
+    ) -> Result<Response<Self::ReadLayerStream>, Status> {
+        self.check(&request, Content::Image(request.get_ref().image.clone()))?;
+        let reading = self.readers.subscribe();
+        let chunks = self.executor.images().layers().read_layer(request.into_inner());
+        Ok(Response::new(Box::pin(async_stream::stream! {
+            let _reading = reading;
+            for await chunk in chunks {
+                yield chunk.map_err(status);
+            }
+        })))
+    }
+}
