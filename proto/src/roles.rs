@@ -98,6 +98,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Control/Watch", USERS),
     ("/swarm.v1.Dispatcher/FetchArchive", NODES),
     ("/swarm.v1.Dispatcher/FetchImage", NODES),
+    ("/swarm.v1.Dispatcher/FindBuildStep", NODES),
     ("/swarm.v1.Dispatcher/FindImageSource", NODES),
     ("/swarm.v1.Dispatcher/GetRegistryLogin", NODES),
     ("/swarm.v1.Dispatcher/Goodbye", NODES),
@@ -170,6 +171,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.NodeApi/FindImage", USERS),
     ("/swarm.v1.NodeApi/CopyImage", USERS),
     ("/swarm.v1.NodeApi/GetMachineState", USERS),
+    ("/swarm.v1.NodeApi/OfferBuildStep", MANAGERS),
     ("/swarm.v1.NodeApi/OfferImage", MANAGERS),
     // Only available on the local socket and to clients of Docker's API.
     ("/swarm.v1.Standalone/ChangeContainer", &[Admin]),

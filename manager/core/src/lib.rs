@@ -40,6 +40,7 @@ pub mod audit;
 pub mod cluster_clock;
 pub mod cluster_event;
 
+pub mod build_source;
 pub mod dispatcher;
 pub mod image_source;
 pub mod image_transfer;

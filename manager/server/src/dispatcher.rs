@@ -17,6 +17,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use v1::session_message::Message;
 
+use crate::build_step;
 use crate::commands::Answer;
 use crate::image_relay::{self, ArchiveStream};
 use crate::image_transfer;
@@ -244,6 +245,14 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
     ) -> Result<Response<v1::FindImageSourceResponse>, Status> {
         let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
         image_transfer::find(&self.shared, node, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn find_build_step(
+        &self,
+        request: Request<v1::FindBuildStepRequest>,
+    ) -> Result<Response<v1::FindBuildStepResponse>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        build_step::find(&self.shared, node, &request.get_ref().step).await.map(Response::new)
     }
 
     async fn fetch_image(

@@ -21,14 +21,14 @@ use crate::shared::Shared;
 /// Time limit for a node to look something up. A node that has just lost its power delays a pull by this time.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit for an offer, for which the node may have to open its port.
-const OFFER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const OFFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Most sources that are tried for one request.
 const OFFERS_MAX: usize = 4;
 /// Longest time that the leader's own node leaves to others to begin with the registry, and the interval of its checks.
 const HEAD_START: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Length of `sha256:` and 64 digits.
-const DIGEST_BYTES: usize = 71;
+pub(crate) const DIGEST_BYTES: usize = 71;
 
 /// State of the transfers, in the leader's memory.
 #[derive(Default)]
@@ -217,7 +217,7 @@ impl Lookup<'_> {
 }
 
 /// Returns a client for the offers of a node. Released nodes answer them with `Unimplemented`, or are not called at all.
-async fn client(shared: &Shared, node: NodeId) -> Result<NodeApiClient<Channel>, Status> {
+pub(crate) async fn client(shared: &Shared, node: NodeId) -> Result<NodeApiClient<Channel>, Status> {
     if !shared.commands.answers_calls(node).is_ok_and(|answers| answers) {
         return Err(Status::unavailable(format!("node {node} is not connected, or too old")));
     }

@@ -15,6 +15,7 @@ mod authority;
 pub mod authorize;
 pub mod backup;
 mod backup_trouble;
+mod build_step;
 pub mod ca;
 pub mod codec;
 pub mod commands;

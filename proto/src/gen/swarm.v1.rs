@@ -11220,3698 +11220,6 @@ pub mod control_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ServeBytes {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub data: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SessionRequest {
-    #[prost(message, optional, tag = "1")]
-    pub description: ::core::option::Option<NodeDescription>,
-    /// The node answers every call of `NodeApi` that this version of the file has, and names the command in the metadata
-    /// `swarm-command` of `Serve`. False: releases 80a0fc7 and 207b6d1, which have commands for some of the calls.
-    #[prost(bool, tag = "2")]
-    pub answers_calls: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SessionMessage {
-    #[prost(oneof = "session_message::Message", tags = "1, 2, 3, 4, 5, 6")]
-    pub message: ::core::option::Option<session_message::Message>,
-}
-/// Nested message and enum types in `SessionMessage`.
-pub mod session_message {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Message {
-        /// First of all.
-        #[prost(message, tag = "1")]
-        Registered(super::Registered),
-        #[prost(message, tag = "2")]
-        Assignments(super::Assignments),
-        #[prost(message, tag = "3")]
-        Command(super::Command),
-        /// The node object or the list of managers changed.
-        #[prost(message, tag = "4")]
-        ClusterChanged(super::ClusterChanged),
-        /// The session is over; the reason is for people.
-        #[prost(string, tag = "5")]
-        Close(::prost::alloc::string::String),
-        #[prost(message, tag = "6")]
-        Networks(super::Networks),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Registered {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "2")]
-    pub heartbeat_period_ms: u64,
-    #[prost(message, optional, tag = "3")]
-    pub cluster: ::core::option::Option<ClusterChanged>,
-    /// In which the manager leads; for the whole session. An agent that has seen a later one takes nothing.
-    #[prost(uint64, tag = "4")]
-    pub term: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ClusterChanged {
-    #[prost(message, optional, tag = "1")]
-    pub node: ::core::option::Option<Node>,
-    /// host:port of every manager, the leader first.
-    #[prost(string, repeated, tag = "2")]
-    pub manager_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(uint64, tag = "3")]
-    pub heartbeat_period_ms: u64,
-    #[prost(string, tag = "4")]
-    pub root_cert_pem: ::prost::alloc::string::String,
-    /// New standalone containers and builds of the node get user namespaces.
-    #[prost(bool, tag = "155")]
-    pub user_namespaces: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Assignments {
-    /// Absent: a complete set.
-    #[prost(uint64, optional, tag = "1")]
-    pub applies_to: ::core::option::Option<u64>,
-    #[prost(uint64, tag = "2")]
-    pub results_in: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub changes: ::prost::alloc::vec::Vec<AssignmentChange>,
-    /// Secrets and configs of the tasks, to be had before `changes`. Of a complete set: all.
-    #[prost(message, repeated, tag = "4")]
-    pub put_data: ::prost::alloc::vec::Vec<DataObject>,
-    /// Ids of those that no task of the node uses any more.
-    #[prost(string, repeated, tag = "5")]
-    pub remove_data: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AssignmentChange {
-    #[prost(oneof = "assignment_change::Change", tags = "1, 2")]
-    pub change: ::core::option::Option<assignment_change::Change>,
-}
-/// Nested message and enum types in `AssignmentChange`.
-pub mod assignment_change {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Change {
-        #[prost(message, tag = "1")]
-        Update(super::Task),
-        /// Id of a task.
-        #[prost(string, tag = "2")]
-        Remove(::prost::alloc::string::String),
-    }
-}
-/// What a node is told of the networks.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Networks {
-    /// Absent: a complete set.
-    #[prost(uint64, optional, tag = "1")]
-    pub applies_to: ::core::option::Option<u64>,
-    #[prost(uint64, tag = "2")]
-    pub results_in: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub changes: ::prost::alloc::vec::Vec<NetworkChange>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct NetworkChange {
-    #[prost(oneof = "network_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
-    pub change: ::core::option::Option<network_change::Change>,
-}
-/// Nested message and enum types in `NetworkChange`.
-pub mod network_change {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Change {
-        #[prost(message, tag = "1")]
-        PutSelf(super::SelfPart),
-        #[prost(message, tag = "2")]
-        PutPeer(super::Peer),
-        #[prost(string, tag = "3")]
-        RemovePeer(::prost::alloc::string::String),
-        #[prost(message, tag = "4")]
-        PutNetwork(super::NetworkPart),
-        #[prost(string, tag = "5")]
-        RemoveNetwork(::prost::alloc::string::String),
-        #[prost(message, tag = "6")]
-        PutEndpoint(super::TaskEndpoint),
-        /// `service` is empty.
-        #[prost(message, tag = "7")]
-        RemoveEndpoint(super::NetworkMember),
-        #[prost(message, tag = "8")]
-        PutService(super::ServiceEndpoint),
-        /// `task` is empty.
-        #[prost(message, tag = "9")]
-        RemoveService(super::NetworkMember),
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NetworkMember {
-    #[prost(string, tag = "1")]
-    pub network_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub task: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub service: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DomainCertificates {
-    /// Second part of the answer to each http-01 challenge.
-    #[prost(string, tag = "1")]
-    pub challenge_key: ::prost::alloc::string::String,
-    /// Names whose certificate the managers have, with its id.
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub stored: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Id of the cluster's authority, which issues the others.
-    #[prost(string, tag = "3")]
-    pub issuer: ::prost::alloc::string::String,
-    /// Names that an authority verifies by TLS, as in CertificateOrder.
-    #[prost(btree_map = "string, string", tag = "80")]
-    pub tls_challenges: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-}
-/// Addresses are text.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SelfPart {
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub index: u32,
-    #[prost(string, tag = "3")]
-    pub addr: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "4")]
-    pub entry: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, optional, tag = "30")]
-    pub certificates: ::core::option::Option<DomainCertificates>,
-    #[prost(uint32, tag = "5")]
-    pub data_port: u32,
-    /// As in ClusterSpec. Empty: `open`.
-    #[prost(string, tag = "170")]
-    pub published_ports: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "6")]
-    pub key_epoch: u64,
-    #[prost(string, repeated, tag = "7")]
-    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, repeated, tag = "8")]
-    pub standalone: ::prost::alloc::vec::Vec<StandalonePlace>,
-    #[prost(uint32, tag = "9")]
-    pub mtu: u32,
-    #[prost(string, repeated, tag = "40")]
-    pub trusted_proxies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What balancers send, by their subnets: `proxy-protocol` or `x-forwarded-for`. Without an entry, nodes take what comes.
-    #[prost(btree_map = "string, string", tag = "175")]
-    pub trusted_proxy_sends: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Peer {
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub index: u32,
-    #[prost(string, tag = "3")]
-    pub addr: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "4")]
-    pub entry: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "5")]
-    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(uint32, tag = "6")]
-    pub tunnel_port: u32,
-    #[prost(string, repeated, tag = "7")]
-    pub host_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, repeated, tag = "8")]
-    pub listeners: ::prost::alloc::vec::Vec<Listener>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct NetworkPart {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(enumeration = "network_spec::Driver", tag = "3")]
-    pub driver: i32,
-    #[prost(uint32, tag = "4")]
-    pub vni: u32,
-    #[prost(message, repeated, tag = "5")]
-    pub subnets: ::prost::alloc::vec::Vec<SubnetGateway>,
-    #[prost(bool, tag = "6")]
-    pub internal: bool,
-    #[prost(bool, tag = "7")]
-    pub ingress: bool,
-    #[prost(bool, tag = "8")]
-    pub encrypted: bool,
-    #[prost(uint32, tag = "9")]
-    pub mtu: u32,
-    #[prost(btree_map = "string, string", tag = "10")]
-    pub options: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    #[prost(string, tag = "11")]
-    pub config_from: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SubnetGateway {
-    #[prost(string, tag = "1")]
-    pub net: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub gateway: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TaskEndpoint {
-    #[prost(string, tag = "1")]
-    pub network_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub task_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub node_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub service_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "5")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "6")]
-    pub addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(bool, tag = "7")]
-    pub serving: bool,
-    #[prost(uint32, tag = "8")]
-    pub weight: u32,
-    /// It is to run and does not serve yet. Earlier managers do not say it.
-    #[prost(bool, tag = "9")]
-    pub starting: bool,
-    /// TCP ports that the image exposes.
-    #[prost(uint32, repeated, tag = "10")]
-    pub exposed: ::prost::alloc::vec::Vec<u32>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ServiceEndpoint {
-    #[prost(string, tag = "1")]
-    pub network_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub service_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "4")]
-    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(enumeration = "endpoint_spec::Mode", tag = "5")]
-    pub mode: i32,
-    #[prost(enumeration = "endpoint_spec::Balance", tag = "6")]
-    pub balance: i32,
-    #[prost(string, repeated, tag = "7")]
-    pub vips: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, repeated, tag = "8")]
-    pub ports: ::prost::alloc::vec::Vec<Port>,
-    #[prost(message, repeated, tag = "9")]
-    pub domains: ::prost::alloc::vec::Vec<Domain>,
-    /// Sources of the ports, in the form of the service's labels `swarm.from.PORT`.
-    #[prost(btree_map = "string, string", tag = "165")]
-    pub sources: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct UpdateNetworkStatusRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    /// `results_in` of the set that the kernel agrees with.
-    #[prost(uint64, tag = "2")]
-    pub applied: u64,
-    /// All that there are now.
-    #[prost(message, repeated, tag = "3")]
-    pub problems: ::prost::alloc::vec::Vec<NetworkProblem>,
-    /// The node's end of the networks, if it changed since the session began (other keys).
-    #[prost(message, optional, tag = "4")]
-    pub description: ::core::option::Option<NetworkDescription>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UpdateNetworkStatusResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HeartbeatRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HeartbeatResponse {
-    #[prost(uint64, tag = "1")]
-    pub period_ms: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct UpdateTaskStatusRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "2")]
-    pub updates: ::prost::alloc::vec::Vec<TaskStatusUpdate>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TaskStatusUpdate {
-    #[prost(string, tag = "1")]
-    pub task_id: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub status: ::core::option::Option<TaskStatus>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UpdateTaskStatusResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GoodbyeRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GoodbyeResponse {}
-/// All commands except `open_calls` and `cancel` are for released versions: new calls to nodes belong into `NodeApi`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Command {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    #[prost(oneof = "command::Command", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
-    pub command: ::core::option::Option<command::Command>,
-}
-/// Nested message and enum types in `Command`.
-pub mod command {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Command {
-        #[prost(message, tag = "2")]
-        StreamLogs(super::StreamLogs),
-        /// Stop the command with this id.
-        #[prost(string, tag = "3")]
-        Cancel(::prost::alloc::string::String),
-        #[prost(message, tag = "4")]
-        LoadImage(super::LoadImage),
-        #[prost(message, tag = "5")]
-        PullImage(super::PullImage),
-        #[prost(message, tag = "6")]
-        ListImages(super::ListNodeImages),
-        #[prost(message, tag = "7")]
-        RemoveImage(super::RemoveNodeImage),
-        #[prost(message, tag = "8")]
-        CheckNetworks(super::CheckNodeNetworks),
-        #[prost(message, tag = "9")]
-        SendImage(super::SendImage),
-        /// Open a connection for calls to this node (`Serve`), and keep it until this is cancelled.
-        #[prost(message, tag = "10")]
-        OpenCalls(super::OpenCalls),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OpenCalls {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StreamLogs {
-    #[prost(string, repeated, tag = "1")]
-    pub task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, optional, tag = "2")]
-    pub options: ::core::option::Option<LogOptions>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadImage {
-    #[prost(string, tag = "1")]
-    pub transfer_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PullImage {
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub auth: ::core::option::Option<RegistryAuth>,
-    /// Fetch nothing: is it here, or known to its registry?
-    #[prost(bool, tag = "3")]
-    pub only_look: bool,
-}
-/// Another node needs it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SendImage {
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub transfer_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListNodeImages {}
-/// Compare wanted and actual; the network with this id, or all.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckNodeNetworks {
-    #[prost(string, tag = "1")]
-    pub network_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveNodeImage {
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(bool, tag = "2")]
-    pub force: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PublishLogsRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub command_id: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "3")]
-    pub lines: ::prost::alloc::vec::Vec<LogLine>,
-    /// All lines of this node have been sent.
-    #[prost(bool, tag = "4")]
-    pub end: bool,
-    /// What could not be read.
-    #[prost(string, repeated, tag = "5")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PublishLogsResponse {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReportCommandRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub command_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(bool, tag = "4")]
-    pub done: bool,
-    #[prost(string, tag = "5")]
-    pub error: ::prost::alloc::string::String,
-    /// Names loaded, pulled or removed.
-    #[prost(string, repeated, tag = "6")]
-    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Answer of `ListNodeImages`.
-    #[prost(message, repeated, tag = "7")]
-    pub images: ::prost::alloc::vec::Vec<ImageInfo>,
-    /// Answer of `CheckNodeNetworks`.
-    #[prost(message, repeated, tag = "8")]
-    pub differences: ::prost::alloc::vec::Vec<NetworkDifference>,
-    #[prost(message, repeated, tag = "9")]
-    pub problems: ::prost::alloc::vec::Vec<NetworkProblem>,
-    /// Of `PullImage` that only looks: the machines that the image is for.
-    #[prost(message, repeated, tag = "10")]
-    pub platforms: ::prost::alloc::vec::Vec<Platform>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReportCommandResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FetchArchiveRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub transfer_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ArchiveChunk {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub data: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FetchImageRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    /// As the task's spec names it.
-    #[prost(string, tag = "2")]
-    pub image: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FindImageSourceRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    /// As the task's spec names it.
-    #[prost(string, tag = "2")]
-    pub image: ::prost::alloc::string::String,
-    /// Of the last response; empty in the first request.
-    #[prost(string, tag = "3")]
-    pub digest: ::prost::alloc::string::String,
-    #[prost(enumeration = "find_image_source_request::State", tag = "4")]
-    pub state: i32,
-    #[prost(string, tag = "5")]
-    pub source_id: ::prost::alloc::string::String,
-    /// Of the compressed layers, those included that the node had before.
-    #[prost(uint64, tag = "6")]
-    pub received_bytes: u64,
-    /// Of all compressed layers; 0: not known yet.
-    #[prost(uint64, tag = "7")]
-    pub size_bytes: u64,
-    /// False: the registry has failed, or is not to be used.
-    #[prost(bool, tag = "8")]
-    pub may_pull: bool,
-}
-/// Nested message and enum types in `FindImageSourceRequest`.
-pub mod find_image_source_request {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        /// It has no source.
-        Searching = 0,
-        /// It receives from `source_id`.
-        Fetching = 1,
-        /// It receives from the registry.
-        Pulling = 2,
-        /// `source_id` has stopped sending, or sent wrong data.
-        Broken = 3,
-        /// No connection to `source_id` could be opened.
-        Unreachable = 4,
-        /// It has the image.
-        Complete = 5,
-        /// It has stopped without the image.
-        Ended = 6,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Searching => "STATE_SEARCHING",
-                Self::Fetching => "STATE_FETCHING",
-                Self::Pulling => "STATE_PULLING",
-                Self::Broken => "STATE_BROKEN",
-                Self::Unreachable => "STATE_UNREACHABLE",
-                Self::Complete => "STATE_COMPLETE",
-                Self::Ended => "STATE_ENDED",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "STATE_SEARCHING" => Some(Self::Searching),
-                "STATE_FETCHING" => Some(Self::Fetching),
-                "STATE_PULLING" => Some(Self::Pulling),
-                "STATE_BROKEN" => Some(Self::Broken),
-                "STATE_UNREACHABLE" => Some(Self::Unreachable),
-                "STATE_COMPLETE" => Some(Self::Complete),
-                "STATE_ENDED" => Some(Self::Ended),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FindImageSourceResponse {
-    /// Digest of the image's manifest or index: that in its name, or that which a manager has for its tag. Empty: none has it.
-    #[prost(string, tag = "1")]
-    pub digest: ::prost::alloc::string::String,
-    /// Absent: no other node sends it.
-    #[prost(message, optional, tag = "2")]
-    pub source: ::core::option::Option<SourceNode>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SourceNode {
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    /// `host:port`. May be empty if the node is the one in the request.
-    #[prost(string, tag = "2")]
-    pub addr: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetManifestsRequest {
-    /// As in the offer.
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub digest: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetManifestsResponse {
-    /// Indexes, manifests and the configuration, in any order.
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub documents: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadLayerRequest {
-    /// As in the offer.
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub diff_id: ::prost::alloc::string::String,
-    /// The caller has the bytes before `offset` of this compressed form.
-    #[prost(string, tag = "3")]
-    pub blob: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "4")]
-    pub offset: u64,
-}
-/// Without `data`: the sender waits for more of the layer. It sends one each second meanwhile.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LayerChunk {
-    /// Digest and size of the compressed layer. If the sender has another one than the caller, it begins at offset 0.
-    #[prost(string, tag = "1")]
-    pub blob: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "2")]
-    pub size: u64,
-    #[prost(uint64, tag = "3")]
-    pub offset: u64,
-    #[prost(bytes = "bytes", tag = "4")]
-    pub data: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetRegistryLoginRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    /// As the task's spec names it.
-    #[prost(string, tag = "2")]
-    pub image: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetRegistryLoginResponse {
-    /// Absent: there is none.
-    #[prost(message, optional, tag = "1")]
-    pub auth: ::core::option::Option<RegistryAuth>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListServiceImagesRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListServiceImagesResponse {
-    /// As specs name them, those included to which a rollback would return.
-    #[prost(string, repeated, tag = "1")]
-    pub images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SendArchiveRequest {
-    #[prost(string, tag = "1")]
-    pub transfer_id: ::prost::alloc::string::String,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub data: ::prost::bytes::Bytes,
-    /// Nothing is missing. An archive that ends without it is not whole.
-    #[prost(bool, tag = "3")]
-    pub end: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SendArchiveResponse {}
-/// Generated client implementations.
-pub mod dispatcher_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct DispatcherClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl DispatcherClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> DispatcherClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> DispatcherClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            DispatcherClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Registers and keeps the line open: assignments and commands come down it. A manager that is not
-        /// the leader answers FAILED_PRECONDITION with the leader's address in the metadata `swarm-leader`.
-        pub async fn session(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SessionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::SessionMessage>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/Session",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Session"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        pub async fn heartbeat(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/Heartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
-        }
-        pub async fn update_task_status(
-            &mut self,
-            request: impl tonic::IntoRequest<super::UpdateTaskStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateTaskStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/UpdateTaskStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "UpdateTaskStatus"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The kernel agrees with the networks' set of this number, but for these problems.
-        pub async fn update_network_status(
-            &mut self,
-            request: impl tonic::IntoRequest<super::UpdateNetworkStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateNetworkStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/UpdateNetworkStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "UpdateNetworkStatus"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The node is leaving or shutting down for good: it is Down at once.
-        pub async fn goodbye(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GoodbyeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GoodbyeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/Goodbye",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Goodbye"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lines that a `StreamLogs` command asked for. Dropped when the reader has gone.
-        pub async fn publish_logs(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::PublishLogsRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishLogsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/PublishLogs",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "PublishLogs"));
-            self.inner.client_streaming(req, path, codec).await
-        }
-        /// How commands are getting on: any number of messages a command, the last with `done`.
-        pub async fn report_command(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReportCommandRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportCommandResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/ReportCommand",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "ReportCommand"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The bytes of an archive that a `LoadImage` command names.
-        pub async fn fetch_archive(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ArchiveChunk>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/FetchArchive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FetchArchive"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
-        pub async fn find_image_source(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FindImageSourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindImageSourceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/FindImageSource",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FindImageSource"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
-        /// nodes, and for nodes that do not reach each other.
-        pub async fn fetch_image(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchImageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ArchiveChunk>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/FetchImage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FetchImage"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// The cluster's login for the registry of an image that a task of this node needs.
-        pub async fn get_registry_login(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetRegistryLoginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegistryLoginResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/GetRegistryLogin",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "GetRegistryLogin"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The images that services of the cluster need: the node keeps those of them that it has.
-        pub async fn list_service_images(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListServiceImagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServiceImagesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/ListServiceImages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "ListServiceImages"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The archive that a `SendImage` command asked for.
-        pub async fn send_archive(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::SendArchiveRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<super::SendArchiveResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/SendArchive",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "SendArchive"));
-            self.inner.client_streaming(req, path, codec).await
-        }
-        /// An HTTP/2 connection in which the agent is the server: it answers `NodeApi`. Managers dial no worker: they ask for it by an
-        /// `OpenCalls` command.
-        pub async fn serve(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::ServeBytes>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ServeBytes>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/Serve",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Dispatcher", "Serve"));
-            self.inner.streaming(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod dispatcher_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with DispatcherServer.
-    #[async_trait]
-    pub trait Dispatcher: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Session method.
-        type SessionStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::SessionMessage, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Registers and keeps the line open: assignments and commands come down it. A manager that is not
-        /// the leader answers FAILED_PRECONDITION with the leader's address in the metadata `swarm-leader`.
-        async fn session(
-            &self,
-            request: tonic::Request<super::SessionRequest>,
-        ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
-        async fn heartbeat(
-            &self,
-            request: tonic::Request<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        >;
-        async fn update_task_status(
-            &self,
-            request: tonic::Request<super::UpdateTaskStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateTaskStatusResponse>,
-            tonic::Status,
-        >;
-        /// The kernel agrees with the networks' set of this number, but for these problems.
-        async fn update_network_status(
-            &self,
-            request: tonic::Request<super::UpdateNetworkStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateNetworkStatusResponse>,
-            tonic::Status,
-        >;
-        /// The node is leaving or shutting down for good: it is Down at once.
-        async fn goodbye(
-            &self,
-            request: tonic::Request<super::GoodbyeRequest>,
-        ) -> std::result::Result<tonic::Response<super::GoodbyeResponse>, tonic::Status>;
-        /// Lines that a `StreamLogs` command asked for. Dropped when the reader has gone.
-        async fn publish_logs(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::PublishLogsRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishLogsResponse>,
-            tonic::Status,
-        >;
-        /// How commands are getting on: any number of messages a command, the last with `done`.
-        async fn report_command(
-            &self,
-            request: tonic::Request<super::ReportCommandRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportCommandResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the FetchArchive method.
-        type FetchArchiveStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ArchiveChunk, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// The bytes of an archive that a `LoadImage` command names.
-        async fn fetch_archive(
-            &self,
-            request: tonic::Request<super::FetchArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::FetchArchiveStream>,
-            tonic::Status,
-        >;
-        /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
-        async fn find_image_source(
-            &self,
-            request: tonic::Request<super::FindImageSourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindImageSourceResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the FetchImage method.
-        type FetchImageStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ArchiveChunk, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
-        /// nodes, and for nodes that do not reach each other.
-        async fn fetch_image(
-            &self,
-            request: tonic::Request<super::FetchImageRequest>,
-        ) -> std::result::Result<tonic::Response<Self::FetchImageStream>, tonic::Status>;
-        /// The cluster's login for the registry of an image that a task of this node needs.
-        async fn get_registry_login(
-            &self,
-            request: tonic::Request<super::GetRegistryLoginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRegistryLoginResponse>,
-            tonic::Status,
-        >;
-        /// The images that services of the cluster need: the node keeps those of them that it has.
-        async fn list_service_images(
-            &self,
-            request: tonic::Request<super::ListServiceImagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServiceImagesResponse>,
-            tonic::Status,
-        >;
-        /// The archive that a `SendImage` command asked for.
-        async fn send_archive(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::SendArchiveRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::SendArchiveResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the Serve method.
-        type ServeStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ServeBytes, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// An HTTP/2 connection in which the agent is the server: it answers `NodeApi`. Managers dial no worker: they ask for it by an
-        /// `OpenCalls` command.
-        async fn serve(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ServeBytes>>,
-        ) -> std::result::Result<tonic::Response<Self::ServeStream>, tonic::Status>;
-    }
-    #[derive(Debug)]
-    pub struct DispatcherServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> DispatcherServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for DispatcherServer<T>
-    where
-        T: Dispatcher,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/swarm.v1.Dispatcher/Session" => {
-                    #[allow(non_camel_case_types)]
-                    struct SessionSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ServerStreamingService<super::SessionRequest>
-                    for SessionSvc<T> {
-                        type Response = super::SessionMessage;
-                        type ResponseStream = T::SessionStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SessionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SessionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/Heartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::HeartbeatRequest>
-                    for HeartbeatSvc<T> {
-                        type Response = super::HeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/UpdateTaskStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateTaskStatusSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::UpdateTaskStatusRequest>
-                    for UpdateTaskStatusSvc<T> {
-                        type Response = super::UpdateTaskStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateTaskStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::update_task_status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateTaskStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/UpdateNetworkStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateNetworkStatusSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::UpdateNetworkStatusRequest>
-                    for UpdateNetworkStatusSvc<T> {
-                        type Response = super::UpdateNetworkStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateNetworkStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::update_network_status(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateNetworkStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/Goodbye" => {
-                    #[allow(non_camel_case_types)]
-                    struct GoodbyeSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::GoodbyeRequest>
-                    for GoodbyeSvc<T> {
-                        type Response = super::GoodbyeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GoodbyeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::goodbye(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GoodbyeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/PublishLogs" => {
-                    #[allow(non_camel_case_types)]
-                    struct PublishLogsSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ClientStreamingService<super::PublishLogsRequest>
-                    for PublishLogsSvc<T> {
-                        type Response = super::PublishLogsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::PublishLogsRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::publish_logs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PublishLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/ReportCommand" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportCommandSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::ReportCommandRequest>
-                    for ReportCommandSvc<T> {
-                        type Response = super::ReportCommandResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportCommandRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::report_command(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportCommandSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/FetchArchive" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchArchiveSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ServerStreamingService<super::FetchArchiveRequest>
-                    for FetchArchiveSvc<T> {
-                        type Response = super::ArchiveChunk;
-                        type ResponseStream = T::FetchArchiveStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchArchiveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::fetch_archive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchArchiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/FindImageSource" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindImageSourceSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::FindImageSourceRequest>
-                    for FindImageSourceSvc<T> {
-                        type Response = super::FindImageSourceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FindImageSourceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::find_image_source(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindImageSourceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/FetchImage" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchImageSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ServerStreamingService<super::FetchImageRequest>
-                    for FetchImageSvc<T> {
-                        type Response = super::ArchiveChunk;
-                        type ResponseStream = T::FetchImageStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchImageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::fetch_image(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchImageSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/GetRegistryLogin" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRegistryLoginSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::GetRegistryLoginRequest>
-                    for GetRegistryLoginSvc<T> {
-                        type Response = super::GetRegistryLoginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRegistryLoginRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::get_registry_login(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRegistryLoginSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/ListServiceImages" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListServiceImagesSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::ListServiceImagesRequest>
-                    for ListServiceImagesSvc<T> {
-                        type Response = super::ListServiceImagesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListServiceImagesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::list_service_images(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServiceImagesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/SendArchive" => {
-                    #[allow(non_camel_case_types)]
-                    struct SendArchiveSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ClientStreamingService<super::SendArchiveRequest>
-                    for SendArchiveSvc<T> {
-                        type Response = super::SendArchiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::SendArchiveRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::send_archive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SendArchiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/Serve" => {
-                    #[allow(non_camel_case_types)]
-                    struct ServeSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::StreamingService<super::ServeBytes>
-                    for ServeSvc<T> {
-                        type Response = super::ServeBytes;
-                        type ResponseStream = T::ServeStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ServeBytes>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::serve(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ServeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for DispatcherServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "swarm.v1.Dispatcher";
-    impl<T> tonic::server::NamedService for DispatcherServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Generated client implementations.
-pub mod layers_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
-    /// (`NodeApi.OfferImage`), and the caller verifies all of it by digests.
-    #[derive(Debug, Clone)]
-    pub struct LayersClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl LayersClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> LayersClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LayersClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            LayersClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Waits for them if this node still fetches the image itself.
-        pub async fn get_manifests(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetManifestsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetManifestsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Layers/GetManifests",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Layers", "GetManifests"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Follows a layer that this node still fetches itself.
-        pub async fn read_layer(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReadLayerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::LayerChunk>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Layers/ReadLayer",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Layers", "ReadLayer"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod layers_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with LayersServer.
-    #[async_trait]
-    pub trait Layers: std::marker::Send + std::marker::Sync + 'static {
-        /// Waits for them if this node still fetches the image itself.
-        async fn get_manifests(
-            &self,
-            request: tonic::Request<super::GetManifestsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetManifestsResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the ReadLayer method.
-        type ReadLayerStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::LayerChunk, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Follows a layer that this node still fetches itself.
-        async fn read_layer(
-            &self,
-            request: tonic::Request<super::ReadLayerRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ReadLayerStream>, tonic::Status>;
-    }
-    /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
-    /// (`NodeApi.OfferImage`), and the caller verifies all of it by digests.
-    #[derive(Debug)]
-    pub struct LayersServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> LayersServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for LayersServer<T>
-    where
-        T: Layers,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/swarm.v1.Layers/GetManifests" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetManifestsSvc<T: Layers>(pub Arc<T>);
-                    impl<
-                        T: Layers,
-                    > tonic::server::UnaryService<super::GetManifestsRequest>
-                    for GetManifestsSvc<T> {
-                        type Response = super::GetManifestsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetManifestsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Layers>::get_manifests(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetManifestsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Layers/ReadLayer" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadLayerSvc<T: Layers>(pub Arc<T>);
-                    impl<
-                        T: Layers,
-                    > tonic::server::ServerStreamingService<super::ReadLayerRequest>
-                    for ReadLayerSvc<T> {
-                        type Response = super::LayerChunk;
-                        type ResponseStream = T::ReadLayerStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadLayerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Layers>::read_layer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadLayerSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for LayersServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "swarm.v1.Layers";
-    impl<T> tonic::server::NamedService for LayersServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TrustRootRequest {
-    #[prost(string, tag = "1")]
-    pub root_cert_pem: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TrustRootResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetRootCertificateRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetRootCertificateResponse {
-    #[prost(string, tag = "1")]
-    pub root_cert_pem: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinClusterRequest {
-    #[prost(string, tag = "1")]
-    pub token: ::prost::alloc::string::String,
-    /// PKCS#10, DER. Only its key is taken.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub csr: ::prost::bytes::Bytes,
-    #[prost(enumeration = "Availability", tag = "3")]
-    pub availability: i32,
-    #[prost(string, tag = "4")]
-    pub hostname: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinClusterResponse {
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub cluster_id: ::prost::alloc::string::String,
-    #[prost(enumeration = "Role", tag = "3")]
-    pub role: i32,
-    #[prost(string, tag = "4")]
-    pub cert_pem: ::prost::alloc::string::String,
-    #[prost(string, tag = "5")]
-    pub root_cert_pem: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "6")]
-    pub manager_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct IssueDomainCertificateRequest {
-    /// Name of the domain, without path and port.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// PKCS#10, DER. Only its key is taken.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub csr: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct IssueDomainCertificateResponse {
-    /// The certificate, and those that lead to its authority.
-    #[prost(string, tag = "1")]
-    pub cert_pem: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "2")]
-    pub expires_ms: u64,
-    /// Empty: the certificate is for the key of the request. Otherwise its own key, PKCS#8: all nodes have the same one.
-    #[prost(bytes = "bytes", tag = "30")]
-    pub key: ::prost::bytes::Bytes,
-    /// As in `DomainCertificates`: its id if all nodes have the same one, otherwise that of the authority.
-    #[prost(string, tag = "31")]
-    pub id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewCertificateRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub csr: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewCertificateResponse {
-    #[prost(string, tag = "1")]
-    pub cert_pem: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub root_cert_pem: ::prost::alloc::string::String,
-    #[prost(enumeration = "Role", tag = "3")]
-    pub role: i32,
-}
-/// Generated client implementations.
-pub mod ca_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct CaClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl CaClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> CaClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> CaClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            CaClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// The caller has stored the certificate of the next authority, and trusts it from now on. Only the leader answers.
-        pub async fn trust_root(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TrustRootRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TrustRootResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/TrustRoot");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "TrustRoot"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Open to anyone: the certificate is public, and the caller checks it against its token.
-        pub async fn get_root_certificate(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetRootCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRootCertificateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Ca/GetRootCertificate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Ca", "GetRootCertificate"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Open to anyone who shows a join token.
-        pub async fn join_cluster(
-            &mut self,
-            request: impl tonic::IntoRequest<super::JoinClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::JoinClusterResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/JoinCluster");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "JoinCluster"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// A new certificate for the caller, with the role that it has now.
-        pub async fn renew_certificate(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RenewCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RenewCertificateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Ca/RenewCertificate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Ca", "RenewCertificate"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// A certificate for a domain of a service, with which the calling node serves HTTPS.
-        pub async fn issue_domain_certificate(
-            &mut self,
-            request: impl tonic::IntoRequest<super::IssueDomainCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::IssueDomainCertificateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Ca/IssueDomainCertificate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Ca", "IssueDomainCertificate"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod ca_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with CaServer.
-    #[async_trait]
-    pub trait Ca: std::marker::Send + std::marker::Sync + 'static {
-        /// The caller has stored the certificate of the next authority, and trusts it from now on. Only the leader answers.
-        async fn trust_root(
-            &self,
-            request: tonic::Request<super::TrustRootRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TrustRootResponse>,
-            tonic::Status,
-        >;
-        /// Open to anyone: the certificate is public, and the caller checks it against its token.
-        async fn get_root_certificate(
-            &self,
-            request: tonic::Request<super::GetRootCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRootCertificateResponse>,
-            tonic::Status,
-        >;
-        /// Open to anyone who shows a join token.
-        async fn join_cluster(
-            &self,
-            request: tonic::Request<super::JoinClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::JoinClusterResponse>,
-            tonic::Status,
-        >;
-        /// A new certificate for the caller, with the role that it has now.
-        async fn renew_certificate(
-            &self,
-            request: tonic::Request<super::RenewCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RenewCertificateResponse>,
-            tonic::Status,
-        >;
-        /// A certificate for a domain of a service, with which the calling node serves HTTPS.
-        async fn issue_domain_certificate(
-            &self,
-            request: tonic::Request<super::IssueDomainCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::IssueDomainCertificateResponse>,
-            tonic::Status,
-        >;
-    }
-    #[derive(Debug)]
-    pub struct CaServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> CaServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for CaServer<T>
-    where
-        T: Ca,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/swarm.v1.Ca/TrustRoot" => {
-                    #[allow(non_camel_case_types)]
-                    struct TrustRootSvc<T: Ca>(pub Arc<T>);
-                    impl<T: Ca> tonic::server::UnaryService<super::TrustRootRequest>
-                    for TrustRootSvc<T> {
-                        type Response = super::TrustRootResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TrustRootRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Ca>::trust_root(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TrustRootSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Ca/GetRootCertificate" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRootCertificateSvc<T: Ca>(pub Arc<T>);
-                    impl<
-                        T: Ca,
-                    > tonic::server::UnaryService<super::GetRootCertificateRequest>
-                    for GetRootCertificateSvc<T> {
-                        type Response = super::GetRootCertificateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRootCertificateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Ca>::get_root_certificate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRootCertificateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Ca/JoinCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct JoinClusterSvc<T: Ca>(pub Arc<T>);
-                    impl<T: Ca> tonic::server::UnaryService<super::JoinClusterRequest>
-                    for JoinClusterSvc<T> {
-                        type Response = super::JoinClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Ca>::join_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = JoinClusterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Ca/RenewCertificate" => {
-                    #[allow(non_camel_case_types)]
-                    struct RenewCertificateSvc<T: Ca>(pub Arc<T>);
-                    impl<
-                        T: Ca,
-                    > tonic::server::UnaryService<super::RenewCertificateRequest>
-                    for RenewCertificateSvc<T> {
-                        type Response = super::RenewCertificateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RenewCertificateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Ca>::renew_certificate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RenewCertificateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Ca/IssueDomainCertificate" => {
-                    #[allow(non_camel_case_types)]
-                    struct IssueDomainCertificateSvc<T: Ca>(pub Arc<T>);
-                    impl<
-                        T: Ca,
-                    > tonic::server::UnaryService<super::IssueDomainCertificateRequest>
-                    for IssueDomainCertificateSvc<T> {
-                        type Response = super::IssueDomainCertificateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::IssueDomainCertificateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Ca>::issue_domain_certificate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = IssueDomainCertificateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for CaServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "swarm.v1.Ca";
-    impl<T> tonic::server::NamedService for CaServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StepRequest {
-    #[prost(uint64, tag = "1")]
-    pub from: u64,
-    #[prost(uint64, tag = "2")]
-    pub to: u64,
-    #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub messages: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// What the sender's clock shows, in milliseconds since 1970: a manager whose clock differs from those of
-    /// most others goes by theirs.
-    #[prost(uint64, tag = "4")]
-    pub clock_ms: u64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StepResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotRequest {
-    #[prost(oneof = "snapshot_request::Message", tags = "1, 2")]
-    pub message: ::core::option::Option<snapshot_request::Message>,
-}
-/// Nested message and enum types in `SnapshotRequest`.
-pub mod snapshot_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Message {
-        #[prost(message, tag = "1")]
-        Header(super::SnapshotHeader),
-        #[prost(bytes, tag = "2")]
-        Chunk(::prost::bytes::Bytes),
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotHeader {
-    #[prost(uint64, tag = "1")]
-    pub from: u64,
-    #[prost(uint64, tag = "2")]
-    pub to: u64,
-    /// The consensus message that goes with the bytes.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub message: ::prost::bytes::Bytes,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinGroupRequest {
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    /// host:port under which the others reach it.
-    #[prost(string, tag = "2")]
-    pub addr: ::prost::alloc::string::String,
-    /// Not 0: it is a member already and its address may have changed.
-    #[prost(uint64, tag = "3")]
-    pub raft_id: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct JoinGroupResponse {
-    #[prost(uint64, tag = "1")]
-    pub raft_id: u64,
-    #[prost(message, repeated, tag = "2")]
-    pub members: ::prost::alloc::vec::Vec<Member>,
-    /// As in Cluster.
-    #[prost(string, tag = "110")]
-    pub unlock_key: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "111")]
-    pub unlock_key_version: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Member {
-    #[prost(uint64, tag = "1")]
-    pub raft_id: u64,
-    #[prost(string, tag = "2")]
-    pub node_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub addr: ::prost::alloc::string::String,
-    #[prost(bool, tag = "4")]
-    pub learner: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaveGroupRequest {
-    #[prost(uint64, tag = "1")]
-    pub raft_id: u64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaveGroupResponse {}
-/// Generated client implementations.
-pub mod raft_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct RaftClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl RaftClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> RaftClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RaftClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RaftClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Messages of the consensus library, opaque here. Lossy by design.
-        pub async fn step(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::StepRequest>,
-        ) -> std::result::Result<tonic::Response<super::StepResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/Step");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "Step"));
-            self.inner.client_streaming(req, path, codec).await
-        }
-        pub async fn snapshot(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::SnapshotRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SnapshotResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/Snapshot");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "Snapshot"));
-            self.inner.client_streaming(req, path, codec).await
-        }
-        /// A node with a manager's certificate asks to become a member. Answered by the leader alone.
-        pub async fn join_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::JoinGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::JoinGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/JoinGroup");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "JoinGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// A manager leaves of its own will (clean demotion or `leave`).
-        pub async fn leave_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::LeaveGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LeaveGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/LeaveGroup");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "LeaveGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod raft_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RaftServer.
-    #[async_trait]
-    pub trait Raft: std::marker::Send + std::marker::Sync + 'static {
-        /// Messages of the consensus library, opaque here. Lossy by design.
-        async fn step(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::StepRequest>>,
-        ) -> std::result::Result<tonic::Response<super::StepResponse>, tonic::Status>;
-        async fn snapshot(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::SnapshotRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::SnapshotResponse>,
-            tonic::Status,
-        >;
-        /// A node with a manager's certificate asks to become a member. Answered by the leader alone.
-        async fn join_group(
-            &self,
-            request: tonic::Request<super::JoinGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::JoinGroupResponse>,
-            tonic::Status,
-        >;
-        /// A manager leaves of its own will (clean demotion or `leave`).
-        async fn leave_group(
-            &self,
-            request: tonic::Request<super::LeaveGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LeaveGroupResponse>,
-            tonic::Status,
-        >;
-    }
-    #[derive(Debug)]
-    pub struct RaftServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> RaftServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftServer<T>
-    where
-        T: Raft,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/swarm.v1.Raft/Step" => {
-                    #[allow(non_camel_case_types)]
-                    struct StepSvc<T: Raft>(pub Arc<T>);
-                    impl<
-                        T: Raft,
-                    > tonic::server::ClientStreamingService<super::StepRequest>
-                    for StepSvc<T> {
-                        type Response = super::StepResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::StepRequest>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::step(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StepSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Raft/Snapshot" => {
-                    #[allow(non_camel_case_types)]
-                    struct SnapshotSvc<T: Raft>(pub Arc<T>);
-                    impl<
-                        T: Raft,
-                    > tonic::server::ClientStreamingService<super::SnapshotRequest>
-                    for SnapshotSvc<T> {
-                        type Response = super::SnapshotResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::SnapshotRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::snapshot(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SnapshotSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Raft/JoinGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct JoinGroupSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::UnaryService<super::JoinGroupRequest>
-                    for JoinGroupSvc<T> {
-                        type Response = super::JoinGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::join_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = JoinGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Raft/LeaveGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct LeaveGroupSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::UnaryService<super::LeaveGroupRequest>
-                    for LeaveGroupSvc<T> {
-                        type Response = super::LeaveGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LeaveGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::leave_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LeaveGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for RaftServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "swarm.v1.Raft";
-    impl<T> tonic::server::NamedService for RaftServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListServedDomainsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -15646,6 +11954,35 @@ pub struct OfferImageResponse {
     /// `host:port` of the open port for other nodes. Empty: no node was named, or this one neither has nor fetches the image.
     #[prost(string, tag = "2")]
     pub addr: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferBuildStepRequest {
+    /// Digest of all that the step depends on.
+    #[prost(string, tag = "1")]
+    pub step: ::prost::alloc::string::String,
+    /// The node that may read its layer for the next minute.
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferBuildStepResponse {
+    /// Absent: the step is not cached.
+    #[prost(message, optional, tag = "1")]
+    pub result: ::core::option::Option<StepResult>,
+    /// `host:port` of the open port for other nodes, if there is a layer.
+    #[prost(string, tag = "2")]
+    pub addr: ::prost::alloc::string::String,
+}
+/// Result of a step of a build: a layer. All is empty if the step changed no file.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StepResult {
+    #[prost(string, tag = "1")]
+    pub diff_id: ::prost::alloc::string::String,
+    /// Digest and size of the compressed layer.
+    #[prost(string, tag = "2")]
+    pub blob: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckLoginRequest {
@@ -17579,6 +13916,31 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "OfferImage"));
             self.inner.unary(req, path, codec).await
         }
+        /// Looks a step up in the build cache, and lets another node read its layer with the service `Layers`.
+        pub async fn offer_build_step(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OfferBuildStepRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferBuildStepResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/OfferBuildStep",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "OfferBuildStep"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Clock, disk and certificate of this machine.
         pub async fn get_machine_state(
             &mut self,
@@ -18059,6 +14421,14 @@ pub mod node_api_server {
             request: tonic::Request<super::OfferImageRequest>,
         ) -> std::result::Result<
             tonic::Response<super::OfferImageResponse>,
+            tonic::Status,
+        >;
+        /// Looks a step up in the build cache, and lets another node read its layer with the service `Layers`.
+        async fn offer_build_step(
+            &self,
+            request: tonic::Request<super::OfferBuildStepRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferBuildStepResponse>,
             tonic::Status,
         >;
         /// Clock, disk and certificate of this machine.
@@ -20037,6 +16407,51 @@ pub mod node_api_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.NodeApi/OfferBuildStep" => {
+                    #[allow(non_camel_case_types)]
+                    struct OfferBuildStepSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::OfferBuildStepRequest>
+                    for OfferBuildStepSvc<T> {
+                        type Response = super::OfferBuildStepResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OfferBuildStepRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::offer_build_step(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OfferBuildStepSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/swarm.v1.NodeApi/GetMachineState" => {
                     #[allow(non_camel_case_types)]
                     struct GetMachineStateSvc<T: NodeApi>(pub Arc<T>);
@@ -20210,6 +16625,3795 @@ pub mod node_api_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "swarm.v1.NodeApi";
     impl<T> tonic::server::NamedService for NodeApiServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServeBytes {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub description: ::core::option::Option<NodeDescription>,
+    /// The node answers every call of `NodeApi` that this version of the file has, and names the command in the metadata
+    /// `swarm-command` of `Serve`. False: releases 80a0fc7 and 207b6d1, which have commands for some of the calls.
+    #[prost(bool, tag = "2")]
+    pub answers_calls: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionMessage {
+    #[prost(oneof = "session_message::Message", tags = "1, 2, 3, 4, 5, 6")]
+    pub message: ::core::option::Option<session_message::Message>,
+}
+/// Nested message and enum types in `SessionMessage`.
+pub mod session_message {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// First of all.
+        #[prost(message, tag = "1")]
+        Registered(super::Registered),
+        #[prost(message, tag = "2")]
+        Assignments(super::Assignments),
+        #[prost(message, tag = "3")]
+        Command(super::Command),
+        /// The node object or the list of managers changed.
+        #[prost(message, tag = "4")]
+        ClusterChanged(super::ClusterChanged),
+        /// The session is over; the reason is for people.
+        #[prost(string, tag = "5")]
+        Close(::prost::alloc::string::String),
+        #[prost(message, tag = "6")]
+        Networks(super::Networks),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Registered {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub heartbeat_period_ms: u64,
+    #[prost(message, optional, tag = "3")]
+    pub cluster: ::core::option::Option<ClusterChanged>,
+    /// In which the manager leads; for the whole session. An agent that has seen a later one takes nothing.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterChanged {
+    #[prost(message, optional, tag = "1")]
+    pub node: ::core::option::Option<Node>,
+    /// host:port of every manager, the leader first.
+    #[prost(string, repeated, tag = "2")]
+    pub manager_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub heartbeat_period_ms: u64,
+    #[prost(string, tag = "4")]
+    pub root_cert_pem: ::prost::alloc::string::String,
+    /// New standalone containers and builds of the node get user namespaces.
+    #[prost(bool, tag = "155")]
+    pub user_namespaces: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Assignments {
+    /// Absent: a complete set.
+    #[prost(uint64, optional, tag = "1")]
+    pub applies_to: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "2")]
+    pub results_in: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<AssignmentChange>,
+    /// Secrets and configs of the tasks, to be had before `changes`. Of a complete set: all.
+    #[prost(message, repeated, tag = "4")]
+    pub put_data: ::prost::alloc::vec::Vec<DataObject>,
+    /// Ids of those that no task of the node uses any more.
+    #[prost(string, repeated, tag = "5")]
+    pub remove_data: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AssignmentChange {
+    #[prost(oneof = "assignment_change::Change", tags = "1, 2")]
+    pub change: ::core::option::Option<assignment_change::Change>,
+}
+/// Nested message and enum types in `AssignmentChange`.
+pub mod assignment_change {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "1")]
+        Update(super::Task),
+        /// Id of a task.
+        #[prost(string, tag = "2")]
+        Remove(::prost::alloc::string::String),
+    }
+}
+/// What a node is told of the networks.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Networks {
+    /// Absent: a complete set.
+    #[prost(uint64, optional, tag = "1")]
+    pub applies_to: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "2")]
+    pub results_in: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<NetworkChange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NetworkChange {
+    #[prost(oneof = "network_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    pub change: ::core::option::Option<network_change::Change>,
+}
+/// Nested message and enum types in `NetworkChange`.
+pub mod network_change {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "1")]
+        PutSelf(super::SelfPart),
+        #[prost(message, tag = "2")]
+        PutPeer(super::Peer),
+        #[prost(string, tag = "3")]
+        RemovePeer(::prost::alloc::string::String),
+        #[prost(message, tag = "4")]
+        PutNetwork(super::NetworkPart),
+        #[prost(string, tag = "5")]
+        RemoveNetwork(::prost::alloc::string::String),
+        #[prost(message, tag = "6")]
+        PutEndpoint(super::TaskEndpoint),
+        /// `service` is empty.
+        #[prost(message, tag = "7")]
+        RemoveEndpoint(super::NetworkMember),
+        #[prost(message, tag = "8")]
+        PutService(super::ServiceEndpoint),
+        /// `task` is empty.
+        #[prost(message, tag = "9")]
+        RemoveService(super::NetworkMember),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NetworkMember {
+    #[prost(string, tag = "1")]
+    pub network_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DomainCertificates {
+    /// Second part of the answer to each http-01 challenge.
+    #[prost(string, tag = "1")]
+    pub challenge_key: ::prost::alloc::string::String,
+    /// Names whose certificate the managers have, with its id.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub stored: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Id of the cluster's authority, which issues the others.
+    #[prost(string, tag = "3")]
+    pub issuer: ::prost::alloc::string::String,
+    /// Names that an authority verifies by TLS, as in CertificateOrder.
+    #[prost(btree_map = "string, string", tag = "80")]
+    pub tls_challenges: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Addresses are text.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SelfPart {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+    #[prost(string, tag = "3")]
+    pub addr: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub entry: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "30")]
+    pub certificates: ::core::option::Option<DomainCertificates>,
+    #[prost(uint32, tag = "5")]
+    pub data_port: u32,
+    /// As in ClusterSpec. Empty: `open`.
+    #[prost(string, tag = "170")]
+    pub published_ports: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub key_epoch: u64,
+    #[prost(string, repeated, tag = "7")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "8")]
+    pub standalone: ::prost::alloc::vec::Vec<StandalonePlace>,
+    #[prost(uint32, tag = "9")]
+    pub mtu: u32,
+    #[prost(string, repeated, tag = "40")]
+    pub trusted_proxies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What balancers send, by their subnets: `proxy-protocol` or `x-forwarded-for`. Without an entry, nodes take what comes.
+    #[prost(btree_map = "string, string", tag = "175")]
+    pub trusted_proxy_sends: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Peer {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+    #[prost(string, tag = "3")]
+    pub addr: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub entry: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "6")]
+    pub tunnel_port: u32,
+    #[prost(string, repeated, tag = "7")]
+    pub host_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "8")]
+    pub listeners: ::prost::alloc::vec::Vec<Listener>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NetworkPart {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "network_spec::Driver", tag = "3")]
+    pub driver: i32,
+    #[prost(uint32, tag = "4")]
+    pub vni: u32,
+    #[prost(message, repeated, tag = "5")]
+    pub subnets: ::prost::alloc::vec::Vec<SubnetGateway>,
+    #[prost(bool, tag = "6")]
+    pub internal: bool,
+    #[prost(bool, tag = "7")]
+    pub ingress: bool,
+    #[prost(bool, tag = "8")]
+    pub encrypted: bool,
+    #[prost(uint32, tag = "9")]
+    pub mtu: u32,
+    #[prost(btree_map = "string, string", tag = "10")]
+    pub options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(string, tag = "11")]
+    pub config_from: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubnetGateway {
+    #[prost(string, tag = "1")]
+    pub net: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub gateway: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskEndpoint {
+    #[prost(string, tag = "1")]
+    pub network_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "6")]
+    pub addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "7")]
+    pub serving: bool,
+    #[prost(uint32, tag = "8")]
+    pub weight: u32,
+    /// It is to run and does not serve yet. Earlier managers do not say it.
+    #[prost(bool, tag = "9")]
+    pub starting: bool,
+    /// TCP ports that the image exposes.
+    #[prost(uint32, repeated, tag = "10")]
+    pub exposed: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceEndpoint {
+    #[prost(string, tag = "1")]
+    pub network_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(enumeration = "endpoint_spec::Mode", tag = "5")]
+    pub mode: i32,
+    #[prost(enumeration = "endpoint_spec::Balance", tag = "6")]
+    pub balance: i32,
+    #[prost(string, repeated, tag = "7")]
+    pub vips: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "8")]
+    pub ports: ::prost::alloc::vec::Vec<Port>,
+    #[prost(message, repeated, tag = "9")]
+    pub domains: ::prost::alloc::vec::Vec<Domain>,
+    /// Sources of the ports, in the form of the service's labels `swarm.from.PORT`.
+    #[prost(btree_map = "string, string", tag = "165")]
+    pub sources: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateNetworkStatusRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    /// `results_in` of the set that the kernel agrees with.
+    #[prost(uint64, tag = "2")]
+    pub applied: u64,
+    /// All that there are now.
+    #[prost(message, repeated, tag = "3")]
+    pub problems: ::prost::alloc::vec::Vec<NetworkProblem>,
+    /// The node's end of the networks, if it changed since the session began (other keys).
+    #[prost(message, optional, tag = "4")]
+    pub description: ::core::option::Option<NetworkDescription>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateNetworkStatusResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeartbeatRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeartbeatResponse {
+    #[prost(uint64, tag = "1")]
+    pub period_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateTaskStatusRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub updates: ::prost::alloc::vec::Vec<TaskStatusUpdate>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskStatusUpdate {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub status: ::core::option::Option<TaskStatus>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateTaskStatusResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GoodbyeRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GoodbyeResponse {}
+/// All commands except `open_calls` and `cancel` are for released versions: new calls to nodes belong into `NodeApi`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Command {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(oneof = "command::Command", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    pub command: ::core::option::Option<command::Command>,
+}
+/// Nested message and enum types in `Command`.
+pub mod command {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Command {
+        #[prost(message, tag = "2")]
+        StreamLogs(super::StreamLogs),
+        /// Stop the command with this id.
+        #[prost(string, tag = "3")]
+        Cancel(::prost::alloc::string::String),
+        #[prost(message, tag = "4")]
+        LoadImage(super::LoadImage),
+        #[prost(message, tag = "5")]
+        PullImage(super::PullImage),
+        #[prost(message, tag = "6")]
+        ListImages(super::ListNodeImages),
+        #[prost(message, tag = "7")]
+        RemoveImage(super::RemoveNodeImage),
+        #[prost(message, tag = "8")]
+        CheckNetworks(super::CheckNodeNetworks),
+        #[prost(message, tag = "9")]
+        SendImage(super::SendImage),
+        /// Open a connection for calls to this node (`Serve`), and keep it until this is cancelled.
+        #[prost(message, tag = "10")]
+        OpenCalls(super::OpenCalls),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenCalls {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamLogs {
+    #[prost(string, repeated, tag = "1")]
+    pub task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<LogOptions>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadImage {
+    #[prost(string, tag = "1")]
+    pub transfer_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PullImage {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub auth: ::core::option::Option<RegistryAuth>,
+    /// Fetch nothing: is it here, or known to its registry?
+    #[prost(bool, tag = "3")]
+    pub only_look: bool,
+}
+/// Another node needs it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SendImage {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub transfer_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNodeImages {}
+/// Compare wanted and actual; the network with this id, or all.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckNodeNetworks {
+    #[prost(string, tag = "1")]
+    pub network_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveNodeImage {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishLogsRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub command_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub lines: ::prost::alloc::vec::Vec<LogLine>,
+    /// All lines of this node have been sent.
+    #[prost(bool, tag = "4")]
+    pub end: bool,
+    /// What could not be read.
+    #[prost(string, repeated, tag = "5")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublishLogsResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportCommandRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub command_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub done: bool,
+    #[prost(string, tag = "5")]
+    pub error: ::prost::alloc::string::String,
+    /// Names loaded, pulled or removed.
+    #[prost(string, repeated, tag = "6")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Answer of `ListNodeImages`.
+    #[prost(message, repeated, tag = "7")]
+    pub images: ::prost::alloc::vec::Vec<ImageInfo>,
+    /// Answer of `CheckNodeNetworks`.
+    #[prost(message, repeated, tag = "8")]
+    pub differences: ::prost::alloc::vec::Vec<NetworkDifference>,
+    #[prost(message, repeated, tag = "9")]
+    pub problems: ::prost::alloc::vec::Vec<NetworkProblem>,
+    /// Of `PullImage` that only looks: the machines that the image is for.
+    #[prost(message, repeated, tag = "10")]
+    pub platforms: ::prost::alloc::vec::Vec<Platform>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportCommandResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchArchiveRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub transfer_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchiveChunk {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchImageRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    /// As the task's spec names it.
+    #[prost(string, tag = "2")]
+    pub image: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindImageSourceRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    /// As the task's spec names it.
+    #[prost(string, tag = "2")]
+    pub image: ::prost::alloc::string::String,
+    /// Of the last response; empty in the first request.
+    #[prost(string, tag = "3")]
+    pub digest: ::prost::alloc::string::String,
+    #[prost(enumeration = "find_image_source_request::State", tag = "4")]
+    pub state: i32,
+    #[prost(string, tag = "5")]
+    pub source_id: ::prost::alloc::string::String,
+    /// Of the compressed layers, those included that the node had before.
+    #[prost(uint64, tag = "6")]
+    pub received_bytes: u64,
+    /// Of all compressed layers; 0: not known yet.
+    #[prost(uint64, tag = "7")]
+    pub size_bytes: u64,
+    /// False: the registry has failed, or is not to be used.
+    #[prost(bool, tag = "8")]
+    pub may_pull: bool,
+}
+/// Nested message and enum types in `FindImageSourceRequest`.
+pub mod find_image_source_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// It has no source.
+        Searching = 0,
+        /// It receives from `source_id`.
+        Fetching = 1,
+        /// It receives from the registry.
+        Pulling = 2,
+        /// `source_id` has stopped sending, or sent wrong data.
+        Broken = 3,
+        /// No connection to `source_id` could be opened.
+        Unreachable = 4,
+        /// It has the image.
+        Complete = 5,
+        /// It has stopped without the image.
+        Ended = 6,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Searching => "STATE_SEARCHING",
+                Self::Fetching => "STATE_FETCHING",
+                Self::Pulling => "STATE_PULLING",
+                Self::Broken => "STATE_BROKEN",
+                Self::Unreachable => "STATE_UNREACHABLE",
+                Self::Complete => "STATE_COMPLETE",
+                Self::Ended => "STATE_ENDED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_SEARCHING" => Some(Self::Searching),
+                "STATE_FETCHING" => Some(Self::Fetching),
+                "STATE_PULLING" => Some(Self::Pulling),
+                "STATE_BROKEN" => Some(Self::Broken),
+                "STATE_UNREACHABLE" => Some(Self::Unreachable),
+                "STATE_COMPLETE" => Some(Self::Complete),
+                "STATE_ENDED" => Some(Self::Ended),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindImageSourceResponse {
+    /// Digest of the image's manifest or index: that in its name, or that which a manager has for its tag. Empty: none has it.
+    #[prost(string, tag = "1")]
+    pub digest: ::prost::alloc::string::String,
+    /// Absent: no other node sends it.
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<SourceNode>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindBuildStepRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    /// Digest of all that the step depends on.
+    #[prost(string, tag = "2")]
+    pub step: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindBuildStepResponse {
+    /// False: no node shares its steps with this one now.
+    #[prost(bool, tag = "1")]
+    pub has_builders: bool,
+    /// Both are absent if none has the step. The address of the source is empty if the step changed no file.
+    #[prost(message, optional, tag = "2")]
+    pub result: ::core::option::Option<StepResult>,
+    #[prost(message, optional, tag = "3")]
+    pub source: ::core::option::Option<SourceNode>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceNode {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// `host:port`. May be empty if the node is the one in the request.
+    #[prost(string, tag = "2")]
+    pub addr: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetManifestsRequest {
+    /// As in the offer.
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetManifestsResponse {
+    /// Indexes, manifests and the configuration, in any order.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub documents: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLayerRequest {
+    /// As in the offer. Empty: the layer is that of a build step.
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub diff_id: ::prost::alloc::string::String,
+    /// The caller has the bytes before `offset` of this compressed form.
+    #[prost(string, tag = "3")]
+    pub blob: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+}
+/// Without `data`: the sender waits for more of the layer. It sends one each second meanwhile.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LayerChunk {
+    /// Digest and size of the compressed layer. If the sender has another one than the caller, it begins at offset 0.
+    #[prost(string, tag = "1")]
+    pub blob: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRegistryLoginRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    /// As the task's spec names it.
+    #[prost(string, tag = "2")]
+    pub image: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRegistryLoginResponse {
+    /// Absent: there is none.
+    #[prost(message, optional, tag = "1")]
+    pub auth: ::core::option::Option<RegistryAuth>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListServiceImagesRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListServiceImagesResponse {
+    /// As specs name them, those included to which a rollback would return.
+    #[prost(string, repeated, tag = "1")]
+    pub images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SendArchiveRequest {
+    #[prost(string, tag = "1")]
+    pub transfer_id: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+    /// Nothing is missing. An archive that ends without it is not whole.
+    #[prost(bool, tag = "3")]
+    pub end: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SendArchiveResponse {}
+/// Generated client implementations.
+pub mod dispatcher_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct DispatcherClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DispatcherClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DispatcherClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DispatcherClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DispatcherClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Registers and keeps the line open: assignments and commands come down it. A manager that is not
+        /// the leader answers FAILED_PRECONDITION with the leader's address in the metadata `swarm-leader`.
+        pub async fn session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SessionMessage>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/Session",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Session"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        pub async fn heartbeat(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/Heartbeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Heartbeat"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn update_task_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateTaskStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateTaskStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/UpdateTaskStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "UpdateTaskStatus"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The kernel agrees with the networks' set of this number, but for these problems.
+        pub async fn update_network_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateNetworkStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateNetworkStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/UpdateNetworkStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "UpdateNetworkStatus"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The node is leaving or shutting down for good: it is Down at once.
+        pub async fn goodbye(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GoodbyeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GoodbyeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/Goodbye",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Goodbye"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lines that a `StreamLogs` command asked for. Dropped when the reader has gone.
+        pub async fn publish_logs(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::PublishLogsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishLogsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/PublishLogs",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "PublishLogs"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// How commands are getting on: any number of messages a command, the last with `done`.
+        pub async fn report_command(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportCommandRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportCommandResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/ReportCommand",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "ReportCommand"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The bytes of an archive that a `LoadImage` command names.
+        pub async fn fetch_archive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ArchiveChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/FetchArchive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FetchArchive"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
+        pub async fn find_image_source(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindImageSourceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindImageSourceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/FindImageSource",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FindImageSource"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
+        /// nodes, and for nodes that do not reach each other.
+        pub async fn fetch_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchImageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ArchiveChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/FetchImage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FetchImage"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// The result of a step of a build, from a node that an admin has marked for building.
+        pub async fn find_build_step(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindBuildStepRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindBuildStepResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/FindBuildStep",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FindBuildStep"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The cluster's login for the registry of an image that a task of this node needs.
+        pub async fn get_registry_login(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRegistryLoginRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRegistryLoginResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/GetRegistryLogin",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "GetRegistryLogin"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The images that services of the cluster need: the node keeps those of them that it has.
+        pub async fn list_service_images(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListServiceImagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListServiceImagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/ListServiceImages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "ListServiceImages"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The archive that a `SendImage` command asked for.
+        pub async fn send_archive(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::SendArchiveRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::SendArchiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/SendArchive",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "SendArchive"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// An HTTP/2 connection in which the agent is the server: it answers `NodeApi`. Managers dial no worker: they ask for it by an
+        /// `OpenCalls` command.
+        pub async fn serve(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ServeBytes>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ServeBytes>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/Serve",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Dispatcher", "Serve"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod dispatcher_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DispatcherServer.
+    #[async_trait]
+    pub trait Dispatcher: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Session method.
+        type SessionStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SessionMessage, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Registers and keeps the line open: assignments and commands come down it. A manager that is not
+        /// the leader answers FAILED_PRECONDITION with the leader's address in the metadata `swarm-leader`.
+        async fn session(
+            &self,
+            request: tonic::Request<super::SessionRequest>,
+        ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
+        async fn heartbeat(
+            &self,
+            request: tonic::Request<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        >;
+        async fn update_task_status(
+            &self,
+            request: tonic::Request<super::UpdateTaskStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateTaskStatusResponse>,
+            tonic::Status,
+        >;
+        /// The kernel agrees with the networks' set of this number, but for these problems.
+        async fn update_network_status(
+            &self,
+            request: tonic::Request<super::UpdateNetworkStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateNetworkStatusResponse>,
+            tonic::Status,
+        >;
+        /// The node is leaving or shutting down for good: it is Down at once.
+        async fn goodbye(
+            &self,
+            request: tonic::Request<super::GoodbyeRequest>,
+        ) -> std::result::Result<tonic::Response<super::GoodbyeResponse>, tonic::Status>;
+        /// Lines that a `StreamLogs` command asked for. Dropped when the reader has gone.
+        async fn publish_logs(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PublishLogsRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishLogsResponse>,
+            tonic::Status,
+        >;
+        /// How commands are getting on: any number of messages a command, the last with `done`.
+        async fn report_command(
+            &self,
+            request: tonic::Request<super::ReportCommandRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportCommandResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the FetchArchive method.
+        type FetchArchiveStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ArchiveChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The bytes of an archive that a `LoadImage` command names.
+        async fn fetch_archive(
+            &self,
+            request: tonic::Request<super::FetchArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::FetchArchiveStream>,
+            tonic::Status,
+        >;
+        /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
+        async fn find_image_source(
+            &self,
+            request: tonic::Request<super::FindImageSourceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindImageSourceResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the FetchImage method.
+        type FetchImageStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ArchiveChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
+        /// nodes, and for nodes that do not reach each other.
+        async fn fetch_image(
+            &self,
+            request: tonic::Request<super::FetchImageRequest>,
+        ) -> std::result::Result<tonic::Response<Self::FetchImageStream>, tonic::Status>;
+        /// The result of a step of a build, from a node that an admin has marked for building.
+        async fn find_build_step(
+            &self,
+            request: tonic::Request<super::FindBuildStepRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindBuildStepResponse>,
+            tonic::Status,
+        >;
+        /// The cluster's login for the registry of an image that a task of this node needs.
+        async fn get_registry_login(
+            &self,
+            request: tonic::Request<super::GetRegistryLoginRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRegistryLoginResponse>,
+            tonic::Status,
+        >;
+        /// The images that services of the cluster need: the node keeps those of them that it has.
+        async fn list_service_images(
+            &self,
+            request: tonic::Request<super::ListServiceImagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListServiceImagesResponse>,
+            tonic::Status,
+        >;
+        /// The archive that a `SendImage` command asked for.
+        async fn send_archive(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SendArchiveRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::SendArchiveResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the Serve method.
+        type ServeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ServeBytes, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// An HTTP/2 connection in which the agent is the server: it answers `NodeApi`. Managers dial no worker: they ask for it by an
+        /// `OpenCalls` command.
+        async fn serve(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ServeBytes>>,
+        ) -> std::result::Result<tonic::Response<Self::ServeStream>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct DispatcherServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DispatcherServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DispatcherServer<T>
+    where
+        T: Dispatcher,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/swarm.v1.Dispatcher/Session" => {
+                    #[allow(non_camel_case_types)]
+                    struct SessionSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::ServerStreamingService<super::SessionRequest>
+                    for SessionSvc<T> {
+                        type Response = super::SessionMessage;
+                        type ResponseStream = T::SessionStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SessionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/Heartbeat" => {
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
+                        type Response = super::HeartbeatResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HeartbeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::heartbeat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/UpdateTaskStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateTaskStatusSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::UpdateTaskStatusRequest>
+                    for UpdateTaskStatusSvc<T> {
+                        type Response = super::UpdateTaskStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateTaskStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::update_task_status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateTaskStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/UpdateNetworkStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateNetworkStatusSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::UpdateNetworkStatusRequest>
+                    for UpdateNetworkStatusSvc<T> {
+                        type Response = super::UpdateNetworkStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateNetworkStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::update_network_status(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateNetworkStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/Goodbye" => {
+                    #[allow(non_camel_case_types)]
+                    struct GoodbyeSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::GoodbyeRequest>
+                    for GoodbyeSvc<T> {
+                        type Response = super::GoodbyeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GoodbyeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::goodbye(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GoodbyeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/PublishLogs" => {
+                    #[allow(non_camel_case_types)]
+                    struct PublishLogsSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::ClientStreamingService<super::PublishLogsRequest>
+                    for PublishLogsSvc<T> {
+                        type Response = super::PublishLogsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PublishLogsRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::publish_logs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PublishLogsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/ReportCommand" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportCommandSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::ReportCommandRequest>
+                    for ReportCommandSvc<T> {
+                        type Response = super::ReportCommandResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportCommandRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::report_command(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportCommandSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/FetchArchive" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchArchiveSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::ServerStreamingService<super::FetchArchiveRequest>
+                    for FetchArchiveSvc<T> {
+                        type Response = super::ArchiveChunk;
+                        type ResponseStream = T::FetchArchiveStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchArchiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::fetch_archive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchArchiveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/FindImageSource" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindImageSourceSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::FindImageSourceRequest>
+                    for FindImageSourceSvc<T> {
+                        type Response = super::FindImageSourceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindImageSourceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::find_image_source(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindImageSourceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/FetchImage" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchImageSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::ServerStreamingService<super::FetchImageRequest>
+                    for FetchImageSvc<T> {
+                        type Response = super::ArchiveChunk;
+                        type ResponseStream = T::FetchImageStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchImageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::fetch_image(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchImageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/FindBuildStep" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindBuildStepSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::FindBuildStepRequest>
+                    for FindBuildStepSvc<T> {
+                        type Response = super::FindBuildStepResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindBuildStepRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::find_build_step(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindBuildStepSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/GetRegistryLogin" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetRegistryLoginSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::GetRegistryLoginRequest>
+                    for GetRegistryLoginSvc<T> {
+                        type Response = super::GetRegistryLoginResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRegistryLoginRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::get_registry_login(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetRegistryLoginSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/ListServiceImages" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListServiceImagesSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::ListServiceImagesRequest>
+                    for ListServiceImagesSvc<T> {
+                        type Response = super::ListServiceImagesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListServiceImagesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::list_service_images(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListServiceImagesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/SendArchive" => {
+                    #[allow(non_camel_case_types)]
+                    struct SendArchiveSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::ClientStreamingService<super::SendArchiveRequest>
+                    for SendArchiveSvc<T> {
+                        type Response = super::SendArchiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SendArchiveRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::send_archive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SendArchiveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/Serve" => {
+                    #[allow(non_camel_case_types)]
+                    struct ServeSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::StreamingService<super::ServeBytes>
+                    for ServeSvc<T> {
+                        type Response = super::ServeBytes;
+                        type ResponseStream = T::ServeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::ServeBytes>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::serve(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ServeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DispatcherServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "swarm.v1.Dispatcher";
+    impl<T> tonic::server::NamedService for DispatcherServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod layers_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
+    /// (`NodeApi.OfferImage`, `NodeApi.OfferBuildStep`), and the caller verifies all of it by digests.
+    #[derive(Debug, Clone)]
+    pub struct LayersClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LayersClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LayersClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LayersClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LayersClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Waits for them if this node still fetches the image itself.
+        pub async fn get_manifests(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetManifestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetManifestsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Layers/GetManifests",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Layers", "GetManifests"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Follows a layer that this node still fetches itself.
+        pub async fn read_layer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadLayerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::LayerChunk>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Layers/ReadLayer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Layers", "ReadLayer"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod layers_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LayersServer.
+    #[async_trait]
+    pub trait Layers: std::marker::Send + std::marker::Sync + 'static {
+        /// Waits for them if this node still fetches the image itself.
+        async fn get_manifests(
+            &self,
+            request: tonic::Request<super::GetManifestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetManifestsResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ReadLayer method.
+        type ReadLayerStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::LayerChunk, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Follows a layer that this node still fetches itself.
+        async fn read_layer(
+            &self,
+            request: tonic::Request<super::ReadLayerRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReadLayerStream>, tonic::Status>;
+    }
+    /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
+    /// (`NodeApi.OfferImage`, `NodeApi.OfferBuildStep`), and the caller verifies all of it by digests.
+    #[derive(Debug)]
+    pub struct LayersServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LayersServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LayersServer<T>
+    where
+        T: Layers,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/swarm.v1.Layers/GetManifests" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetManifestsSvc<T: Layers>(pub Arc<T>);
+                    impl<
+                        T: Layers,
+                    > tonic::server::UnaryService<super::GetManifestsRequest>
+                    for GetManifestsSvc<T> {
+                        type Response = super::GetManifestsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetManifestsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Layers>::get_manifests(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetManifestsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Layers/ReadLayer" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadLayerSvc<T: Layers>(pub Arc<T>);
+                    impl<
+                        T: Layers,
+                    > tonic::server::ServerStreamingService<super::ReadLayerRequest>
+                    for ReadLayerSvc<T> {
+                        type Response = super::LayerChunk;
+                        type ResponseStream = T::ReadLayerStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadLayerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Layers>::read_layer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadLayerSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LayersServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "swarm.v1.Layers";
+    impl<T> tonic::server::NamedService for LayersServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrustRootRequest {
+    #[prost(string, tag = "1")]
+    pub root_cert_pem: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrustRootResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRootCertificateRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRootCertificateResponse {
+    #[prost(string, tag = "1")]
+    pub root_cert_pem: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinClusterRequest {
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    /// PKCS#10, DER. Only its key is taken.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub csr: ::prost::bytes::Bytes,
+    #[prost(enumeration = "Availability", tag = "3")]
+    pub availability: i32,
+    #[prost(string, tag = "4")]
+    pub hostname: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinClusterResponse {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "Role", tag = "3")]
+    pub role: i32,
+    #[prost(string, tag = "4")]
+    pub cert_pem: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub root_cert_pem: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "6")]
+    pub manager_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueDomainCertificateRequest {
+    /// Name of the domain, without path and port.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// PKCS#10, DER. Only its key is taken.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub csr: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueDomainCertificateResponse {
+    /// The certificate, and those that lead to its authority.
+    #[prost(string, tag = "1")]
+    pub cert_pem: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub expires_ms: u64,
+    /// Empty: the certificate is for the key of the request. Otherwise its own key, PKCS#8: all nodes have the same one.
+    #[prost(bytes = "bytes", tag = "30")]
+    pub key: ::prost::bytes::Bytes,
+    /// As in `DomainCertificates`: its id if all nodes have the same one, otherwise that of the authority.
+    #[prost(string, tag = "31")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewCertificateRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub csr: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewCertificateResponse {
+    #[prost(string, tag = "1")]
+    pub cert_pem: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub root_cert_pem: ::prost::alloc::string::String,
+    #[prost(enumeration = "Role", tag = "3")]
+    pub role: i32,
+}
+/// Generated client implementations.
+pub mod ca_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct CaClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl CaClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> CaClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> CaClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            CaClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// The caller has stored the certificate of the next authority, and trusts it from now on. Only the leader answers.
+        pub async fn trust_root(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TrustRootRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TrustRootResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/TrustRoot");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "TrustRoot"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Open to anyone: the certificate is public, and the caller checks it against its token.
+        pub async fn get_root_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRootCertificateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRootCertificateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Ca/GetRootCertificate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Ca", "GetRootCertificate"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Open to anyone who shows a join token.
+        pub async fn join_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::JoinClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/JoinCluster");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "JoinCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A new certificate for the caller, with the role that it has now.
+        pub async fn renew_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewCertificateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewCertificateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Ca/RenewCertificate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Ca", "RenewCertificate"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A certificate for a domain of a service, with which the calling node serves HTTPS.
+        pub async fn issue_domain_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::IssueDomainCertificateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueDomainCertificateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Ca/IssueDomainCertificate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Ca", "IssueDomainCertificate"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod ca_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with CaServer.
+    #[async_trait]
+    pub trait Ca: std::marker::Send + std::marker::Sync + 'static {
+        /// The caller has stored the certificate of the next authority, and trusts it from now on. Only the leader answers.
+        async fn trust_root(
+            &self,
+            request: tonic::Request<super::TrustRootRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TrustRootResponse>,
+            tonic::Status,
+        >;
+        /// Open to anyone: the certificate is public, and the caller checks it against its token.
+        async fn get_root_certificate(
+            &self,
+            request: tonic::Request<super::GetRootCertificateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRootCertificateResponse>,
+            tonic::Status,
+        >;
+        /// Open to anyone who shows a join token.
+        async fn join_cluster(
+            &self,
+            request: tonic::Request<super::JoinClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinClusterResponse>,
+            tonic::Status,
+        >;
+        /// A new certificate for the caller, with the role that it has now.
+        async fn renew_certificate(
+            &self,
+            request: tonic::Request<super::RenewCertificateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewCertificateResponse>,
+            tonic::Status,
+        >;
+        /// A certificate for a domain of a service, with which the calling node serves HTTPS.
+        async fn issue_domain_certificate(
+            &self,
+            request: tonic::Request<super::IssueDomainCertificateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueDomainCertificateResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct CaServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> CaServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for CaServer<T>
+    where
+        T: Ca,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/swarm.v1.Ca/TrustRoot" => {
+                    #[allow(non_camel_case_types)]
+                    struct TrustRootSvc<T: Ca>(pub Arc<T>);
+                    impl<T: Ca> tonic::server::UnaryService<super::TrustRootRequest>
+                    for TrustRootSvc<T> {
+                        type Response = super::TrustRootResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TrustRootRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ca>::trust_root(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TrustRootSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Ca/GetRootCertificate" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetRootCertificateSvc<T: Ca>(pub Arc<T>);
+                    impl<
+                        T: Ca,
+                    > tonic::server::UnaryService<super::GetRootCertificateRequest>
+                    for GetRootCertificateSvc<T> {
+                        type Response = super::GetRootCertificateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRootCertificateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ca>::get_root_certificate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetRootCertificateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Ca/JoinCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct JoinClusterSvc<T: Ca>(pub Arc<T>);
+                    impl<T: Ca> tonic::server::UnaryService<super::JoinClusterRequest>
+                    for JoinClusterSvc<T> {
+                        type Response = super::JoinClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ca>::join_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = JoinClusterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Ca/RenewCertificate" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewCertificateSvc<T: Ca>(pub Arc<T>);
+                    impl<
+                        T: Ca,
+                    > tonic::server::UnaryService<super::RenewCertificateRequest>
+                    for RenewCertificateSvc<T> {
+                        type Response = super::RenewCertificateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewCertificateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ca>::renew_certificate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewCertificateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Ca/IssueDomainCertificate" => {
+                    #[allow(non_camel_case_types)]
+                    struct IssueDomainCertificateSvc<T: Ca>(pub Arc<T>);
+                    impl<
+                        T: Ca,
+                    > tonic::server::UnaryService<super::IssueDomainCertificateRequest>
+                    for IssueDomainCertificateSvc<T> {
+                        type Response = super::IssueDomainCertificateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IssueDomainCertificateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ca>::issue_domain_certificate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IssueDomainCertificateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for CaServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "swarm.v1.Ca";
+    impl<T> tonic::server::NamedService for CaServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StepRequest {
+    #[prost(uint64, tag = "1")]
+    pub from: u64,
+    #[prost(uint64, tag = "2")]
+    pub to: u64,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub messages: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// What the sender's clock shows, in milliseconds since 1970: a manager whose clock differs from those of
+    /// most others goes by theirs.
+    #[prost(uint64, tag = "4")]
+    pub clock_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StepResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotRequest {
+    #[prost(oneof = "snapshot_request::Message", tags = "1, 2")]
+    pub message: ::core::option::Option<snapshot_request::Message>,
+}
+/// Nested message and enum types in `SnapshotRequest`.
+pub mod snapshot_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Message {
+        #[prost(message, tag = "1")]
+        Header(super::SnapshotHeader),
+        #[prost(bytes, tag = "2")]
+        Chunk(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotHeader {
+    #[prost(uint64, tag = "1")]
+    pub from: u64,
+    #[prost(uint64, tag = "2")]
+    pub to: u64,
+    /// The consensus message that goes with the bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub message: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinGroupRequest {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// host:port under which the others reach it.
+    #[prost(string, tag = "2")]
+    pub addr: ::prost::alloc::string::String,
+    /// Not 0: it is a member already and its address may have changed.
+    #[prost(uint64, tag = "3")]
+    pub raft_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JoinGroupResponse {
+    #[prost(uint64, tag = "1")]
+    pub raft_id: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<Member>,
+    /// As in Cluster.
+    #[prost(string, tag = "110")]
+    pub unlock_key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "111")]
+    pub unlock_key_version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Member {
+    #[prost(uint64, tag = "1")]
+    pub raft_id: u64,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub addr: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub learner: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveGroupRequest {
+    #[prost(uint64, tag = "1")]
+    pub raft_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveGroupResponse {}
+/// Generated client implementations.
+pub mod raft_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct RaftClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RaftClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RaftClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RaftClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RaftClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Messages of the consensus library, opaque here. Lossy by design.
+        pub async fn step(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::StepRequest>,
+        ) -> std::result::Result<tonic::Response<super::StepResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/Step");
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "Step"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        pub async fn snapshot(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::SnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SnapshotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/Snapshot");
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "Snapshot"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// A node with a manager's certificate asks to become a member. Answered by the leader alone.
+        pub async fn join_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::JoinGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/JoinGroup");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "JoinGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A manager leaves of its own will (clean demotion or `leave`).
+        pub async fn leave_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LeaveGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LeaveGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/LeaveGroup");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "LeaveGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod raft_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RaftServer.
+    #[async_trait]
+    pub trait Raft: std::marker::Send + std::marker::Sync + 'static {
+        /// Messages of the consensus library, opaque here. Lossy by design.
+        async fn step(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::StepRequest>>,
+        ) -> std::result::Result<tonic::Response<super::StepResponse>, tonic::Status>;
+        async fn snapshot(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SnapshotRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::SnapshotResponse>,
+            tonic::Status,
+        >;
+        /// A node with a manager's certificate asks to become a member. Answered by the leader alone.
+        async fn join_group(
+            &self,
+            request: tonic::Request<super::JoinGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinGroupResponse>,
+            tonic::Status,
+        >;
+        /// A manager leaves of its own will (clean demotion or `leave`).
+        async fn leave_group(
+            &self,
+            request: tonic::Request<super::LeaveGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LeaveGroupResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct RaftServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RaftServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftServer<T>
+    where
+        T: Raft,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/swarm.v1.Raft/Step" => {
+                    #[allow(non_camel_case_types)]
+                    struct StepSvc<T: Raft>(pub Arc<T>);
+                    impl<
+                        T: Raft,
+                    > tonic::server::ClientStreamingService<super::StepRequest>
+                    for StepSvc<T> {
+                        type Response = super::StepResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::StepRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::step(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StepSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Raft/Snapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct SnapshotSvc<T: Raft>(pub Arc<T>);
+                    impl<
+                        T: Raft,
+                    > tonic::server::ClientStreamingService<super::SnapshotRequest>
+                    for SnapshotSvc<T> {
+                        type Response = super::SnapshotResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SnapshotRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Raft/JoinGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct JoinGroupSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::JoinGroupRequest>
+                    for JoinGroupSvc<T> {
+                        type Response = super::JoinGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::join_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = JoinGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Raft/LeaveGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct LeaveGroupSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::LeaveGroupRequest>
+                    for LeaveGroupSvc<T> {
+                        type Response = super::LeaveGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LeaveGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::leave_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LeaveGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RaftServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "swarm.v1.Raft";
+    impl<T> tonic::server::NamedService for RaftServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

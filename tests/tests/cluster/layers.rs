@@ -2,6 +2,7 @@
 //! The manifest and the layer of a fake runtime are the name of their image.
 
 use futures::StreamExt;
+use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, service};
 use swarm_worker_agent::executor::Executor;
 use swarm_worker_agent::executor::layer::{
@@ -75,4 +76,40 @@ async fn a_node_reads_the_images_of_its_tasks_from_another_node() {
     let source = source_of(&cluster, &tagged).await.unwrap().unwrap();
     let [manifest, _] = read(&cluster, "w2", &source, &tagged).await;
     assert_eq!(manifest.unwrap(), tagged.as_bytes());
+}
+
+async fn mark_for_building(cluster: &Cluster, name: &str) {
+    let mut control = cluster.any().control();
+    let entry = control.get_node(v1::GetNodeRequest { reference: name.into() }).await.unwrap();
+    let node = entry.into_inner().entry.unwrap().node.unwrap();
+    let mut spec = node.spec.unwrap();
+    spec.annotations.get_or_insert_default().labels.insert("swarm.builder".into(), "true".into());
+    let version = node.meta.unwrap().version;
+    control.update_node(v1::UpdateNodeRequest { node_id: node.id, version, spec: Some(spec) }).await.unwrap();
+}
+
+#[tokio::test]
+async fn steps_of_builds_come_only_from_marked_nodes() {
+    let cluster = Cluster::start(1, 2).await;
+    create(&mut cluster.any().control(), service("web", "web:1", 3)).await.unwrap();
+    all_running(&cluster, "web", 3).await;
+    let [step, other_step] = ["a", "b"].map(|digit| format!("sha256:{}", digit.repeat(64)));
+    load(&cluster, "w1", &step).await;
+    load(&cluster, "w1", &other_step).await;
+    let [manager, worker] = ["m1", "w2"].map(|host| cluster.host(host).executor.other_nodes().unwrap());
+    let nothing = v1::FindBuildStepResponse::default();
+    assert_eq!(manager.find_build_step(step.clone()).await.unwrap(), nothing, "w1 is not marked");
+    mark_for_building(&cluster, "w1").await;
+    assert_eq!(worker.find_build_step(step.clone()).await.unwrap(), nothing, "w2 is not marked");
+    let found = manager.find_build_step(step.clone()).await.unwrap();
+    assert_eq!(found.result.unwrap().diff_id, step);
+    let source = found.source.unwrap();
+    for (others, layer, is_sent) in
+        [(&manager, &step, true), (&manager, &other_step, false), (&worker, &step, false)]
+    {
+        let reader = others.connect(source.clone()).await.unwrap();
+        let mut chunks = reader.read_layer(ReadLayerRequest { diff_id: layer.clone(), ..Default::default() });
+        let chunk = chunks.next().await.unwrap();
+        assert_eq!(chunk.is_ok(), is_sent, "{layer}: {chunk:?}");
+    }
 }

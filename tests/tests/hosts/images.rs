@@ -109,7 +109,26 @@ fn images_from_other_nodes() {
     until("it runs on w2", || hosts.spread("m1", "moves").keys().eq(["w2"]));
     assert_eq!(nodes_of(&hosts, "127.0.0.1:5000/demo").as_deref(), Some("w1,w2"));
     hosts.ok("m1", "service rm moves");
+    steps_come_from_marked_nodes(&hosts);
     hosts.end();
+}
+
+fn steps_come_from_marked_nodes(h: &Hosts) {
+    let context = h.scratch().join("steps");
+    std::fs::create_dir(&context).unwrap();
+    std::fs::write(context.join("Dockerfile"), "FROM scratch\nCOPY file /file\n").unwrap();
+    // Builds on w1 and then on m1, and returns the number of steps that m1 has taken from w1 so far.
+    let taken_after_builds = |content: &str| {
+        std::fs::write(context.join("file"), content).unwrap();
+        for node in ["w1", "m1"] {
+            h.ok("m1", &format!("image build -q --node {node} -t steps:{content} {}", context.display()));
+        }
+        let log = std::fs::read_to_string(h.cluster.log("m1")).unwrap();
+        log.matches("step of a build taken from another node").count()
+    };
+    assert_eq!(taken_after_builds("unmarked"), 0);
+    h.ok("m1", "node update --label-add swarm.builder=true w1");
+    assert_eq!(taken_after_builds("marked"), 1);
 }
 
 /// Debian's registry on port 5000 of a host.

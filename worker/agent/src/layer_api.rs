@@ -75,6 +75,20 @@ impl LayerApi {
         Ok(v1::OfferImageResponse { digest, addr })
     }
 
+    /// Answers `NodeApi.OfferBuildStep`.
+    pub(crate) async fn offer_build_step(
+        &self,
+        request: v1::OfferBuildStepRequest,
+    ) -> Result<v1::OfferBuildStepResponse, Status> {
+        let result = self.executor.images().layers().step_result(&request.step);
+        let layer = result.as_ref().map(|result| result.diff_id.clone()).filter(|layer| !layer.is_empty());
+        let addr = match layer {
+            Some(layer) => self.offer(&request.node_id, Content::Layer(layer)).await?,
+            None => String::new(),
+        };
+        Ok(v1::OfferBuildStepResponse { result, addr })
+    }
+
     /// Lets a node read `content`, and returns the address of the port when that is open. Without a node it does nothing.
     async fn offer(&self, node_id: &str, content: Content) -> Result<String, Status> {
         if node_id.is_empty() {
@@ -116,7 +130,11 @@ impl v1::layers_server::Layers for LayerApi {
         &self,
         request: Request<v1::ReadLayerRequest>,
     ) -> Result<Response<Self::ReadLayerStream>, Status> {
-        self.check(&request, Content::Image(request.get_ref().image.clone()))?;
+        let content = match request.get_ref().image.as_str() {
+            "" => Content::Layer(request.get_ref().diff_id.clone()),
+            image => Content::Image(image.to_owned()),
+        };
+        self.check(&request, content)?;
         let reading = self.readers.subscribe();
         let chunks = self.executor.images().layers().read_layer(request.into_inner());
         Ok(Response::new(Box::pin(async_stream::stream! {

@@ -372,6 +372,13 @@ impl NodeApiService for NodeApi {
         self.layers()?.offer_image(request.into_inner()).await.map(Response::new)
     }
 
+    async fn offer_build_step(
+        &self,
+        request: Request<v1::OfferBuildStepRequest>,
+    ) -> Result<Response<v1::OfferBuildStepResponse>, Status> {
+        self.layers()?.offer_build_step(request.into_inner()).await.map(Response::new)
+    }
+
     async fn check_login(
         &self,
         request: Request<v1::CheckLoginRequest>,

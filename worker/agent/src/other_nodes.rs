@@ -75,6 +75,18 @@ impl OtherNodes for ClusterImages {
         })
     }
 
+    fn find_build_step(&self, step: String) -> BoxFuture<'_, Result<v1::FindBuildStepResponse, ExecError>> {
+        Box::pin(async move {
+            let Link { session, mut client, .. } = self.link()?;
+            let request = v1::FindBuildStepRequest { session_id: session.to_string(), step };
+            match timeout(SOURCE_PATIENCE, client.find_build_step(request)).await {
+                Ok(Ok(answer)) => Ok(answer.into_inner()),
+                Ok(Err(status)) => Err(ExecError::Temporary(status.message().to_owned())),
+                Err(_) => Err(ExecError::Temporary("the manager does not answer".into())),
+            }
+        })
+    }
+
     fn connect(&self, source: v1::SourceNode) -> BoxFuture<'_, Result<Box<dyn LayerReader>, ExecError>> {
         Box::pin(async move {
             let client: Box<dyn LayerReader> = Box::new(LayerClient::connect(&*self.dialer, source).await?);

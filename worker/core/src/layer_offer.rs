@@ -2,7 +2,7 @@
 //!
 //! Reads:   offers that the leader has requested.
 //! Writes:  nothing.
-//! Never:   extends an offer because it is used: only the leader does, as long as a task needs the image.
+//! Never:   extends an offer because it is used: only the leader does.
 //! Start:   [`Offers::allows`].
 
 use std::collections::BTreeMap;
@@ -19,6 +19,8 @@ const LIFETIME: Duration = Duration::from_secs(60);
 pub enum Content {
     /// The manifests and layers of the image with this name.
     Image(String),
+    /// The layer of a build step, by its diff ID.
+    Layer(String),
 }
 
 /// Offers of this node, each with the time at which it was made.
@@ -61,6 +63,7 @@ mod tests {
         assert!(!offers.allows("w2".into(), image("web:1"), Timestamp(1000)));
         assert!(!offers.allows("w1".into(), image("web:2"), Timestamp(1000)));
         assert!(!offers.allows("w1".into(), image("web:1"), Timestamp(61_000)));
+        assert!(!offers.allows("w1".into(), Content::Layer("web:1".into()), Timestamp(1000)));
         assert!(offers.is_open(Timestamp(60_999)) && !offers.is_open(Timestamp(61_000)));
         offers.add("w1".into(), image("web:1"), Timestamp(31_000));
         assert!(offers.allows("w1".into(), image("web:1"), Timestamp(61_000)), "renewed");

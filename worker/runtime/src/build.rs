@@ -46,7 +46,7 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -56,7 +56,7 @@ use swarm_sys::error::chain;
 use swarm_sys::tree;
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::build::{Build, BuildEvent};
-use swarm_worker_agent::executor::{ArchiveStream, ExecError, TaskNetworks};
+use swarm_worker_agent::executor::{ArchiveStream, ExecError, OtherNodes, TaskNetworks};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -136,6 +136,8 @@ pub struct Builder {
     networks: OnceLock<Arc<dyn TaskNetworks>>,
     /// Ids of the builds' user namespaces.
     ranges: Ranges,
+    /// Source of the steps that other nodes have cached; none: this node is in no cluster.
+    others: RwLock<Option<Arc<dyn OtherNodes>>>,
 }
 
 impl Builder {
@@ -169,7 +171,12 @@ impl Builder {
             next,
             networks,
             ranges,
+            others: RwLock::default(),
         })
+    }
+
+    pub(crate) fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
+        *self.others.write().unwrap_or_else(PoisonError::into_inner) = Some(others);
     }
 
     /// Removes the remains of builds of an earlier daemon. Must run before the first build.

@@ -5,8 +5,8 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 pub use swarm_proto::v1::find_image_source_request::State as FetchState;
 pub use swarm_proto::v1::{
-    FindImageSourceRequest, FindImageSourceResponse, GetManifestsRequest, LayerChunk, ReadLayerRequest,
-    SourceNode,
+    FindBuildStepResponse, FindImageSourceRequest, FindImageSourceResponse, GetManifestsRequest, LayerChunk,
+    ReadLayerRequest, SourceNode, StepResult,
 };
 
 use super::ExecError;
@@ -19,6 +19,7 @@ pub trait LayerReader: Send + Sync {
     /// Returns the indexes, manifests and configuration of an image. Waits for them if the node still fetches it.
     fn manifests(&self, request: GetManifestsRequest) -> BoxFuture<'_, Result<Vec<Bytes>, ExecError>>;
     /// Returns a layer of an image, and follows it if the node still fetches it. Fails for layers of other images.
+    /// Without an image, returns a layer of the build cache.
     fn read_layer(&self, request: ReadLayerRequest) -> LayerStream;
 }
 
@@ -26,6 +27,8 @@ pub trait LayerReader: Send + Sync {
 pub trait LayerStore: LayerReader {
     /// Returns whether this node has the image with this name.
     fn presence(&self, image: &str) -> Presence;
+    /// Returns the result of the build step with this digest, if the build cache has it.
+    fn step_result(&self, step: &str) -> Option<StepResult>;
 }
 
 /// Presence of an image on a node.

@@ -2,7 +2,9 @@
 
 use futures::future::BoxFuture;
 
-use super::layer::{FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode};
+use super::layer::{
+    FindBuildStepResponse, FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode,
+};
 use super::{ArchiveStream, ExecError};
 
 /// Other nodes of the cluster, as a source of images.
@@ -13,6 +15,10 @@ pub trait OtherNodes: Send + Sync + 'static {
         &self,
         request: FindImageSourceRequest,
     ) -> BoxFuture<'_, Result<FindImageSourceResponse, ExecError>>;
+    /// Returns the result of the build step with this digest, from a node that an admin has marked for building.
+    fn find_build_step(&self, _step: String) -> BoxFuture<'_, Result<FindBuildStepResponse, ExecError>> {
+        Box::pin(std::future::ready(Ok(FindBuildStepResponse::default())))
+    }
     /// Connects to a node that the leader has named.
     fn connect(&self, source: SourceNode) -> BoxFuture<'_, Result<Box<dyn LayerReader>, ExecError>>;
     /// Fetches the image of a task through the leader, named as in its spec, as an archive for

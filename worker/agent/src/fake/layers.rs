@@ -1,4 +1,5 @@
-//! Layers of a [`FakeExecutor`]: the only manifest and the only layer of an image are its reference as text.
+//! Layers of a [`FakeExecutor`]: the only manifest and the only layer of an image are its reference as text. Each image also
+//! counts as a cached build step, whose digest and diff ID are that reference.
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
@@ -8,6 +9,7 @@ use super::FakeExecutor;
 use crate::executor::ExecError;
 use crate::executor::layer::{
     GetManifestsRequest, LayerChunk, LayerReader, LayerStore, LayerStream, Presence, ReadLayerRequest,
+    StepResult,
 };
 
 impl FakeExecutor {
@@ -25,7 +27,8 @@ impl LayerReader for FakeExecutor {
     }
 
     fn read_layer(&self, request: ReadLayerRequest) -> LayerStream {
-        let chunk = self.content_of(request.image).map(|data| LayerChunk { data, ..LayerChunk::default() });
+        let name = if request.image.is_empty() { request.diff_id } else { request.image };
+        let chunk = self.content_of(name).map(|data| LayerChunk { data, ..LayerChunk::default() });
         stream::iter([chunk]).boxed()
     }
 }
@@ -35,5 +38,10 @@ impl LayerStore for FakeExecutor {
         let id = self.lock().images.get(image).map(|stored| stored.id.clone());
         let named = image.rsplit_once('@').map(|(_, digest)| digest.to_owned());
         id.map_or(Presence::Absent, |id| Presence::Complete(named.unwrap_or(id)))
+    }
+
+    fn step_result(&self, step: &str) -> Option<StepResult> {
+        let is_cached = self.lock().images.contains_key(step);
+        is_cached.then(|| StepResult { diff_id: step.to_owned(), ..StepResult::default() })
     }
 }

@@ -193,6 +193,13 @@ impl Dispatcher for Manager {
         Err(Status::unimplemented("find_image_source"))
     }
 
+    async fn find_build_step(
+        &self,
+        _: Request<v1::FindBuildStepRequest>,
+    ) -> Answer<v1::FindBuildStepResponse> {
+        Err(Status::unimplemented("find_build_step"))
+    }
+
     /// No login is stored.
     async fn get_registry_login(
         &self,

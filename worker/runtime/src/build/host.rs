@@ -3,10 +3,13 @@
 //! A build has its own process and sends requests to the daemon over a socket; `commit` runs within the daemon. A
 //! [`Session`] answers both.
 
+mod cached_step;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{BufMut, BytesMut};
@@ -159,6 +162,8 @@ pub(super) struct Session {
     /// Results of steps from other images. Only this build uses them, because an image must not change other builds.
     imported: Mutex<BTreeMap<Digest, Done>>,
     uses: StepUses,
+    /// False once a search for a step on other nodes was of no use.
+    searches_builders: AtomicBool,
 }
 
 impl Session {
@@ -176,8 +181,7 @@ impl Session {
         let ingest = Arc::new(Ingest::new(&builder.images));
         let layers = ingest.temp();
         private_dir(&layers.0)?;
-        let (builder, id, pulls, logins) =
-            (Arc::clone(builder), id.to_owned(), build.pull, build.logins.clone());
+        let (builder, id, logins) = (Arc::clone(builder), id.to_owned(), build.logins.clone());
         let (client, network) = (build.client.clone(), build.network);
         let (imported, uses) = (Mutex::default(), StepUses::since(builder.clock.now()));
         Ok(Session {
@@ -187,7 +191,7 @@ impl Session {
             layers,
             ingest,
             events,
-            pulls,
+            pulls: build.pull,
             has_default_profile: build.user_namespaces,
             logins,
             client,
@@ -195,6 +199,7 @@ impl Session {
             kept_context,
             imported,
             uses,
+            searches_builders: AtomicBool::new(true),
         })
     }
 
@@ -248,12 +253,7 @@ impl Session {
         let images = &self.builder.images;
         match request {
             Request::Base(name) => json(self.base(&name).await?),
-            Request::FindStep(step) => {
-                let imported = || self.imported().get(&step).map(|done| done.layer.clone());
-                let layer = images.cached_step(&step, self.uses.next()).or_else(imported);
-                let is_there = |layer: &Digest| self.ingest.has_layer(layer);
-                json(layer.filter(|layer| layer.as_ref().is_none_or(is_there)).map(|layer| Done { layer }))
-            }
+            Request::FindStep(step) => json(self.find_step(step).await?),
             Request::ImportSteps(image) => {
                 let base = self.base(&image).await?;
                 self.imported().extend(listed_steps(&base.config)?);

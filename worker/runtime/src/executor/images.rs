@@ -67,6 +67,7 @@ impl NodeImages {
     }
 
     pub(super) fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
+        self.builder.set_other_nodes(Arc::clone(&others));
         self.fetcher.set_other_nodes(others);
     }
 

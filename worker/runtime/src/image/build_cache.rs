@@ -75,6 +75,11 @@ impl BuildCache {
         self.steps.values().filter_map(|done| done.layer.as_ref())
     }
 
+    /// Returns the layer of a cached step, or `Some(None)` if it changed nothing. This is no use of the step.
+    pub(super) fn layer_of(&self, step: &Digest) -> Option<Option<&Digest>> {
+        self.steps.get(step).map(|done| done.layer.as_ref())
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.steps.len()
     }

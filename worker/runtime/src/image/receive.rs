@@ -62,7 +62,7 @@ fn of_source(why: impl std::fmt::Display) -> ReceiveError {
 pub(crate) struct Receiver<'a> {
     ingest: &'a Arc<Ingest>,
     source: &'a dyn LayerReader,
-    /// Name of the image, as in the leader's offer.
+    /// Name of the image, as in the leader's offer; empty for the layer of a build step.
     image: &'a str,
     /// Times of the last chunk and of the last one with data, of all layers: on a slow link they wait behind each other.
     received_at: Mutex<(Instant, Instant)>,

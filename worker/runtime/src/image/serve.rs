@@ -1,4 +1,5 @@
-//! The store as a source for other nodes: manifests and layers of its images, also of those that it still fetches.
+//! The store as a source for other nodes: manifests and layers of its images, also of those that it still fetches, and
+//! layers of its build cache.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -10,6 +11,7 @@ use futures::future::BoxFuture;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::executor::layer::{
     GetManifestsRequest, LayerChunk, LayerReader, LayerStore, LayerStream, Presence, ReadLayerRequest,
+    StepResult,
 };
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -60,8 +62,16 @@ impl ImageStore {
         }
     }
 
-    /// Fails unless the layer belongs to the stored or expected image with this name.
-    fn check_layer(&self, name: &Reference, diff_id: &Digest) -> Result<(), ExecError> {
+    /// Fails unless the layer belongs to the stored or expected image with this name; without a name, to the build cache.
+    fn check_layer(&self, name: Option<&Reference>, diff_id: &Digest) -> Result<(), ExecError> {
+        let Some(name) = name else {
+            let is_cached = self.inner.state().build_cache.layers().any(|layer| layer == diff_id);
+            return if is_cached {
+                Ok(())
+            } else {
+                Err(fatal(format!("no cached step has the layer {diff_id}")))
+            };
+        };
         let expected = self.inner.downloads.expected(name).flatten();
         let is_part = expected.is_some_and(|parts| parts.layers.iter().any(|(layer, _)| layer == diff_id))
             || self.record_of(name).is_some_and(|(_, record)| record.layers.contains(diff_id));
@@ -95,6 +105,17 @@ impl LayerStore for ImageStore {
             None => Presence::Absent,
         }
     }
+
+    fn step_result(&self, step: &str) -> Option<StepResult> {
+        let (step, state) = (Digest::parse(step).ok()?, self.inner.state());
+        let Some(diff_id) = state.build_cache.layer_of(&step)? else { return Some(StepResult::default()) };
+        let meta = state.layers.get(diff_id)?;
+        Some(StepResult {
+            diff_id: diff_id.to_string(),
+            blob: meta.blob.to_string(),
+            size: meta.packed_bytes,
+        })
+    }
 }
 
 impl LayerReader for ImageStore {
@@ -126,7 +147,8 @@ impl LayerReader for ImageStore {
 /// A layer that another node reads.
 struct Reading {
     store: ImageStore,
-    name: Reference,
+    /// None: the layer is that of a build step.
+    name: Option<Reference>,
     diff_id: Digest,
     /// Compression of which the other node has the bytes before `offset`.
     blob: String,
@@ -138,9 +160,10 @@ struct Reading {
 
 impl Reading {
     fn new(store: &ImageStore, request: ReadLayerRequest) -> Result<Reading, ExecError> {
+        let name = (!request.image.is_empty()).then(|| Reference::parse(&request.image));
         Ok(Reading {
             store: store.clone(),
-            name: Reference::parse(&request.image).map_err(fatal)?,
+            name: name.transpose().map_err(fatal)?,
             diff_id: Digest::parse(&request.diff_id).map_err(fatal)?,
             blob: request.blob,
             offset: request.offset,
@@ -152,7 +175,7 @@ impl Reading {
     /// Returns as much of the layer as this node has now.
     fn readable(&mut self) -> Result<Option<Arc<Readable>>, ExecError> {
         if self.stored.is_none() {
-            self.store.check_layer(&self.name, &self.diff_id)?;
+            self.store.check_layer(self.name.as_ref(), &self.diff_id)?;
             self.stored = self.store.stored_layer(&self.diff_id)?.map(Arc::new);
         }
         let begun = || self.store.inner.downloads.readable(&self.diff_id, &self.blob).map(Arc::new);
