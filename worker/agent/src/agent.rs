@@ -17,6 +17,7 @@ use crate::dial::Dialer;
 use crate::driver::Driver;
 use crate::executor::Executor;
 use crate::journal::Journal;
+use crate::layer_api::LayerApi;
 use crate::managers::Managers;
 use crate::network_file;
 use crate::own_tasks::OwnTasks;
@@ -52,6 +53,7 @@ pub struct Agent {
     pub(crate) leave: CancellationToken,
     pub(crate) named_leader: NamedLeader,
     pub(crate) extension: watch::Sender<Extension>,
+    pub(crate) layers: LayerApi,
 }
 
 /// Address of a leader that the daemon has learned from elsewhere, until the agent dials it.
@@ -65,9 +67,15 @@ pub struct Handle {
     leave: CancellationToken,
     named_leader: NamedLeader,
     extension: watch::Sender<Extension>,
+    layers: LayerApi,
 }
 
 impl Handle {
+    /// Returns the service for other nodes, which the daemon serves on its port for them.
+    pub fn layers(&self) -> &LayerApi {
+        &self.layers
+    }
+
     /// Returns the agent's current status and its changes.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.clone()
@@ -113,15 +121,29 @@ impl Agent {
         let tasks = OwnTasks::default();
         let named_leader = NamedLeader::default();
         let extension = watch::Sender::new(Extension::None);
+        let layers = LayerApi::new(Arc::clone(&executor), Arc::clone(&clock));
         let handle = Handle {
             status: watcher,
             tasks: tasks.clone(),
             leave: leave.clone(),
             named_leader: named_leader.clone(),
             extension: extension.clone(),
+            layers: layers.clone(),
         };
         (
-            Self { settings, dialer, executor, clock, seed, status, tasks, leave, named_leader, extension },
+            Self {
+                settings,
+                dialer,
+                executor,
+                clock,
+                seed,
+                status,
+                tasks,
+                leave,
+                named_leader,
+                extension,
+                layers,
+            },
             handle,
         )
     }

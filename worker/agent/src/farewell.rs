@@ -42,6 +42,7 @@ pub async fn say_goodbye(
             executor: Arc::clone(&executor),
             states: Arc::default(),
             extension: watch::Sender::default(),
+            layers: None,
             addr,
             others,
             events,

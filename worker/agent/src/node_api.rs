@@ -32,6 +32,7 @@ use v1::node_api_server::{NodeApi as NodeApiService, NodeApiServer};
 use crate::commands::Context;
 use crate::dial::Dialer;
 use crate::executor::{ExecError, Executor, Missing, RemoveVolume};
+use crate::layer_api::LayerApi;
 use crate::task_states::TaskStates;
 
 /// Number of messages that may wait for the manager.
@@ -60,6 +61,7 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
         executor: Arc::clone(&context.executor),
         states: Arc::clone(&context.states),
         dialer: Some(Arc::clone(&context.manager.0)),
+        layers: context.layers.clone(),
     });
     // The stream of connections has one element and does not end, because the server would stop at its end.
     let incoming = stream::once(std::future::ready(Ok::<_, std::io::Error>(ours))).chain(stream::pending());
@@ -73,7 +75,7 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
 
 /// Returns the service, for clients on this machine.
 pub fn node_api(executor: Arc<dyn Executor>) -> NodeApiServer<impl NodeApiService> {
-    service(NodeApi { executor, states: Arc::default(), dialer: None })
+    service(NodeApi { executor, states: Arc::default(), dialer: None, layers: None })
 }
 
 fn service(api: NodeApi) -> NodeApiServer<impl NodeApiService> {
@@ -90,9 +92,19 @@ struct NodeApi {
     states: Arc<TaskStates>,
     /// Has the node's certificate. `None` for clients on this machine, which use `Info`.
     dialer: Option<Arc<dyn Dialer>>,
+    /// `None` for clients on this machine: only the leader makes offers.
+    layers: Option<LayerApi>,
 }
 
-fn status(error: ExecError) -> Status {
+impl NodeApi {
+    fn layers(&self) -> Result<&LayerApi, Status> {
+        self.layers
+            .as_ref()
+            .ok_or_else(|| Status::permission_denied("only the leader offers layers to nodes"))
+    }
+}
+
+pub(crate) fn status(error: ExecError) -> Status {
     match error {
         ExecError::Temporary(text) => Status::unavailable(shortened(text)),
         ExecError::Fatal(text) | ExecError::Missing(Missing::BindSource, text) => {
@@ -384,6 +396,20 @@ impl NodeApiService for NodeApi {
         request: Request<v1::CopyImageRequest>,
     ) -> Result<Response<Self::CopyImageStream>, Status> {
         images::copy(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
+    }
+
+    async fn offer_image(
+        &self,
+        request: Request<v1::OfferImageRequest>,
+    ) -> Result<Response<v1::OfferImageResponse>, Status> {
+        self.layers()?.offer_image(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn offer_build_step(
+        &self,
+        request: Request<v1::OfferBuildStepRequest>,
+    ) -> Result<Response<v1::OfferBuildStepResponse>, Status> {
+        self.layers()?.offer_build_step(request.into_inner()).await.map(Response::new)
     }
 
     async fn check_login(

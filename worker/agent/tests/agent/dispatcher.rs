@@ -192,6 +192,20 @@ impl Dispatcher for Manager {
         Err(Status::unimplemented("no test asks"))
     }
 
+    async fn find_image_source(
+        &self,
+        _: Request<v1::FindImageSourceRequest>,
+    ) -> Answer<v1::FindImageSourceResponse> {
+        Err(Status::unimplemented("find_image_source"))
+    }
+
+    async fn find_build_step(
+        &self,
+        _: Request<v1::FindBuildStepRequest>,
+    ) -> Answer<v1::FindBuildStepResponse> {
+        Err(Status::unimplemented("find_build_step"))
+    }
+
     /// No login is stored.
     async fn get_registry_login(
         &self,
