@@ -48,7 +48,7 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) {
 /// True if the draft writes or removes a service that runs swarm-cronjob, before or after the change.
 fn changes_program(draft: &Draft) -> bool {
     let was = |old: &Option<Object>| matches!(old, Some(Object::Service(old)) if is_program(&old.spec));
-    let is = |change: &Change| matches!(change, Change::PutService(new) if is_program(&new.spec));
+    let is = |change: &Change| matches!(change, Change::PutService(new, _) if is_program(&new.spec));
     draft.before().iter().any(was) || draft.changes().iter().any(is)
 }
 
