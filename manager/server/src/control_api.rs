@@ -65,7 +65,8 @@ impl ControlApi {
 
     /// Returns the state, including everything that was committed before this call.
     async fn view(&self) -> Result<View, Status> {
-        self.barriers.wait(self.shared.barrier()).await?;
+        let shared = Arc::clone(&self.shared);
+        self.barriers.wait(async move { shared.barrier().await }).await?;
         Ok(self.shared.state.view())
     }
 
