@@ -95,7 +95,8 @@ fn updated(view: &View, volume: &Volume, now: Timestamp) -> Volume {
     let mut changed = edited(volume, |standby| {
         if standby.longest.is_zero() {
             // Not when standby is turned on: a plan in flight may give the volume to another task before that is applied.
-            standby.unleased = users.iter().map(|task| task.id).collect();
+            let may_run = users.iter().filter(|task| !failover::is_superseded(volume, task));
+            standby.unleased = may_run.map(|task| task.id).collect();
         }
         standby.unleased.retain(|id| users.iter().any(|task| task.id == *id));
         standby.longest = standby.longest.max(longest_needed(view, name_of(volume)));

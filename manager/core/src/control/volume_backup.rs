@@ -16,6 +16,7 @@ use swarm_types::valid;
 use swarm_types::volume::{LOCAL, MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
 use swarm_types::volume_backup::{BackupPolicy, BackupTarget, PolicyChange, VolumeBackups};
 
+use super::standby::failover::has_failed_over;
 use super::volume::{id_of, on_nodes, users};
 use super::volume_move::{choose, free_node, services_allow};
 use super::{Denied, all_managers_know, cluster};
@@ -253,11 +254,12 @@ pub fn release(draft: &mut Draft, held: &[(VolumeId, VolumeMove)]) {
     }
 }
 
-/// Returns the tasks that still use a volume. Those on nodes that are down do not count: their data is given up.
+/// Returns the tasks that still use a volume. Those on nodes that are down, or from before a failover, do not
+/// count: their data is given up.
 pub fn running_users(view: &View, name: &str) -> Vec<Arc<Task>> {
     let is_down =
         |task: &Arc<Task>| view.node(&task.node).is_none_or(|node| node.status.state == NodeState::Down);
-    users(view, name).into_iter().filter(|task| !is_down(task)).collect()
+    users(view, name).into_iter().filter(|task| !is_down(task) && !has_failed_over(view, task)).collect()
 }
 
 /// A volume that a backup is restored into.

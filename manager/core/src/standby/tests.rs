@@ -253,3 +253,27 @@ fn a_global_service_and_a_standby_copy_exclude_each_other() {
     let id = draft.volume_by_name("b").unwrap().id;
     assert!(standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).is_err());
 }
+
+#[test]
+fn a_task_from_before_a_failover_delays_no_restore_and_no_copy() {
+    let mut world = World::new(&[("a", 1)]);
+    let (old, id) = (world.task("w1"), world.volume().id);
+    world.copy();
+    world.bed.set_state("w1", NodeState::Unknown);
+    let (job, uptime, leases) =
+        (failover::due(&world.bed.view()).remove(0), world.uptime(), &mut world.leases);
+    world.bed.change(|draft| assert!(leases.fail_over(draft, &job, uptime)));
+    // Without agents: that of the silent node reports nothing.
+    world.bed.passes();
+    let new = world.task("w2");
+    assert!(users(&world.bed.view(), "a").iter().any(|task| task.id == old.id));
+    let running = crate::control::volume_backup::running_users(&world.bed.view(), "a");
+    assert_eq!(Vec::from_iter(running.iter().map(|task| task.node.as_str())), ["w2"]);
+
+    for copies in [0, 1] {
+        let settings = Settings { standby: Some(copies), snapshots: None };
+        world.bed.change(|draft| assert!(standby::update(draft, &id, settings).is_ok()));
+        world.bed.passes();
+    }
+    assert_eq!(world.state().unleased, BTreeSet::from([new.id]));
+}
