@@ -42,6 +42,7 @@ pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -
     label_domain::admit_certificates(draft, id, spec)?;
     label_domain::middleware::admit(draft, id, spec)?;
     certificate::admit(draft, spec)?;
+    super::standby::check_service(draft, id, spec)?;
     super::volume::define(draft, spec)?;
     let networks = networks(draft, spec)?;
     let host_ports: Vec<Port> =

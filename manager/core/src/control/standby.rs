@@ -8,9 +8,10 @@
 pub mod failover;
 pub(crate) mod group;
 mod setting;
+mod unfit_service;
 
-pub(super) use setting::refuse_global;
 pub use setting::{Settings, update};
+pub(super) use unfit_service::check_service;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -336,7 +336,6 @@ pub(super) fn define(draft: &mut Draft, spec: &mut ServiceSpec) -> Result<(), De
         if mount.source.is_empty() || mount.source.contains("{{") {
             continue;
         }
-        standby::refuse_global(draft, spec, &mount.source)?;
         let known = draft.volume_by_name(&mount.source).map(|known| known.spec.options.clone());
         match known {
             Some(options) if volume.options.is_empty() && !options.is_empty() => settled.push((at, options)),

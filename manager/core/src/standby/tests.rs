@@ -277,3 +277,30 @@ fn a_task_from_before_a_failover_delays_no_restore_and_no_copy() {
     }
     assert_eq!(world.state().unleased, BTreeSet::from([new.id]));
 }
+
+#[test]
+fn a_name_that_depends_on_the_node_and_a_standby_copy_exclude_each_other() {
+    let mut world = World::new(&[("a-w2-3", 1), ("agent-a", 1), ("b-w3", 0)]);
+    for (source, is_global, why) in [
+        ("a-{{.Node.Hostname}}-{{.Task.Slot}}", false, "does not depend on the node"),
+        ("{{.Service.Name}}-a", true, "the global service agent uses it"),
+    ] {
+        let mut spec = with_volumes("agent", &[source]);
+        if is_global {
+            spec = spec.global();
+        }
+        let mut draft = Draft::new(world.bed.view(), world.bed.now);
+        let admitted = crate::control::admission::admit(&mut draft, &ServiceId::default(), &mut spec.build());
+        let denied = admitted.unwrap_err().to_string();
+        assert!(denied.contains(why), "{denied}");
+    }
+    let mut spec = with_volumes("cache", &["b-{{.Node.ID}}"]).build();
+    let mut draft = Draft::new(world.bed.view(), world.bed.now);
+    assert!(crate::control::admission::admit(&mut draft, &ServiceId::default(), &mut spec).is_ok());
+    world.bed.service(spec);
+    let mut draft = Draft::new(world.bed.view(), world.bed.now);
+    let id = draft.volume_by_name("b-w3").unwrap().id;
+    let denied =
+        standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).unwrap_err();
+    assert!(denied.to_string().contains("service cache mounts it as `b-{{.Node.ID}}`"), "{denied}");
+}

@@ -8,7 +8,6 @@
 use std::collections::BTreeSet;
 
 use swarm_types::id::VolumeId;
-use swarm_types::service::ServiceSpec;
 use swarm_types::standby::{Standby, lease_for};
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::text::duration;
@@ -16,7 +15,7 @@ use swarm_types::valid;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::LEVEL;
 
-use super::{failover_time, group, longest_needed, name_of, newest_node};
+use super::{failover_time, group, longest_needed, name_of, newest_node, unfit_service};
 use crate::control::volume::users;
 use crate::control::{Denied, all_managers_know};
 use crate::standby::is_replaceable;
@@ -34,8 +33,8 @@ pub struct Settings {
 /// Changes the settings of a volume, and returns the consequences that users should know beforehand.
 ///
 /// # Errors
-/// Fails if there is no such volume, the result is invalid, a manager or the node with the data is too old, or a global
-/// service uses a volume that is to get a standby copy.
+/// Fails if there is no such volume, the result is invalid, a manager or the node with the data is too old, or a service
+/// uses a volume that is to get a standby copy on each node, or by a name that depends on the node.
 pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Vec<String>, Denied> {
     let before = draft.volume(id).cloned().ok_or_else(|| Denied::not_found("volume", id))?;
     let mut volume = Volume::clone(&before);
@@ -53,30 +52,12 @@ pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Ve
     if volume.spec.standby == 0 {
         volume.standby = None;
     } else if volume.standby.is_none() {
-        let name = name_of(&before);
-        let mut global = draft.services().filter(|service| service.spec.mode.is_per_node());
-        if let Some(service) = global.find(|service| service.spec.uses_volume(&service.id, name)) {
-            return Err(one_node(name, &service.spec));
-        }
+        unfit_service::check_volume(draft, name_of(&before))?;
         warnings = consequences(draft, &volume);
         volume.standby = Some(Box::new(Standby { since: draft.now(), ..Standby::default() }));
     }
     draft.put_volume(volume);
     Ok(warnings)
-}
-
-/// Fails if a global service mounts a volume that has a standby copy.
-pub(in crate::control) fn refuse_global(view: &View, spec: &ServiceSpec, name: &str) -> Result<(), Denied> {
-    let has_standby = view.volume_by_name(name).is_some_and(|volume| volume.standby.is_some());
-    if has_standby && spec.mode.is_per_node() { Err(one_node(name, spec)) } else { Ok(()) }
-}
-
-fn one_node(name: &str, service: &ServiceSpec) -> Denied {
-    Denied::Precondition(format!(
-        "volume {name} cannot have a standby copy while the global service {} uses it: with one, only the tasks of \
-         one node may use it",
-        service.annotations.name
-    ))
 }
 
 /// Fails if the tasks could not stay with their data, because its node is too old.
