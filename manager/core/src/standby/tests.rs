@@ -304,3 +304,18 @@ fn a_name_that_depends_on_the_node_and_a_standby_copy_exclude_each_other() {
         standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).unwrap_err();
     assert!(denied.to_string().contains("service cache mounts it as `b-{{.Node.ID}}`"), "{denied}");
 }
+
+#[test]
+fn a_restart_policy_that_may_leave_tasks_stopped_is_named() {
+    let mut world = World::new(&[("a", 0)]);
+    let once = with_volumes("once", &["a"]).with(|_, task| task.restart.condition = RestartCondition::None);
+    world.bed.service(once.build());
+    world.bed.service(with_volumes("few", &["a"]).with(|_, task| task.restart.max_attempts = 3).build());
+    let (mut draft, id) = (Draft::new(world.bed.view(), world.bed.now), world.volume().id);
+    let warnings = standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).unwrap();
+    for start in
+        ["service once has the restart condition none", "service few has a limit of restart attempts"]
+    {
+        assert!(warnings.iter().any(|warning| warning.starts_with(start)), "{warnings:?}");
+    }
+}

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use swarm_types::id::VolumeId;
+use swarm_types::policy::RestartCondition;
 use swarm_types::standby::{Standby, lease_for};
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::text::duration;
@@ -94,6 +95,19 @@ fn consequences(view: &View, volume: &Volume) -> Vec<String> {
     }
     let mut lacking = BTreeSet::new();
     for service in services() {
+        let (restart, service_name) = (&service.spec.task.restart, &service.spec.annotations.name);
+        if !service.spec.mode.is_job() {
+            if restart.condition == RestartCondition::None {
+                warnings.push(format!(
+                    "service {service_name} has the restart condition none: its tasks do not fail over, and stay stopped \
+                     after their lease has ended"
+                ));
+            } else if restart.max_attempts > 0 {
+                warnings.push(format!(
+                    "service {service_name} has a limit of restart attempts: each end of a lease counts as one"
+                ));
+            }
+        }
         let owner = Owner { service: &service.id, annotations: &service.spec.annotations, slot: 0 };
         for other in volumes(&service.spec.task, owner).filter(|other| other.mount.follow.waits()) {
             let known = view.volume_by_name(&other.name).filter(|known| known.id != volume.id);
