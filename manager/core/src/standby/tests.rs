@@ -253,3 +253,69 @@ fn a_global_service_and_a_standby_copy_exclude_each_other() {
     let id = draft.volume_by_name("b").unwrap().id;
     assert!(standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).is_err());
 }
+
+#[test]
+fn a_task_from_before_a_failover_delays_no_restore_and_no_copy() {
+    let mut world = World::new(&[("a", 1)]);
+    let (old, id) = (world.task("w1"), world.volume().id);
+    world.copy();
+    world.bed.set_state("w1", NodeState::Unknown);
+    let (job, uptime, leases) =
+        (failover::due(&world.bed.view()).remove(0), world.uptime(), &mut world.leases);
+    world.bed.change(|draft| assert!(leases.fail_over(draft, &job, uptime)));
+    // Without agents: that of the silent node reports nothing.
+    world.bed.passes();
+    let new = world.task("w2");
+    assert!(users(&world.bed.view(), "a").iter().any(|task| task.id == old.id));
+    let running = crate::control::volume_backup::running_users(&world.bed.view(), "a");
+    assert_eq!(Vec::from_iter(running.iter().map(|task| task.node.as_str())), ["w2"]);
+
+    for copies in [0, 1] {
+        let settings = Settings { standby: Some(copies), snapshots: None };
+        world.bed.change(|draft| assert!(standby::update(draft, &id, settings).is_ok()));
+        world.bed.passes();
+    }
+    assert_eq!(world.state().unleased, BTreeSet::from([new.id]));
+}
+
+#[test]
+fn a_name_that_depends_on_the_node_and_a_standby_copy_exclude_each_other() {
+    let mut world = World::new(&[("a-w2-3", 1), ("agent-a", 1), ("b-w3", 0)]);
+    for (source, is_global, why) in [
+        ("a-{{.Node.Hostname}}-{{.Task.Slot}}", false, "does not depend on the node"),
+        ("{{.Service.Name}}-a", true, "the global service agent uses it"),
+    ] {
+        let mut spec = with_volumes("agent", &[source]);
+        if is_global {
+            spec = spec.global();
+        }
+        let mut draft = Draft::new(world.bed.view(), world.bed.now);
+        let admitted = crate::control::admission::admit(&mut draft, &ServiceId::default(), &mut spec.build());
+        let denied = admitted.unwrap_err().to_string();
+        assert!(denied.contains(why), "{denied}");
+    }
+    let mut spec = with_volumes("cache", &["b-{{.Node.ID}}"]).build();
+    let mut draft = Draft::new(world.bed.view(), world.bed.now);
+    assert!(crate::control::admission::admit(&mut draft, &ServiceId::default(), &mut spec).is_ok());
+    world.bed.service(spec);
+    let mut draft = Draft::new(world.bed.view(), world.bed.now);
+    let id = draft.volume_by_name("b-w3").unwrap().id;
+    let denied =
+        standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).unwrap_err();
+    assert!(denied.to_string().contains("service cache mounts it as `b-{{.Node.ID}}`"), "{denied}");
+}
+
+#[test]
+fn a_restart_policy_that_may_leave_tasks_stopped_is_named() {
+    let mut world = World::new(&[("a", 0)]);
+    let once = with_volumes("once", &["a"]).with(|_, task| task.restart.condition = RestartCondition::None);
+    world.bed.service(once.build());
+    world.bed.service(with_volumes("few", &["a"]).with(|_, task| task.restart.max_attempts = 3).build());
+    let (mut draft, id) = (Draft::new(world.bed.view(), world.bed.now), world.volume().id);
+    let warnings = standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).unwrap();
+    for start in
+        ["service once has the restart condition none", "service few has a limit of restart attempts"]
+    {
+        assert!(warnings.iter().any(|warning| warning.starts_with(start)), "{warnings:?}");
+    }
+}
