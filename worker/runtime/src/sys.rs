@@ -328,6 +328,15 @@ fn control(file: BorrowedFd<'_>, request: u32, words: &[u64]) -> io::Result<(lib
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok((result, data)) }
 }
 
+/// Gives the empty file `copy` the flag `FS_NOCOW_FL` (`chattr +C`) if `file` has it, and takes it away if not.
+pub(crate) fn copy_nocow_flag(file: BorrowedFd<'_>, copy: BorrowedFd<'_>) -> io::Result<()> {
+    const GET_FLAGS: u32 = 0x8008_6601;
+    const SET_FLAGS: u32 = 0x4008_6602;
+    const NOCOW: u64 = 0x80_0000;
+    let (wanted, flags) = (control(file, GET_FLAGS, &[])?.1[0], control(copy, GET_FLAGS, &[])?.1[0]);
+    if (wanted ^ flags) & NOCOW == 0 { Ok(()) } else { control(copy, SET_FLAGS, &[flags ^ NOCOW]).map(drop) }
+}
+
 /// Returns the number of a free loop device (`LOOP_CTL_GET_FREE`).
 pub(crate) fn free_loop_device(loop_control: BorrowedFd<'_>) -> io::Result<libc::c_long> {
     control(loop_control, 0x4c82, &[]).map(|(number, _)| number)

@@ -13,7 +13,7 @@ use nix::unistd::{Gid, Uid, fchownat, linkat, symlinkat};
 
 use super::super::attributes::Attributes;
 use super::super::extent::changed_ranges;
-use crate::sys::{reflink, reflink_range};
+use crate::sys::{copy_nocow_flag, reflink, reflink_range};
 
 /// Most bytes that are cloned in one call, during which programs cannot write to the file.
 const PIECE: u64 = 16 << 20;
@@ -25,22 +25,34 @@ pub(super) fn clone_file(file: &File, meta: &Metadata, folder: &File, name: &OsS
     let copy = File::from(openat(folder, name, flags, Mode::S_IRUSR | Mode::S_IWUSR)?);
     let before = copy.metadata()?;
     if before.len() == 0 && meta.len() <= PIECE {
-        reflink(file.as_fd(), copy.as_fd())?;
+        clone_whole(file, &copy)?;
     } else {
         if before.len() != meta.len() {
             copy.set_len(meta.len())?;
         }
         match clone_changes(file, &copy, meta.len()) {
-            // The file has become shorter meanwhile, or a range does not consist of whole blocks.
+            // The file has become shorter meanwhile, a range does not consist of whole blocks, or see `clone_whole`.
             Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {
                 copy.set_len(0)?;
-                reflink(file.as_fd(), copy.as_fd())?;
+                clone_whole(file, &copy)?;
             }
             other => other?,
         }
     }
     Attributes::of(meta).with_extended(file)?.replace(&copy)?;
     Ok(before.ino())
+}
+
+/// Clones all of `file` into the empty `copy`.
+fn clone_whole(file: &File, copy: &File) -> io::Result<()> {
+    match reflink(file.as_fd(), copy.as_fd()) {
+        // Btrfs shares no blocks between a file with `chattr +C` and one without.
+        Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {
+            copy_nocow_flag(file.as_fd(), copy.as_fd())?;
+            reflink(file.as_fd(), copy.as_fd())
+        }
+        other => other,
+    }
 }
 
 /// Clones the ranges that `copy` does not share with `file`. Both have `size` bytes, unless a program changes that meanwhile.
