@@ -137,10 +137,19 @@ async fn has_room(
     let request = v1::ListOwnVolumesRequest { name: name.to_owned(), without_sizes: true };
     // The node checks it again when it writes the data, and older ones do so only then.
     let Ok(found) = client.list_own_volumes(request).await else { return Ok(()) };
-    let (wanted, free) = (copy.size_bytes, found.into_inner().free_bytes);
-    if free == 0 || wanted <= free {
-        return Ok(());
+    let by_default = view.cluster().is_some_and(|cluster| cluster.spec.volume_pool == Some(true));
+    let needs_reflinks =
+        view.volume_by_name(name).map_or(by_default, |volume| volume.spec.needs_reflinks(by_default));
+    let (found, mut pool) = (found.into_inner(), None);
+    // A restore takes no volume out of the pool.
+    if needs_reflinks || found.volumes.iter().any(|volume| volume.reflinks) {
+        let Ok(state) = Box::pin(client.get_machine_state(v1::GetMachineStateRequest {})).await else {
+            return Ok(());
+        };
+        pool = state.into_inner().pool;
     }
+    let wanted = copy.size_bytes;
+    let Some(free) = free_bytes(found.free_bytes, pool).filter(|free| *free < wanted) else { return Ok(()) };
     let (node, megabytes) = (view.node_name(&node), |bytes: u64| bytes.div_ceil(1_000_000));
     Err(Status::failed_precondition(format!(
         "restore volume {name}: the backup has {} MB, and node {node} has {} MB left. What it replaces stays for 7 days, so there must be room \
@@ -148,6 +157,14 @@ async fn has_room(
         megabytes(wanted),
         megabytes(free)
     )))
+}
+
+/// Returns the room in the pool, if the data goes there, or else on the disk; none if it is not known.
+fn free_bytes(disk_bytes: u64, pool: Option<v1::PoolState>) -> Option<u64> {
+    match pool {
+        Some(pool) => pool.error.is_empty().then_some(pool.free_bytes),
+        None => (disk_bytes > 0).then_some(disk_bytes),
+    }
 }
 
 async fn run(
@@ -249,4 +266,21 @@ async fn fetch(
         Ok(replaced)
     };
     report.unless_left(work).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_room_of_a_pool_counts_instead_of_that_of_its_disk() {
+        let pool = |free_bytes: u64, error: &str| {
+            Some(v1::PoolState { used_bytes: 1, free_bytes, error: error.into() })
+        };
+        assert_eq!(free_bytes(5, None), Some(5));
+        assert_eq!(free_bytes(0, None), None, "a released node");
+        assert_eq!(free_bytes(5, pool(90, "")), Some(90));
+        assert_eq!(free_bytes(5, pool(0, "")), Some(0));
+        assert_eq!(free_bytes(5, pool(0, "it is not mounted yet")), None);
+    }
 }
