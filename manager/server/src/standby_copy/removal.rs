@@ -37,21 +37,42 @@ fn used_places(view: &View) -> BTreeSet<Place> {
     places
 }
 
-/// Returns the places at which a former leader may have left snapshots.
-fn inherited_places(view: &View) -> BTreeSet<Place> {
-    let mut places = BTreeSet::new();
-    for volume in view.volumes() {
-        if volume.standby.is_some() || volume.spec.snapshots || !volume.failovers.is_empty() {
-            places.extend(view.nodes().map(|node| (volume.spec.annotations.name.clone(), node.id)));
-        }
+/// Returns the places at which a node has standby copies, such as a former leader may have left; none if it does not answer.
+async fn places_on(shared: &Shared, node: NodeId) -> Option<(NodeId, Vec<Place>)> {
+    let list = async {
+        let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+        client.list_own_snapshots(v1::ListOwnSnapshotsRequest::default()).await
+    };
+    let snapshots = timeout(PATIENCE, Box::pin(list)).await.ok()?.ok()?.into_inner().snapshots;
+    let view = shared.state.view();
+    // A cluster that was restored from a backup may lack the volume, whose data must stay then.
+    let own = snapshots.into_iter().filter(|snapshot| view.volume_by_name(&snapshot.volume).is_some());
+    Some((node, own.map(|snapshot| (snapshot.volume, node)).collect()))
+}
+
+/// Returns the places on those of the nodes that answer.
+async fn places_on_all(shared: &Shared, nodes: Vec<NodeId>) -> Vec<(NodeId, Vec<Place>)> {
+    let mut lists = Vec::new();
+    for node in nodes {
+        lists.push(places_on(shared, node));
     }
-    places
+    let found: Vec<_> = stream::iter(lists).buffer_unordered(AT_ONCE).collect().await;
+    found.into_iter().flatten().collect()
+}
+
+/// Returns the nodes on which a former leader may have left snapshots.
+fn inherited_nodes(view: &View) -> BTreeSet<NodeId> {
+    match view.volumes().next() {
+        Some(_) => view.nodes().map(|node| node.id).collect(),
+        None => BTreeSet::new(),
+    }
 }
 
 /// Removes the snapshots of nodes that are neither holder nor standby node any more; those of lost nodes when they are back.
 pub(super) async fn run(shared: &Shared) {
-    let mut known = inherited_places(&shared.state.view());
-    let (mut used, mut not_before) = (BTreeSet::new(), Instant::now());
+    let mut unlisted = inherited_nodes(&shared.state.view());
+    let (mut known, mut used) = (BTreeSet::<Place>::new(), BTreeSet::new());
+    let mut not_before = Instant::now() + AGAIN;
     loop {
         let (view, mut notifications) = shared.state.watch();
         let former = std::mem::replace(&mut used, used_places(&view));
@@ -63,14 +84,21 @@ pub(super) async fn run(shared: &Shared) {
         known.retain(|(_, node)| view.node(node).is_some());
         let due: Vec<Place> =
             known.difference(&used).filter(|(_, node)| is_usable(&view, node)).cloned().collect();
+        let nodes: Vec<NodeId> = unlisted.iter().copied().filter(|node| is_usable(&view, node)).collect();
         drop(view);
-        let (count, is_idle) = (due.len(), due.is_empty());
+        let count = due.len() + nodes.len();
+        let is_idle = count == 0;
         if !is_idle && Instant::now() >= not_before {
             let done = remove_on_all(shared, due).await;
-            if done.len() < count {
+            let listed = Box::pin(places_on_all(shared, nodes)).await;
+            if done.len() + listed.len() < count {
                 not_before = Instant::now() + AGAIN;
             }
             known.retain(|place| !done.contains(place));
+            for (node, places) in listed {
+                unlisted.remove(&node);
+                known.extend(places);
+            }
         }
         sleep(LOOK_EVERY).await;
         if is_idle {

@@ -21,7 +21,7 @@ pub trait SnapshotService: Send + Sync {
         take: TakeSnapshots,
         steps: BoxStream<'static, ()>,
     ) -> BoxStream<'static, Result<TakeEvent, ExecError>>;
-    /// Lists the snapshots of a volume, the newest first.
+    /// Lists the snapshots of a volume, the newest first. With an empty name: the standby copies of all volumes, in any order.
     fn list_of(&self, volume: String) -> BoxFuture<'_, Result<Vec<VolumeSnapshot>, ExecError>>;
     /// Returns the number of bytes that a volume does not share with a snapshot; `None` if there is no such snapshot.
     fn changed_bytes(&self, volume: String, id: SnapshotId) -> BoxFuture<'_, Result<Option<u64>, ExecError>>;

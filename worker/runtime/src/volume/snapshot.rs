@@ -148,6 +148,16 @@ impl Volumes {
         list().map_err(|source| disk("list the snapshots of", name, source))
     }
 
+    /// Returns the standby copies of all volumes.
+    pub(crate) fn standby_snapshots(&self) -> io::Result<Vec<VolumeSnapshot>> {
+        let mut all = Vec::new();
+        for dir in self.all_snapshot_dirs()? {
+            all.extend(read_record(&dir)?.map(|(about, _)| about));
+        }
+        all.retain(|about| about.kind == SnapshotKind::Standby);
+        Ok(all)
+    }
+
     /// Returns the snapshots of all volumes that are not being read.
     pub(crate) fn unpinned_snapshots(&self) -> io::Result<Vec<VolumeSnapshot>> {
         let mut all = Vec::new();

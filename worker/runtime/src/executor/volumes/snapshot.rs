@@ -265,7 +265,12 @@ impl SnapshotService for NodeVolumes {
 
     fn list_of(&self, volume: String) -> BoxFuture<'_, Result<Vec<VolumeSnapshot>, ExecError>> {
         let store = self.store.clone();
-        Box::pin(blocking(move || store.snapshots(&volume).map_err(temporary)))
+        Box::pin(blocking(move || match volume.is_empty() {
+            true => store
+                .standby_snapshots()
+                .map_err(|e| ExecError::Temporary(format!("list the standby copies: {e}"))),
+            false => store.snapshots(&volume).map_err(temporary),
+        }))
     }
 
     fn changed_bytes(&self, volume: String, id: SnapshotId) -> BoxFuture<'_, Result<Option<u64>, ExecError>> {

@@ -261,6 +261,11 @@ fn snapshots_go_with_their_last_pin_and_their_volume() {
     store("copy", 9);
     drop(take(&volumes, "kept", SnapshotKind::Deploy, 2));
     assert_eq!(ids(&volumes, "db"), ["kept", "copy"]);
+    let copies = volumes.standby_snapshots().unwrap();
+    assert_eq!(
+        copies.iter().map(|one| (one.volume.as_str(), one.id.as_str())).collect::<Vec<_>>(),
+        [("db", "copy")]
+    );
     volumes.remove("db").unwrap();
     volumes.remove_snapshots("db", 8).unwrap();
     assert_eq!(ids(&volumes, "db"), ["copy"], "the managers rely on it");
