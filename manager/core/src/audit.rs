@@ -16,6 +16,7 @@ use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::volume::{Purpose, Volume};
 
 use crate::control::history::{is_same, requested};
+use crate::control::stack_data::failed;
 use crate::store::{Event, Object, View};
 use field::Fields;
 
@@ -135,7 +136,9 @@ fn with_same_spec(record: Record, old: &Service, new: &Service, is_by_user: bool
 
 /// Returns the action that begins to replace the data of a volume on a node, and the name of that node.
 fn begun(before: Option<&Object>, new: &Volume, view: &View) -> Option<(&'static str, String)> {
-    let was_moving = matches!(before, Some(Object::Volume(old)) if old.moving.is_some());
+    let begins_again = |old: &Volume| failed::snapshot(old).is_some() && old.moving != new.moving;
+    let was_moving =
+        matches!(before, Some(Object::Volume(old)) if old.moving.is_some() && !begins_again(old));
     let moving = new.moving.filter(|_| !was_moving)?;
     match moving.purpose {
         Purpose::Move => Some(("move", view.node_name(&moving.to))),

@@ -309,7 +309,7 @@ async fn restore(
     let mut volume = message(shared, target);
     match restored {
         Ok(answer) => volume.replaced_snapshot_id = answer.replaced.map(|one| one.id).unwrap_or_default(),
-        Err(why) => volume.error = format!("{why}; try `swarmctl volume restore --id {id} {name}`"),
+        Err(why) => volume.error = why,
     }
     volume
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_manager_core::control::resolve;
+use swarm_manager_core::control::stack_data::failed;
 use swarm_manager_core::control::volume_snapshot::{Located, check_node, chosen, holders, sources};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
@@ -223,7 +224,10 @@ pub(crate) async fn remove(
     shared.barrier().await?;
     let volume = resolve::volume(&shared.state.view(), &request.reference).map_err(|e| denied(&e))?.clone();
     let (name, id) = (&volume.spec.annotations.name, &request.snapshot_id);
-    if volume.moving.is_some_and(|moving| moving.purpose == Purpose::Restore) {
+    // A rollback may have failed for lack of room.
+    if volume.moving.is_some_and(|moving| moving.purpose == Purpose::Restore)
+        && failed::snapshot(&volume).is_none()
+    {
         return Err(Status::failed_precondition(format!(
             "volume {name} is being restored: wait until that is done"
         )));

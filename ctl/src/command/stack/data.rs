@@ -6,6 +6,7 @@ use swarm_proto::v1::{
     AppliedChange, ClusterChange, RollBackStackDataRequest, RolledBackVolume, cluster_change::Change,
 };
 use swarm_types::time::Timestamp;
+use swarm_types::volume::Volume;
 
 use crate::client::Client;
 use crate::command::network::confirm::confirmed;
@@ -19,11 +20,16 @@ pub(super) fn request(stack: &str, revision: u64, changes: &[Change]) -> RollBac
     RollBackStackDataRequest { stack: stack.to_owned(), revision, changes, dry_run: false }
 }
 
+/// Returns the number of the deploy whose rollback has not ended. Its services are rolled back already.
+pub(super) fn unfinished(stack: &str, volumes: &[Volume]) -> Option<u64> {
+    let mut snapshots = volumes.iter().filter_map(|volume| volume.deploy_snapshot.as_deref());
+    snapshots.find(|one| one.stack == stack && one.restoring.is_some()).map(|one| one.revision)
+}
+
 /// Prints how much was written since the snapshots, and the warnings. Fails if the rollback would be refused.
 pub(super) async fn preview(client: &Client, request: &RollBackStackDataRequest) -> Outcome {
     let request = RollBackStackDataRequest { dry_run: true, ..request.clone() };
     let answer = client.control().roll_back_stack_data(request).await?.into_inner();
-    check(&answer.volumes)?;
     answer.volumes.iter().for_each(|volume| output::note(&written(volume)));
     output::warnings(&answer.applied.unwrap_or_default().warnings);
     Ok(())
@@ -46,12 +52,13 @@ pub(super) fn confirm(stack: &str) -> Outcome {
     }
 }
 
-/// Applies the changes and restores the volumes. Fails if one keeps its data.
+/// Applies the changes and restores the volumes. Fails if one may not be restored.
 pub(super) async fn roll_back(
     client: &Client,
     request: RollBackStackDataRequest,
     quiet: bool,
 ) -> Outcome<Vec<AppliedChange>> {
+    let stack = request.stack.clone();
     let answer = client.control().roll_back_stack_data(request).await?.into_inner();
     for volume in answer.volumes.iter().filter(|volume| !quiet && volume.error.is_empty()) {
         output::line(&format!("Restored volume {}", volume.volume));
@@ -59,8 +66,7 @@ pub(super) async fn roll_back(
             output::note(&in_snapshot(&volume.volume, &volume.node, &volume.replaced_snapshot_id));
         }
     }
-    check(&answer.volumes)
-        .map_err(|failure| Failure::Refused(format!("the services are rolled back, but {failure}")))?;
+    check(&stack, &answer.volumes)?;
     Ok(answer.applied.unwrap_or_default().changes)
 }
 
@@ -69,12 +75,23 @@ fn written(volume: &RolledBackVolume) -> String {
     format!("{}: {size} written on {} since the snapshot of {taken}", volume.volume, volume.node)
 }
 
-/// Fails if a volume keeps its data.
-fn check(volumes: &[RolledBackVolume]) -> Outcome {
+/// Fails if a volume may not be restored.
+fn check(stack: &str, volumes: &[RolledBackVolume]) -> Outcome {
     let failed = volumes.iter().filter(|volume| !volume.error.is_empty());
-    let lines: Vec<String> =
-        failed.map(|volume| format!("volume {} keeps its data: {}", volume.volume, volume.error)).collect();
-    if lines.is_empty() { Ok(()) } else { Err(Failure::Refused(lines.join("\n"))) }
+    let reasons: Vec<String> =
+        failed.map(|volume| format!("volume {}: {}", volume.volume, volume.error)).collect();
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    let command =
+        |one: &RolledBackVolume| format!("  swarmctl volume use --node {} {}", one.node, one.volume);
+    let commands: Vec<String> = volumes.iter().map(command).collect();
+    Err(Failure::Refused(format!(
+        "the services are rolled back, but not all data: {}\n\
+         The tasks with these volumes stay stopped. Repeat `swarmctl stack rollback --data {stack}`, or take the data as it is:\n{}",
+        reasons.join("; "),
+        commands.join("\n")
+    )))
 }
 
 #[cfg(test)]
@@ -82,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_that_keeps_its_data_fails_the_command() {
+    fn a_volume_that_is_not_restored_fails_the_command() {
         let restored = RolledBackVolume {
             volume: "db".into(),
             node: "w1".into(),
@@ -96,11 +113,14 @@ mod tests {
         );
         let kept =
             RolledBackVolume { volume: "files".into(), error: "w2 is down".into(), ..restored.clone() };
-        assert!(check(std::slice::from_ref(&restored)).is_ok());
-        let failure = check(&[restored, kept]).unwrap_err();
-        assert_eq!(
-            (failure.to_string().as_str(), failure.exit_code()),
-            ("volume files keeps its data: w2 is down", 1)
-        );
+        assert!(check("shop", std::slice::from_ref(&restored)).is_ok());
+        let failure = check("shop", &[restored, kept]).unwrap_err();
+        assert_eq!(failure.exit_code(), 1);
+        let text = failure.to_string();
+        for part in
+            ["volume files: w2 is down", "rollback --data shop`", "use --node w1 db\n", "use --node w1 files"]
+        {
+            assert!(text.contains(part), "{text}");
+        }
     }
 }

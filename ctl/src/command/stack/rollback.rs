@@ -44,12 +44,13 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let cluster = cluster::read(client).await?;
     let services: Vec<_> = cluster.services_of(&args.stack).collect();
-    let restored = record::to_restore(&args.stack, &cluster);
-    if services.is_empty() && restored.is_none() {
+    let unfinished = data::unfinished(&args.stack, &cluster.volumes).filter(|_| args.data);
+    let restored = record::to_restore(&args.stack, &cluster).filter(|_| unfinished.is_none());
+    if services.is_empty() && restored.is_none() && unfinished.is_none() {
         return Err(nothing_found(&args.stack));
     }
     let removed = restored.as_ref().map(|(revision, _)| *revision);
-    let way = match args.data && is_undone(&services, removed) {
+    let way = match unfinished.is_some() || (args.data && is_undone(&services, removed)) {
         // An earlier rollback, perhaps by the managers, has left the data as the release made it.
         true => Vec::new(),
         false => way_back(&args.stack, &services, removed).map_err(Failure::Refused)?,
@@ -71,7 +72,9 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let returned = changes.len();
     let note = (!restored.is_empty()).then(|| record::restored(&args.stack));
     let changes = changes.chain(restored.iter().cloned()).chain(note).collect();
-    let Some(applied) = apply(args, last, changes, client).await? else { return Ok(()) };
+    let Some(applied) = apply(args, unfinished.unwrap_or(last), changes, client).await? else {
+        return Ok(());
+    };
     let mut followed = if args.data { restarted(&services, &way) } else { Vec::new() };
     for (change, applied) in restored.into_iter().zip(applied.into_iter().skip(returned)) {
         let Change::CreateService(CreateServiceRequest { spec: Some(spec) }) = change else { continue };

@@ -20,6 +20,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeCopy};
 
 use super::rule::Add;
+use crate::control::stack_data::failed;
 use crate::store::View;
 
 /// Time for which a service waits before that is an alert: a node may be starting again.
@@ -40,7 +41,9 @@ fn awaited(view: &View, task: &Task) -> Option<Arc<Volume>> {
     followed.find(|volume| {
         let home = volume.newest().filter(|_| !volume.spec.is_shared());
         let takes_tasks = |node: &NodeId| view.node(node).is_some_and(|node| node.takes_tasks());
-        home.is_some_and(|(node, _)| volume.moving.is_some() || !takes_tasks(&node))
+        // After a failed rollback the wait has no end, so the service is reported as any other that lacks tasks.
+        failed::snapshot(volume).is_none()
+            && home.is_some_and(|(node, _)| volume.moving.is_some() || !takes_tasks(&node))
     })
 }
 

@@ -5,6 +5,7 @@
 //! Never:   stops a deploy because a volume has no snapshot.
 //! Start:   [`deploys`], [`record`].
 
+pub mod failed;
 pub mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -138,6 +139,9 @@ pub fn record(
         let new = taken.get(name);
         if new.is_none() && !is_over {
             continue;
+        }
+        if let Some(advice) = failed::advice(draft, &volume) {
+            return Err(Denied::Precondition(advice));
         }
         if rollback::target(&volume).is_some() {
             return Err(Denied::Precondition(format!(

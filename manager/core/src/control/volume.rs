@@ -24,6 +24,7 @@ use swarm_types::valid;
 use swarm_types::volume::{LOCAL, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
 use swarm_types::volume_backup::VolumeBackups;
 
+use super::stack_data::failed;
 use super::standby::{self, Settings, failover};
 use super::volume_backup;
 use super::volume_left::drop_lost;
@@ -170,7 +171,17 @@ pub enum Choice {
 /// Fails if there is no such volume, it is on shared storage or being moved, the node has no copy, or a task runs with
 /// the volume.
 pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), Denied> {
+    let was_stopped = failed::release(draft, id);
     let mut volume = on_nodes(draft, id)?;
+    let is_lost = |node: NodeId| draft.node(&node).is_some_and(|node| node.status.state != NodeState::Ready);
+    // The standby copy stays, so that a failover can follow.
+    if was_stopped
+        && let Choice::Of(node) = choice
+        && is_lost(node)
+        && volume.newest().is_some_and(|(newest, _)| newest == node)
+    {
+        return Ok(());
+    }
     let name = volume.spec.annotations.name.clone();
     if let Choice::Of(node) = choice
         && draft.node(&node).is_none()
@@ -284,6 +295,9 @@ pub(super) fn on_nodes(draft: &Draft, id: &VolumeId) -> Result<Volume, Denied> {
         return Err(Denied::Precondition(format!(
             "volume {name} is on a file server: every node has the same data"
         )));
+    }
+    if let Some(advice) = failed::advice(draft, &volume) {
+        return Err(Denied::Precondition(advice));
     }
     match volume.moving {
         Some(VolumeMove { purpose: purpose @ (Purpose::Restore | Purpose::Save), .. }) => {

@@ -292,7 +292,10 @@ pub fn begin_restore(
         Some(_) if must_be_new => {
             return Err(Denied::AlreadyExists { kind: "volume", name: name.to_owned() });
         }
-        Some(id) => own(draft, &id)?,
+        Some(id) => {
+            super::stack_data::failed::release(draft, &id);
+            own(draft, &id)?
+        }
         None => Volume {
             id: id_of(name),
             spec: VolumeSpec {

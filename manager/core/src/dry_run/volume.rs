@@ -9,6 +9,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeMove};
 
 use super::{Action, Step};
+use crate::control::stack_data::failed;
 use crate::control::volume_backup::{self, Restore};
 use crate::control::volume_move::{self, Action as Next};
 use crate::store::{Draft, View};
@@ -18,7 +19,7 @@ pub(super) fn advance(draft: &mut Draft) -> Vec<Step> {
     let view = draft.base().clone();
     let mut steps = Vec::new();
     for volume in view.volumes() {
-        let Some(moving) = volume.moving else { continue };
+        let Some(moving) = volume.moving.filter(|_| failed::snapshot(volume).is_none()) else { continue };
         let name = &volume.spec.annotations.name;
         let result = match moving.purpose {
             Purpose::Move => advance_move(draft, volume, &moving),

@@ -14,6 +14,7 @@ use swarm_types::volume::{Purpose, Volume};
 
 use super::needs::Needs;
 use super::volume::{Home, home};
+use crate::control::stack_data::failed;
 use crate::store::View;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -27,6 +28,9 @@ pub(super) fn of(view: &View, needs: &Needs) -> Option<String> {
 /// Returns the location of a volume's data, and the commands that let tasks start; none if they can start anywhere.
 pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
     let name = &volume.spec.annotations.name;
+    if let Some(advice) = failed::advice(view, volume) {
+        return Some(advice);
+    }
     if let Some(moving) = volume.moving {
         if moving.purpose != Purpose::Move {
             return Some(format!("volume {name} is being {}", moving.purpose.as_str()));

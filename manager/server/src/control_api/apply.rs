@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, apply};
 use swarm_manager_core::control::label_domain::middleware::closing;
-use swarm_manager_core::control::stack_data::rollback;
+use swarm_manager_core::control::stack_data::{failed, rollback};
 use swarm_manager_core::control::{admission, network};
 use swarm_manager_core::store::View;
 use swarm_proto::convert::data_kind;
@@ -41,7 +41,9 @@ pub(super) async fn roll_back_with_data(
 ) -> Result<v1::RollBackStackDataResponse, Status> {
     shared.barrier().await?;
     let v1::RollBackStackDataRequest { stack, revision, changes, dry_run } = request;
-    let (commands, replaced) = (commands(shared, changes)?, SnapshotId::new(shared.new_id()));
+    let commands = commands(shared, changes)?;
+    let replaced =
+        failed::replaced(&shared.state.view(), &stack).unwrap_or_else(|| SnapshotId::new(shared.new_id()));
     let request = rollback::Request { stack, revision, commands: commands.clone(), replaced };
     let checked = Box::pin(stack_data::check(shared, &request, dry_run)).await?;
     let ((applied, warnings), volumes) =

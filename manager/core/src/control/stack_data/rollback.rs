@@ -19,7 +19,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::{Purpose, Volume};
 use swarm_types::volume_snapshot::{DeploySnapshot, LEVEL};
 
-use super::{is_in, services_of, volumes_of};
+use super::{failed, is_in, services_of, volumes_of};
 use crate::context::Context;
 use crate::control::apply::{Applied, Command, apply};
 use crate::control::volume_backup::{self, Restore};
@@ -75,6 +75,7 @@ pub fn begin(
     ctx: &mut Context<'_>,
 ) -> Result<(Vec<Applied>, Vec<String>), Denied> {
     all_managers_know(draft, LEVEL)?;
+    failed::reset(draft, &request.stack);
     let snapshots = snapshots(draft, request)?;
     let applied = apply(draft, &request.commands, ctx)?;
     let warnings = warnings(draft, &request.stack, &snapshots);
@@ -177,9 +178,10 @@ fn skip_on_rollback(draft: &mut Draft, stack: &str, taken_at: Timestamp) {
     }
 }
 
-/// Returns the part of a volume in a rollback; none if it is not being rolled back.
+/// Returns the part of a volume in a rollback; none if it is not being rolled back, or that has failed.
 pub(super) fn target(volume: &Volume) -> Option<Target> {
-    let snapshot = volume.deploy_snapshot.as_deref().filter(|snapshot| snapshot.restoring.is_some())?;
+    let snapshot =
+        volume.deploy_snapshot.as_deref().filter(|one| one.restoring.is_some() && one.error.is_empty())?;
     let moving = volume.moving.filter(|moving| moving.purpose == Purpose::Restore)?;
     let restore = Restore { id: volume.id, moving, is_new: false, generation: volume.generation };
     Some(Target { name: volume.spec.annotations.name.clone(), snapshot: snapshot.clone(), restore })
@@ -210,7 +212,7 @@ pub fn has_stopped(view: &View, rollback: &Rollback, stopping: &[TaskId]) -> boo
         && rollback.targets.iter().all(|one| volume_backup::running_users(view, &one.name).is_empty())
 }
 
-/// Lets the tasks of all volumes start. `errors`: the volumes that were not restored, each with the reason.
+/// Lets the tasks of all volumes start, or of none. `errors`: the volumes that may not be restored, each with the reason.
 ///
 /// # Errors
 /// As [`volume_backup::restored`].
@@ -223,17 +225,16 @@ pub fn finish(
         if draft.volume(&one.restore.id).and_then(|volume| target(volume)).as_ref() != Some(one) {
             continue;
         }
-        let error = errors.get(&one.name);
-        match error {
-            None => volume_backup::restored(draft, &one.restore)?,
-            Some(_) => volume_backup::not_restored(draft, &one.restore),
-        }
-        let failed = |why: &String| {
-            let error = format!("its rollback has failed: {why}");
-            Box::new(DeploySnapshot { error, restoring: None, ..one.snapshot.clone() })
-        };
+        let deploy_snapshot =
+            if let Some((name, why)) = errors.get_key_value(&one.name).or(errors.first_key_value()) {
+                let error = format!("the rollback has failed for volume {name}: {why}");
+                Some(Box::new(DeploySnapshot { error, ..one.snapshot.clone() }))
+            } else {
+                volume_backup::restored(draft, &one.restore)?;
+                None
+            };
         let Some(volume) = draft.volume(&one.restore.id).cloned() else { continue };
-        draft.put_volume(Volume { deploy_snapshot: error.map(failed), ..Volume::clone(&volume) });
+        draft.put_volume(Volume { deploy_snapshot, ..Volume::clone(&volume) });
     }
     Ok(())
 }

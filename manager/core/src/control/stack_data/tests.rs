@@ -14,6 +14,7 @@ use super::rollback::{Request, begin, finish, has_stopped, open, stopping};
 use super::*;
 use crate::context::Context;
 use crate::control::apply::{Command, NamedNetworks, apply};
+use crate::control::volume::{Choice, use_copy};
 use crate::control::{volume_move, volume_snapshot};
 use crate::testbed::{Loops, Testbed};
 
@@ -167,17 +168,48 @@ fn a_rollback_ends_under_any_leader_and_runs_no_on_rollback() {
     }
 }
 
-#[test]
-fn a_volume_that_is_not_restored_gets_its_tasks_back_and_the_reason() {
+/// Returns a cluster whose rollback has restored `data`, and has failed for a second volume.
+fn after_a_failure() -> Testbed {
     let mut world = world();
     release(&mut world, spec("web", "web:2", 2));
     roll_back(&mut world, 2).unwrap();
     world.settle(MINUTE);
-    let (begun, errors) = (open(&world.view()), BTreeMap::from([("data".to_owned(), "no room".to_owned())]));
+    let (begun, errors) = (open(&world.view()), BTreeMap::from([("files".to_owned(), "no room".to_owned())]));
     world.change(|draft| finish(draft, &begun[0], &errors).unwrap());
+    let now = world.now;
+    world.change(|draft| assert!(volume_move::resume(draft, now).is_empty()));
+    world.settle(MINUTE);
+    assert_eq!(world.running(&stored(&world, "db").id, "db:1"), 0);
+    assert!(open(&world.view()).is_empty(), "a new leader does not repeat it");
+    let advice = failed::advice(&world.view(), &data(&world)).unwrap();
+    assert!(advice.contains("volume files: no room") && advice.contains("--data shop`"), "{advice}");
+    world
+}
+
+#[test]
+fn after_a_failure_the_tasks_wait_for_the_next_attempt() {
+    let mut world = after_a_failure();
+    let replaced = failed::replaced(&world.view(), "shop").unwrap();
+    assert_eq!(replaced.as_str(), "r");
+    let request = Request { stack: "shop".into(), revision: 2, commands: Vec::new(), replaced };
+    let (mut draft, mut ids) = (Draft::new(world.view(), world.now), IdSource::new(Seed(10)));
+    begin(&mut draft, &request, &mut Context { now: world.now, ids: &mut ids }).unwrap();
+    world.commit(&draft.into_transaction());
+    let begun = open(&world.view());
+    world.change(|draft| finish(draft, &begun[0], &BTreeMap::new()).unwrap());
     world.settle(MINUTE);
     assert_eq!(world.running(&stored(&world, "db").id, "db:1"), 1);
-    assert_eq!(data(&world).deploy_snapshot.as_ref().unwrap().error, "its rollback has failed: no room");
+    assert_eq!(data(&world).deploy_snapshot, None);
+}
+
+#[test]
+fn after_a_failure_a_user_can_take_the_data_as_it_is() {
+    let mut world = after_a_failure();
+    let (id, node) = (data(&world).id, data(&world).newest().unwrap().0);
+    world.change(|draft| use_copy(draft, &id, Choice::Of(node)).unwrap());
+    world.settle(MINUTE);
+    assert_eq!(world.running(&stored(&world, "db").id, "db:1"), 1);
+    assert_eq!(failed::replaced(&world.view(), "shop"), None);
 }
 
 #[test]

@@ -1,0 +1,59 @@
+//! A rollback that has failed: the tasks of all its volumes stay stopped, as some of these may be restored and others not.
+//!
+//! Reads:   Volume: `moving`, `deploy_snapshot`.
+//! Writes:  the same, when a user has decided.
+//! Never:   lets tasks start by itself.
+//! Start:   [`advice`], [`release`].
+
+use std::sync::Arc;
+
+use swarm_types::id::{SnapshotId, VolumeId};
+use swarm_types::volume::Volume;
+use swarm_types::volume_snapshot::DeploySnapshot;
+
+use crate::store::{Draft, View};
+
+/// Returns the snapshot of the failed rollback that keeps the tasks of a volume stopped.
+pub fn snapshot(volume: &Volume) -> Option<&DeploySnapshot> {
+    volume.deploy_snapshot.as_deref().filter(|one| one.restoring.is_some() && !one.error.is_empty())
+}
+
+/// Returns the id that the failed rollback of a stack has given to the replaced data. The next attempt uses it again: a
+/// volume that is restored already has that data under this id.
+pub fn replaced(view: &View, stack: &str) -> Option<SnapshotId> {
+    view.volumes().find_map(|volume| snapshot(volume).filter(|one| one.stack == stack)?.restoring)
+}
+
+/// Returns the reason why the tasks of a volume stay stopped, and the commands that let them start.
+pub fn advice(view: &View, volume: &Volume) -> Option<String> {
+    let DeploySnapshot { stack, node, error, .. } = snapshot(volume)?;
+    let (name, node) = (&volume.spec.annotations.name, view.node_name(node));
+    Some(format!(
+        "the tasks of volume {name} stay stopped, because {error}. Repeat `swarmctl stack rollback --data {stack}`, or take \
+         the data as it is with `swarmctl volume use --node {node} {name}`"
+    ))
+}
+
+/// Lets the tasks of a volume start. Returns false if no failed rollback has stopped them.
+pub fn release(draft: &mut Draft, id: &VolumeId) -> bool {
+    let Some(volume) = draft.volume(id).filter(|volume| snapshot(volume).is_some()).cloned() else {
+        return false;
+    };
+    let mut volume = Arc::unwrap_or_clone(volume);
+    volume.moving = None;
+    if let Some(one) = &mut volume.deploy_snapshot {
+        one.restoring = None;
+    }
+    draft.put_volume(volume);
+    true
+}
+
+/// Returns the volumes of a stack to their state before its failed rollback, so that this can begin again.
+pub(super) fn reset(draft: &mut Draft, stack: &str) {
+    let volumes: Vec<Arc<Volume>> = draft.volumes().cloned().collect();
+    for volume in volumes {
+        let Some(one) = snapshot(&volume).filter(|one| one.stack == stack) else { continue };
+        let one = Box::new(DeploySnapshot { error: String::new(), restoring: None, ..one.clone() });
+        draft.put_volume(Volume { moving: None, deploy_snapshot: Some(one), ..Volume::clone(&volume) });
+    }
+}
