@@ -19,7 +19,7 @@ use swarm_proto::v1;
 use swarm_types::id::{IdSource, NodeId, SnapshotId};
 use swarm_types::volume_snapshot::{DeploySnapshot, SnapshotKind};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::shared::Shared;
@@ -28,6 +28,8 @@ use crate::user_rights::check_changes;
 use crate::volume_move::AGAIN;
 use crate::volume_snapshot::{discard, list_on, on_node, restore_on, take};
 
+/// Time for which a deploy that has requested no snapshots waits for a node that hangs.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// Time for tasks to stop.
 const STOPS_WITHIN: Duration = Duration::from_secs(300);
 /// Time between two checks of whether they have.
@@ -57,7 +59,9 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<Outc
     for one in deploys(shared, commands)? {
         if !may_record(shared, &one)? {
             let stack = &one.stack;
-            warnings.push(format!("stack {stack} gets no snapshots: it has a volume beyond your rights"));
+            if stack_data::is_requested(&shared.state.view(), &one) {
+                warnings.push(format!("stack {stack} gets no snapshots: it has a volume beyond your rights"));
+            }
             continue;
         }
         let taken = Box::pin(take_before(shared, &one)).await;
@@ -89,12 +93,7 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<Outc
 }
 
 fn deploys(shared: &Shared, commands: &[Command]) -> Result<Vec<Deploy>, Status> {
-    if shared
-        .state
-        .view()
-        .volumes()
-        .all(|volume| volume.copies.is_empty() && volume.deploy_snapshot.is_none())
-    {
+    if !stack_data::may_concern_data(&shared.state.view(), commands) {
         return Ok(Vec::new());
     }
     try_out(shared, |draft, context| {
@@ -126,6 +125,14 @@ async fn take_before(shared: &Shared, deploy: &Deploy) -> Snapshots {
             }
         }
     }
+    let is_requested = stack_data::is_requested(&shared.state.view(), deploy);
+    if !is_requested {
+        let calls: Vec<_> = by_node.iter().map(|(node, names)| probe(shared, *node, names)).collect();
+        let answers = join_all(calls).await;
+        for (node, why) in answers.into_iter().flatten() {
+            errors.extend(by_node.remove(&node).into_iter().flatten().map(|name| (name, why.clone())));
+        }
+    }
     let taken = take(shared, &by_node, SnapshotKind::Deploy, Duration::ZERO).await;
     errors.extend(taken.refused);
     let mut snapshots = Snapshots::new();
@@ -143,6 +150,13 @@ async fn take_before(shared: &Shared, deploy: &Deploy) -> Snapshots {
         snapshots.insert(name, snapshot);
     }
     snapshots
+}
+
+/// Returns the node and the reason if it does not answer at once.
+async fn probe(shared: &Shared, node: NodeId, volumes: &[String]) -> Option<(NodeId, String)> {
+    let call = Box::pin(list_on(shared, node, volumes.first()?, None));
+    let late = |_| Err(on_node(shared, node, &Status::deadline_exceeded("it did not answer at once")));
+    timeout(ANSWERS_WITHIN, call).await.unwrap_or_else(late).err().map(|why| (node, why))
 }
 
 fn begin(draft: &mut Draft, request: &Request, context: &mut Context<'_>) -> Result<Outcome, Denied> {

@@ -15,12 +15,13 @@ use swarm_types::container::Follow;
 use swarm_types::id::VolumeId;
 use swarm_types::meta::{Labels, REVISION_LABEL, STACK_LABEL};
 use swarm_types::pre_deploy::RunState;
-use swarm_types::service::Service;
+use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task_volume::mounts_of;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::{DeploySnapshot, LEVEL};
 
-use super::{Denied, all_managers_know};
+use super::apply::Command;
+use super::{Denied, all_managers_know, resolve};
 use crate::store::{Draft, Key, View};
 
 /// A deploy of a stack.
@@ -63,6 +64,9 @@ fn last_revision(view: &View, stack: &str) -> u64 {
 fn volumes_of(view: &View, stack: &str) -> Vec<Arc<Volume>> {
     let mut found: BTreeMap<VolumeId, Arc<Volume>> = BTreeMap::new();
     for service in services_of(view, stack) {
+        if service.spec.task.container.mounts.is_empty() {
+            continue;
+        }
         let mut spec = service.spec.clone();
         Arc::make_mut(&mut spec.task).container.mounts.retain(|mount| !mount.read_only);
         for volume in view.volumes() {
@@ -85,6 +89,38 @@ fn replaces_tasks(before: Option<&Arc<Service>>, after: Option<&Arc<Service>>) -
     let (Some(before), Some(after)) = (before, after) else { return true };
     before.newest_spec().task != after.newest_spec().task
         || (after.has_open_release() && !before.has_open_release())
+}
+
+/// False if [`deploys`] could lead to no snapshot or record for these commands, so that they need not be tried first.
+pub fn may_concern_data(view: &View, commands: &[Command]) -> bool {
+    let stack_of = |spec: &ServiceSpec| spec.annotations.labels.get(STACK_LABEL).cloned();
+    let mut stacks: BTreeSet<String> = BTreeSet::new();
+    for command in commands {
+        stacks.extend(match command {
+            Command::CreateService(named) | Command::UpdateService { spec: named, .. } => {
+                stack_of(&named.spec)
+            }
+            Command::RemoveService(name) => {
+                resolve::service(view, name).ok().and_then(|one| stack_of(&one.spec))
+            }
+            Command::CreateData(_, spec) => spec.annotations.labels.get(STACK_LABEL).cloned(),
+            Command::UpdateData { put_labels, .. } => put_labels.get(STACK_LABEL).cloned(),
+            Command::CreateNetwork(_)
+            | Command::CreateVolume(_)
+            | Command::RollBackService { .. }
+            | Command::RemoveData(..)
+            | Command::RemoveNetwork(_) => None,
+        });
+    }
+    let mut snapshots = view.volumes().filter_map(|volume| volume.deploy_snapshot.as_deref());
+    snapshots.any(|one| stacks.contains(&one.stack))
+        || stacks.iter().any(|stack| volumes_of(view, stack).iter().any(|volume| has_data(volume)))
+}
+
+/// True if a setting of a volume of the deploy, or of the cluster, requests snapshots. Otherwise the deploy takes those that
+/// it gets at once, and prints nothing about them.
+pub fn is_requested(view: &View, deploy: &Deploy) -> bool {
+    deploy.volumes.iter().any(|volume| super::volume_move::needs_reflinks(view, volume))
 }
 
 /// Returns the deploys in a draft: the stacks that get a higher number. A rollback is none. Returns none while a manager is
@@ -157,11 +193,11 @@ pub fn record(
     Ok(outdated)
 }
 
-/// Returns a warning for each volume without a snapshot. A stack that has none and has requested none gets no warning.
+/// Returns a warning for each volume without a snapshot. A stack that has requested none gets no warning.
 pub fn warnings(view: &View, deploy: &Deploy, taken: &BTreeMap<String, DeploySnapshot>) -> Vec<String> {
-    let has_any = taken.values().any(|snapshot| snapshot.error.is_empty());
-    let by_default = view.cluster().is_some_and(|cluster| cluster.spec.volume_pool == Some(true));
-    let expected = deploy.volumes.iter().filter(|volume| has_any || volume.spec.needs_reflinks(by_default));
+    if !is_requested(view, deploy) {
+        return Vec::new();
+    }
     let warning = |volume: &Arc<Volume>| {
         let (name, stack) = (&volume.spec.annotations.name, &deploy.stack);
         let why = &taken.get(name).filter(|snapshot| !snapshot.error.is_empty())?.error;
@@ -169,7 +205,7 @@ pub fn warnings(view: &View, deploy: &Deploy, taken: &BTreeMap<String, DeploySna
             "`stack rollback --data {stack}` cannot undo this deploy, because volume {name} has no snapshot: {why}"
         ))
     };
-    expected.filter_map(warning).collect()
+    deploy.volumes.iter().filter_map(warning).collect()
 }
 
 #[cfg(test)]

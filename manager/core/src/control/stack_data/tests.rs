@@ -133,6 +133,28 @@ fn only_a_deploy_that_replaces_tasks_takes_snapshots() {
 }
 
 #[test]
+fn stacks_without_data_or_settings_are_left_alone() {
+    let world = world();
+    let mut other = spec("web", "web:2", 2);
+    assert!(may_concern_data(&world.view(), &[put(&world, other.clone())]));
+    assert!(may_concern_data(&world.view(), &[Command::RemoveService("web".into())]));
+    other.annotations.name = "blog".into();
+    other.annotations.labels.insert(STACK_LABEL.into(), "blog".into());
+    assert!(!may_concern_data(&world.view(), &[put(&world, other)]));
+
+    let refused = DeploySnapshot { error: "no reflinks".into(), ..DeploySnapshot::default() };
+    let taken =
+        BTreeMap::from([("data".to_owned(), refused), ("files".to_owned(), DeploySnapshot::default())]);
+    for snapshots in [false, true] {
+        let mut volume = Volume::clone(&data(&world));
+        volume.spec.snapshots = snapshots;
+        let volumes = vec![Arc::new(volume)];
+        let one = Deploy { stack: "shop".into(), revision: 2, volumes, follows_failure: false };
+        assert_eq!(warnings(&world.view(), &one, &taken).len(), usize::from(snapshots));
+    }
+}
+
+#[test]
 fn the_snapshot_from_before_a_failed_step_outlasts_the_next_attempt() {
     let mut world = world();
     release(&mut world, with_step(spec("web", "web:2", 2)));
