@@ -3,6 +3,7 @@
 use base64::Engine;
 use serde_json::{Map, Value, json};
 use swarm_types::data::{DataKind, DataObject};
+use swarm_types::id::NodeId;
 use swarm_types::node::Node;
 use swarm_types::volume::{LOCAL, Volume};
 
@@ -31,7 +32,7 @@ pub fn volume(volume: &Volume, nodes: &[Node]) -> Value {
     let spec = &volume.spec;
     let driver = if spec.driver.is_empty() { LOCAL } else { &spec.driver };
     let here = nodes.iter().filter(|node| volume.nodes.contains(&node.id));
-    json!({
+    let mut out = json!({
         "CreatedAt": volume.meta.created_at.to_string(),
         "Driver": driver,
         "Labels": labels(&spec.annotations.labels),
@@ -40,5 +41,72 @@ pub fn volume(volume: &Volume, nodes: &[Node]) -> Value {
         "Options": labels(&spec.options),
         "Scope": "local",
         "Nodes": here.map(Node::display_name).collect::<Vec<_>>(),
-    })
+    });
+    add_snapshots(&mut out, volume, nodes);
+    out
+}
+
+/// Adds the settings and states of snapshots and the standby copy, as far as the volume has them.
+fn add_snapshots(out: &mut Value, volume: &Volume, nodes: &[Node]) {
+    let name = |id: NodeId| {
+        let node = nodes.iter().find(|node| node.id == id);
+        node.map_or_else(|| id.to_string(), |node| node.display_name().to_owned())
+    };
+    if volume.spec.snapshots {
+        out["Snapshots"] = json!(true);
+    }
+    if volume.spec.standby > 0 {
+        let state = volume.standby.as_deref();
+        out["Standby"] = json!({
+            "Copies": volume.spec.standby,
+            "Node": state.map(|state| name(state.node)).unwrap_or_default(),
+            "TakenAt": state.and_then(|state| state.copy).map(|copy| copy.taken_at.to_string()),
+            "Error": state.map_or("", |state| state.error.as_str()),
+        });
+    }
+    let is_requested = volume.spec.needs_reflinks(false);
+    if let Some(one) = &volume.deploy_snapshot
+        && (is_requested || one.error.is_empty() || one.restoring.is_some())
+    {
+        out["DeploySnapshot"] = json!({
+            "ID": one.id.to_string(),
+            "Stack": one.stack,
+            "Node": name(one.node),
+            "TakenAt": one.taken_at.to_string(),
+            "Error": one.error,
+        });
+    }
+    let failovers = volume.failovers.iter().map(|(from, one)| {
+        json!({
+            "From": name(*from),
+            "To": name(one.to),
+            "At": one.at.to_string(),
+            "MissingSeconds": one.missing.as_secs_f64(),
+            "KeptAs": one.kept_as,
+        })
+    });
+    if !volume.failovers.is_empty() {
+        out["Failovers"] = failovers.collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::volume_snapshot::DeploySnapshot;
+
+    use super::*;
+
+    #[test]
+    fn only_a_volume_with_the_settings_has_their_keys() {
+        let mut one = Volume::default();
+        let plain = volume(&one, &[]);
+        let refused = DeploySnapshot { error: "no reflinks".into(), ..DeploySnapshot::default() };
+        one.deploy_snapshot = Some(Box::new(refused));
+        assert_eq!(volume(&one, &[]), plain);
+        (one.spec.snapshots, one.spec.standby) = (true, 1);
+        let out = volume(&one, &[]);
+        assert_eq!(out["Snapshots"], true);
+        assert_eq!(out["Standby"], json!({"Copies": 1, "Node": "", "TakenAt": null, "Error": ""}));
+        assert_eq!(out["DeploySnapshot"]["Error"], "no reflinks");
+    }
 }
