@@ -72,9 +72,8 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let returned = changes.len();
     let note = (!restored.is_empty()).then(|| record::restored(&args.stack));
     let changes = changes.chain(restored.iter().cloned()).chain(note).collect();
-    let Some(applied) = apply(args, unfinished.unwrap_or(last), changes, client).await? else {
-        return Ok(());
-    };
+    let last = unfinished.unwrap_or(last);
+    let Some(applied) = apply(args, last, changes, client).await? else { return Ok(()) };
     let mut followed = if args.data { restarted(&services, &way) } else { Vec::new() };
     for (change, applied) in restored.into_iter().zip(applied.into_iter().skip(returned)) {
         let Change::CreateService(CreateServiceRequest { spec: Some(spec) }) = change else { continue };

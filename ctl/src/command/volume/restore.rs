@@ -84,7 +84,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let steps = client.control().restore_volume(request).await?.into_inner();
     match follow(steps, &args.shown, "restoring").await? {
         0 => Err(Failure::Refused(format!(
-            "the manager went away before volume {volume} was restored, and its data is as before: try it again"
+            "the manager went away during the restore of volume {volume}, which has its former data or all of the restored: try it again"
         ))),
         _ => Ok(()),
     }
