@@ -19,7 +19,7 @@ use swarm_types::volume::Volume;
 
 use crate::control::standby::failover::{self, FailoverJob};
 use crate::control::standby::{
-    due_holder, edited, failover_time, is_ready, longest_needed, name_of, volumes_of,
+    due_holder, edited, failover_time, is_ready, longest_needed, name_of, restored, volumes_of,
 };
 use crate::store::{Draft, View};
 
@@ -87,7 +87,7 @@ impl Leases {
             let holder = volume.standby.as_ref().map(|standby| standby.holder).unwrap_or_default();
             !holder.is_empty() && holder != *node && due_holder(view, volume) != Some(*node)
         };
-        if volumes.iter().any(|volume| is_elsewhere(volume)) {
+        if volumes.iter().any(|volume| is_elsewhere(volume) || restored::waits(view, volume)) {
             return Some(Lease::Refused);
         }
         let annotations = view.service_annotations(&task.service).unwrap_or(&task.service_annotations);

@@ -20,7 +20,7 @@ use swarm_types::volume::Volume;
 
 use crate::context::Context;
 use crate::control::standby::group::{self, Group};
-use crate::control::standby::{due_holder, edited, failover, is_ready, longest_needed, name_of};
+use crate::control::standby::{due_holder, edited, failover, is_ready, longest_needed, name_of, restored};
 use crate::control::volume::users;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::enforcer::leave;
@@ -104,8 +104,9 @@ fn updated(view: &View, volume: &Volume, now: Timestamp) -> Volume {
             copy.is_current &= users.is_empty();
         }
         let holder = standby.holder;
-        let is_free =
-            holder.is_empty() || (is_ready(view, &holder) && users.iter().all(|task| task.node != holder));
+        let is_free = !restored::waits(view, volume)
+            && (holder.is_empty()
+                || (is_ready(view, &holder) && users.iter().all(|task| task.node != holder)));
         if let Some(node) = due_holder(view, volume).filter(|node| is_free && *node != holder) {
             (standby.holder, standby.since) = (node, standby.since.max(now));
         }
@@ -177,6 +178,9 @@ fn place(plan: &mut Plan, group: &Group) {
 }
 
 fn obstacle(view: &View, group: &Group) -> Option<String> {
+    if let Some(advice) = group.volumes.iter().find_map(|volume| restored::advice(view, volume)) {
+        return Some(advice);
+    }
     if let Some(job) = failover::job(view, group) {
         return job
             .err()

@@ -16,7 +16,6 @@ use swarm_types::node::{
     Availability, ManagerMembership, Node, NodeDescription, NodeReason, NodeState, NodeStatus, Role,
 };
 use swarm_types::time::Timestamp;
-use swarm_types::volume::Volume;
 
 use super::Denied;
 use super::cluster::{self, new_node};
@@ -67,13 +66,7 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
     cluster.backup_key_shown = true;
     draft.put_cluster(cluster);
     role::keep_only(draft, &restoring.node);
-    // The standby nodes have replaced these snapshots since the backup.
-    let with_standby: Vec<Arc<Volume>> = draft.volumes().filter(|v| v.standby.is_some()).cloned().collect();
-    for volume in with_standby {
-        let mut volume = Arc::unwrap_or_clone(volume);
-        super::standby::data_replaced(&mut volume, draft.now());
-        draft.put_volume(volume);
-    }
+    super::standby::restored::mark(draft);
     let away: Vec<Node> = draft.nodes().map(|node| Node::clone(node)).collect();
     let own = restoring.membership.addr.parse::<SocketAddr>().map(|addr| addr.ip());
     for node in away.into_iter().filter(|node| node.status.reason != NodeReason::Left) {

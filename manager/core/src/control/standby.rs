@@ -7,6 +7,7 @@
 
 pub mod failover;
 pub(crate) mod group;
+pub(crate) mod restored;
 mod setting;
 mod unfit_service;
 
@@ -56,7 +57,7 @@ fn copy_job(view: &View, group: &group::Group) -> Option<CopyJob> {
     let is_current = |standby: &Standby| standby.copy.is_some_and(|copy| copy.is_current);
     if !is_ready(view, &from)
         || !is_ready(view, &to)
-        || group.volumes.iter().any(is_stopped)
+        || group.volumes.iter().any(|volume| is_stopped(volume) || restored::waits(view, volume))
         || group.states().any(|standby| !standby.unleased.is_empty())
         || (base.is_some() && group.states().all(is_current))
     {

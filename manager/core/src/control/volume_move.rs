@@ -71,6 +71,10 @@ pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove,
             "volume {name} has no data to move: no task has run with it since it was made"
         )));
     };
+    // The move could overwrite newer data.
+    if let Some(advice) = super::standby::restored::advice(draft, &volume) {
+        return Err(Denied::Precondition(advice));
+    }
     if from == to && !needs_reflinks(draft, &volume) {
         return Err(Denied::Precondition(format!(
             "volume {name} is on node {} already",

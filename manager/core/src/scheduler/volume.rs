@@ -19,6 +19,7 @@ use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::volume::Volume;
 
 use super::filter;
+use crate::control::standby::restored;
 use crate::store::View;
 
 /// Nodes on which a task can continue with the data of a volume.
@@ -30,7 +31,8 @@ pub(super) enum Home {
     On(BTreeSet<NodeId>),
     /// All nodes but these, which have older copies: the volume was started empty again.
     NotOn(BTreeSet<NodeId>),
-    /// No node: several have data, and the release that placed it did not record which copy is the newest.
+    /// No node: several have data, and the release that placed it did not record which copy is the newest; or the
+    /// volume may have failed over after the backup from which the cluster was restored.
     Unknown(BTreeSet<NodeId>),
 }
 
@@ -48,7 +50,8 @@ impl Home {
 /// Returns the nodes on which tasks of replicated services can use the data of a volume.
 pub(super) fn home(view: &View, volume: &Volume) -> Home {
     if let Some((node, _)) = volume.newest() {
-        return Home::On([node].into());
+        let nodes = BTreeSet::from([node]);
+        return if restored::waits(view, volume) { Home::Unknown(nodes) } else { Home::On(nodes) };
     }
     let name = &volume.spec.annotations.name;
     let users: BTreeSet<NodeId> =

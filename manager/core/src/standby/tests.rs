@@ -8,19 +8,22 @@
 use std::time::Duration;
 
 use swarm_types::assignment::AssignmentChange;
+use swarm_types::cluster::Cluster;
 use swarm_types::container::{Mount, VolumeMount};
 use swarm_types::id::ServiceId;
-use swarm_types::node::NodeState;
+use swarm_types::node::{Node, NodeState};
 use swarm_types::standby::{Lease, MANAGER_EXTENSION};
 use swarm_types::task_state::TaskState;
 use swarm_types::testing::{SpecBuilder, service};
 use swarm_types::volume::VolumeSpec;
 
 use super::*;
+use crate::control::restore::{Restoring, restore};
 use crate::control::standby::{self, Settings};
 use crate::control::volume::{self, Choice};
 use crate::dispatcher::Assignments;
 use crate::lease::Leases;
+use crate::scheduler::needs::Needs;
 use crate::store::Draft;
 use crate::testbed::Testbed;
 
@@ -318,4 +321,36 @@ fn a_restart_policy_that_may_leave_tasks_stopped_is_named() {
     {
         assert!(warnings.iter().any(|warning| warning.starts_with(start)), "{warnings:?}");
     }
+}
+
+#[test]
+fn in_a_restored_cluster_a_user_chooses_the_data() {
+    let mut world = World::new(&[("a", 1)]);
+    let (task, id, uptime) = (world.task("w1"), world.volume().id, world.uptime());
+    let mut draft = Draft::new(world.bed.view(), world.bed.now.plus(SECOND));
+    let cluster = draft.cluster().map(|cluster| Cluster::clone(cluster)).unwrap_or_default();
+    draft.put_cluster(cluster);
+    restore(&mut draft, Restoring { node: "n".into(), ..Restoring::default() }).unwrap();
+    for name in ["w1", "w2", "w3"] {
+        let mut node = Node::clone(draft.node(&name.into()).unwrap());
+        node.status.state = NodeState::Ready;
+        draft.put_node(node);
+    }
+    let fits = |view: &View| {
+        let needs = Needs::of(view, &task);
+        ["w1", "w2"].map(|name| needs.missing(view.node(&name.into()).unwrap()).is_none())
+    };
+    assert_eq!(fits(&draft), [false, false]);
+    assert_eq!(world.leases.renew(&draft, &task.node, &task.id, draft.now(), uptime), Some(Lease::Refused));
+    assert!(standby::due(&draft).is_empty(), "older data does not become the standby copy");
+    let denied = crate::control::volume_move::begin(&mut draft, &id, "w2".into()).unwrap_err().to_string();
+    assert!(denied.contains("swarmctl volume use --node NODE a"), "{denied}");
+
+    let mut draft = Draft::new(View::clone(&draft), draft.now().plus(SECOND));
+    let mut ended = Task::clone(&task);
+    ended.status.state = TaskState::Failed;
+    draft.put_task(ended);
+    volume::found_data(&mut draft, &id, "w2".into());
+    volume::use_copy(&mut draft, &id, Choice::Of("w2".into())).unwrap();
+    assert_eq!(fits(&draft), [false, true]);
 }
