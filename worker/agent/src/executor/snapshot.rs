@@ -85,7 +85,7 @@ pub struct RestoreSnapshot {
     pub labels: Labels,
     /// Generation of that volume, see [`Volume::generation`](swarm_types::volume::Volume::generation); 0: unknown.
     pub generation: u64,
-    /// Id of the snapshot that gets the replaced data, which is not taken again if it exists; empty: the node chooses one.
+    /// Id of the snapshot that gets the replaced data. If it is empty, or that snapshot exists, the node chooses another.
     pub replaced_id: SnapshotId,
     /// Time of that snapshot; zero: now.
     pub replaced_at: Timestamp,

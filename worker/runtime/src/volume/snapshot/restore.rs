@@ -89,14 +89,23 @@ impl Volumes {
             return Ok(Replaced::Nothing);
         }
         // Snapshots of a removed volume would not be listed.
-        let generation = self.record(name).map_err(failed)?.generation.unwrap_or(0);
+        let record = self.record(name).map_err(failed)?;
+        let generation = record.generation.unwrap_or(0);
         if !self.has_reflinks(name) || is_outdated(generation, restore.generation) {
             return self.replace(name, making).map(Replaced::Volume);
         }
-        let id = if restore.replaced_id.is_empty() { self.new_snapshot_id() } else { restore.replaced_id };
+        let earlier = match restore.replaced_id.is_empty() {
+            true => None,
+            false => self.pin_snapshot(name, &restore.replaced_id)?,
+        };
+        // The data may have changed since an earlier call, so it is saved again.
+        let is_free = !restore.replaced_id.is_empty() && earlier.is_none();
+        let id = if is_free { restore.replaced_id } else { self.new_snapshot_id() };
         let at = if restore.replaced_at.is_zero() { self.clock.wall() } else { restore.replaced_at };
         let replaced = self.take_snapshot(name, id, SnapshotKind::Replaced, at)?;
         exchange(making, &place).and_then(|()| sync_dir(&self.dir)).map_err(failed)?;
+        // Without a container since the earlier call, its snapshot is the one with the data that users look for.
+        let replaced = earlier.filter(|_| record.last_use.is_none()).unwrap_or(replaced);
         Ok(Replaced::Snapshot(replaced.about().clone()))
     }
 

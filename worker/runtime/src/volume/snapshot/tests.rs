@@ -147,7 +147,15 @@ fn a_snapshot_has_each_kind_of_entry_and_is_restored() {
         assert_eq!(replaced, Some(Replaced::Snapshot(two.about().clone())), "{call}");
         assert_eq!((content(&data), content(two.data())), (before.clone(), after.clone()), "{call}");
     }
-    assert_eq!(ids(&volumes, "db"), ["two", "one"]);
+    assert_eq!(ids(&volumes, "db").len(), 3, "each call saves the data");
+    volumes.note_start("db", "task", true, crate::volume::ContainerKind::Task).unwrap();
+    fs::write(data.join("between"), "row").unwrap();
+    let between = content(&data);
+    let Some(Replaced::Snapshot(again)) = volumes.restore_snapshot(&restore).unwrap() else {
+        panic!("the replaced data is no snapshot");
+    };
+    let saved = |id: &SnapshotId| content(volumes.pin_snapshot("db", id).unwrap().unwrap().data());
+    assert_eq!((saved(&again.id), saved(&restore.replaced_id)), (between, after));
     assert!(!data.with_file_name("new").exists(), "no image fills it");
     let beside = RestoreSnapshot { name: "other".into(), ..restore.clone() };
     assert_eq!(volumes.restore_snapshot(&beside).unwrap(), Some(Replaced::Nothing));
