@@ -6,6 +6,7 @@
 //! STATE/volumes/NAME   link to ../pool/ID
 //! ```
 
+mod enter;
 mod image;
 mod link;
 #[cfg(test)]

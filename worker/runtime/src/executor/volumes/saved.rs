@@ -125,6 +125,9 @@ impl NodeVolumes {
             for name in [name, former] {
                 self.refuse_used(name, Users::All, false)?;
             }
+            if restore.needs_reflinks {
+                self.store.give_reflinks(former).map_err(refused)?;
+            }
             let (labels, generation) = (restore.labels.clone(), restore.generation);
             self.store.put_back(name, former, labels, generation).map_err(refused)
         };

@@ -205,3 +205,23 @@ fn only_links_into_the_pool_are_followed_by_a_removal() {
         assert_eq!(is_pooled(&link), number == 0, "{target}");
     }
 }
+
+#[tokio::test]
+async fn replaced_data_from_outside_the_pool_returns_into_it() {
+    const FORMER: &str = "db.before-2026-11-21T034203Z";
+    let disk = Disk::new(400);
+    let volumes = disk.open();
+    let data = volumes.ready(FORMER, &VolumeMount::default(), "").await.unwrap().data;
+    // Larger than the buffer of a pipe.
+    let rows = vec![7; 300_000];
+    fs::write(data.join("rows"), &rows).unwrap();
+    let refused = chain(&volumes.give_reflinks(FORMER).unwrap_err());
+    assert!(refused.contains("it needs 512 MiB"), "{refused}");
+
+    disk.mount(MsFlags::MS_REMOUNT, 560);
+    volumes.ready("db", &pooled(), "").await.unwrap();
+    volumes.give_reflinks(FORMER).unwrap();
+    volumes.put_back("db", FORMER, swarm_types::meta::Labels::new(), 0).unwrap();
+    assert!(volumes.has_reflinks("db"));
+    assert_eq!(fs::read(volumes.data("db").join("rows")).unwrap(), rows);
+}
