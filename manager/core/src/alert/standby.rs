@@ -63,7 +63,7 @@ pub(super) fn conditions(view: &View, measured: &Measured, now: Timestamp) -> Ve
 
 fn of_pool(pool: &Pool) -> Option<String> {
     if !pool.error.is_empty() {
-        return Some(format!("its pool of volumes is not mounted: {}", pool.error));
+        return Some(format!("its pool of volumes is not mounted, or cannot grow: {}", pool.error));
     }
     let least = POOL_FREE_BYTES.max(pool.used_bytes.saturating_add(pool.free_bytes) / 10);
     (pool.free_bytes < least).then(|| {

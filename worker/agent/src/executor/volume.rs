@@ -126,7 +126,7 @@ pub struct PoolState {
     pub used_bytes: u64,
     /// Free bytes, with those by which it can still grow.
     pub free_bytes: u64,
-    /// Reason why it is not mounted; empty: it is.
+    /// Reason why it is not mounted or cannot grow; empty: none.
     pub error: String,
 }
 

@@ -44,6 +44,8 @@ pub(super) struct Pool {
     dir: PathBuf,
     /// Locked while the pool is created, mounted, extended or removed.
     state: Mutex<State>,
+    /// Error of the last growth by the watcher; empty: none. Not in `state`, so that a report does not wait.
+    growth_error: Mutex<String>,
     /// Thread that lets the pool grow.
     watcher: OnceLock<Thread>,
     /// True if the directory of the volumes has reflinks itself.
@@ -65,6 +67,7 @@ impl Pool {
             image: volumes.with_file_name(IMAGE),
             dir: volumes.with_file_name(DIR),
             state: Mutex::default(),
+            growth_error: Mutex::default(),
             watcher: OnceLock::new(),
             disk_has_reflinks: OnceLock::new(),
         };
@@ -162,6 +165,20 @@ impl Pool {
         grow().map_err(|e| failed(&format!("extend the pool {}", self.image.display()), &e))
     }
 
+    /// Lets the pool grow. If that fails, the error is kept for alerts, and only the space that it has counts.
+    fn grow_or_measure(&self) -> io::Result<Usage> {
+        let grown = self.grow(0);
+        let error = grown.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        let before = std::mem::replace(&mut *lock(&self.growth_error), error.clone());
+        if !error.is_empty() && before.is_empty() {
+            tracing::error!(error, "the pool cannot grow");
+        }
+        match grown {
+            Err(_) if is_mounted(&self.dir)? => Ok(Usage { disk: Space::default(), ..self.usage()? }),
+            other => other,
+        }
+    }
+
     /// Returns the state for alerts; none if there is no pool. Does not wait for a mount or a growth.
     pub(super) fn report(&self) -> Option<PoolState> {
         if !self.exists() {
@@ -176,7 +193,9 @@ impl Pool {
         };
         Some(match usage {
             Ok(usage) => {
-                PoolState { used_bytes: usage.used(), free_bytes: usage.available(), error: String::new() }
+                let error = lock(&self.growth_error).clone();
+                let free_bytes = if error.is_empty() { usage.available() } else { usage.pool.free_bytes };
+                PoolState { used_bytes: usage.used(), free_bytes, error }
             }
             Err(error) => PoolState { error, ..PoolState::default() },
         })

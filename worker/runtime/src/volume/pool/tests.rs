@@ -143,9 +143,19 @@ async fn a_pool_grows_and_a_full_one_loses_its_oldest_snapshot() {
     let left: Vec<String> = volumes.snapshots("db").unwrap().iter().map(|one| one.id.to_string()).collect();
     assert_eq!(left, ["new", "read", "copy"]);
 
+    // The disk cannot allocate a file of this length, so each growth fails.
+    let image = File::options().write(true).open(disk.path(IMAGE)).unwrap();
+    let length = image.metadata().unwrap().len();
+    image.set_len(2048 * MIB).unwrap();
+    assert_eq!(volumes.measure().unwrap(), Some(true));
+    let error = volumes.pool_state().unwrap().error;
+    assert!(error.starts_with("extend the pool"), "{error}");
+    image.set_len(length).unwrap();
+    volumes.measure().unwrap();
+    assert_eq!(volumes.pool_state().unwrap().error, "");
+
     // A daemon has ended after it has made the file longer, with a hole as `fstrim` leaves them.
     disk.mount(MsFlags::MS_REMOUNT, 630);
-    let image = File::options().write(true).open(disk.path(IMAGE)).unwrap();
     image.set_len(576 * MIB).unwrap();
     let free = volumes.room(true, 0).unwrap();
     assert!((48 * MIB..80 * MIB).contains(&free), "{free}");

@@ -48,7 +48,7 @@ impl Volumes {
             let measured = self.measure();
             let error = measured.as_ref().err().map(ToString::to_string).unwrap_or_default();
             if !error.is_empty() && error != logged {
-                tracing::error!(error, "the pool cannot be used, or cannot grow");
+                tracing::error!(error, "the pool cannot be used");
             }
             logged = error;
             let is_short = matches!(measured, Ok(Some(true)));
@@ -67,7 +67,7 @@ impl Volumes {
     /// Lets the pool grow. Returns true if snapshots must make room; none if there is no place with snapshots.
     pub(super) fn measure(&self) -> io::Result<Option<bool>> {
         if self.pool.mounted()?.is_some() {
-            return Ok(Some(self.pool.grow(0)?.is_short()));
+            return Ok(Some(self.pool.grow_or_measure()?.is_short()));
         }
         if !self.dir.join(SNAPSHOTS).exists() {
             return Ok(None);
