@@ -141,16 +141,7 @@ impl Manager {
         });
         let raft = started.await.map_err(|e| ManagerError::Answer(e.to_string()))??;
         transport.attach(&raft);
-        let policy_of = raft.downgrade();
-        let (new_unlock_key, unlock_key) = watch::channel(UnlockKey::default());
-        state.on_settings(Box::new(move |cluster| {
-            if *new_unlock_key.borrow() != cluster.unlock_key {
-                new_unlock_key.send_replace(cluster.unlock_key.clone());
-            }
-            if let Some(raft) = policy_of.upgrade() {
-                raft.set_snapshot_policy(snapshot_policy(cluster));
-            }
-        }));
+        let unlock_key = follow_settings(&state, &raft);
         let (certificates_used, used) = mpsc::channel(admin_certificate::WAITING);
         let shared = Arc::new(Shared {
             node: settings.node,
@@ -330,6 +321,21 @@ impl Manager {
             }
         }
     }
+}
+
+/// Passes each change of the cluster's settings on to Raft, and returns the unlock key as it changes.
+fn follow_settings(state: &ClusterState, raft: &RaftHandle) -> watch::Receiver<UnlockKey> {
+    let policy_of = raft.downgrade();
+    let (new_unlock_key, unlock_key) = watch::channel(UnlockKey::default());
+    state.on_settings(Box::new(move |cluster| {
+        if *new_unlock_key.borrow() != cluster.unlock_key {
+            new_unlock_key.send_replace(cluster.unlock_key.clone());
+        }
+        if let Some(raft) = policy_of.upgrade() {
+            raft.set_snapshot_policy(snapshot_policy(cluster));
+        }
+    }));
+    unlock_key
 }
 
 /// Starts the tasks of a manager that no request or connection owns: [`Manager::stop`] waits for them.
