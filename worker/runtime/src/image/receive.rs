@@ -2,6 +2,7 @@
 //! against the diff IDs in its configuration.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ const MANIFESTS_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_secs(4);
 /// Time with empty chunks only after which a source is given up.
 const STARVATION: Duration = Duration::from_secs(60);
+/// Time without any data from a source after which the registry is preferred, if it may be used.
+const FIRST_DATA: Duration = Duration::from_secs(10);
 /// Time without progress after which the download of the same layer for another image is no longer awaited: the chains of
 /// two images may wait for each other.
 const STALL: Duration = Duration::from_secs(10);
@@ -43,6 +46,9 @@ pub(crate) enum ReceiveError {
     /// Another source may do better.
     #[error("{0}")]
     Source(String),
+    /// The source works, but still fetches layers that this node has.
+    #[error("it has none of the missing layers yet")]
+    Behind,
     /// This node cannot store it.
     #[error(transparent)]
     Here(#[from] PullError),
@@ -66,11 +72,19 @@ pub(crate) struct Receiver<'a> {
     image: &'a str,
     /// Times of the last chunk and of the last one with data, of all layers: on a slow link they wait behind each other.
     received_at: Mutex<(Instant, Instant)>,
+    /// True while [`FIRST_DATA`] applies.
+    prefers_registry: AtomicBool,
 }
 
 impl<'a> Receiver<'a> {
     pub(crate) fn new(ingest: &'a Arc<Ingest>, source: &'a dyn LayerReader, image: &'a str) -> Self {
-        Receiver { ingest, source, image, received_at: Mutex::new((Instant::now(), Instant::now())) }
+        let received_at = Mutex::new((Instant::now(), Instant::now()));
+        Receiver { ingest, source, image, received_at, prefers_registry: AtomicBool::new(false) }
+    }
+
+    /// With `may_pull`, a source that has nothing to send for a while ends in [`ReceiveError::Behind`].
+    pub(crate) fn with_registry(self, may_pull: bool) -> Self {
+        Receiver { prefers_registry: AtomicBool::new(may_pull), ..self }
     }
 
     /// Stores the image whose manifest or index has the digest `top` under `name`.
@@ -179,12 +193,16 @@ impl<'a> Receiver<'a> {
                 let chunk = next.ok_or_else(|| of_source("a layer ends too early"))?.map_err(of_source)?;
                 self.note_chunk(!chunk.data.is_empty());
                 if !chunk.data.is_empty() {
+                    self.prefers_registry.store(false, Ordering::Relaxed);
                     return Ok(chunk);
                 }
             }
             let (chunk_at, data_at) = *self.received_at.lock().unwrap_or_else(PoisonError::into_inner);
             if chunk_at.elapsed() >= SILENCE || data_at.elapsed() >= STARVATION {
                 return Err(of_source(format!("nothing received for {} s", data_at.elapsed().as_secs())));
+            }
+            if data_at.elapsed() >= FIRST_DATA && self.prefers_registry.load(Ordering::Relaxed) {
+                return Err(ReceiveError::Behind);
             }
         }
     }

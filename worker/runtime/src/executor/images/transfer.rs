@@ -35,7 +35,7 @@ pub(super) struct Transfer<'a> {
 /// End of the use of one source.
 enum Outcome {
     Stored,
-    /// The leader has named another source, or none.
+    /// The leader has named another source. None: it has named none, or the registry is faster.
     Replaced(Option<SourceNode>),
     Failed(FetchState, String),
     /// This node cannot store the image.
@@ -62,7 +62,7 @@ impl<'a> Transfer<'a> {
         let mut failures = 0;
         while failures < FAILURES_MAX {
             let outcome = tokio::select! {
-                outcome = Box::pin(self.receive(&ingest, &source)) => outcome,
+                outcome = Box::pin(self.receive(&ingest, &source, may_pull)) => outcome,
                 next = self.until_replaced(&source.node_id, may_pull) => Outcome::Replaced(next),
             };
             let id = source.node_id;
@@ -154,7 +154,7 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    async fn receive(&self, ingest: &Arc<Ingest>, source: &SourceNode) -> Outcome {
+    async fn receive(&self, ingest: &Arc<Ingest>, source: &SourceNode, may_pull: bool) -> Outcome {
         let (Some(others), Some(digest)) = (&self.others, self.digest()) else {
             return Outcome::Replaced(None);
         };
@@ -162,10 +162,12 @@ impl<'a> Transfer<'a> {
             Ok(reader) => reader,
             Err(error) => return Outcome::Failed(FetchState::Unreachable, error.to_string()),
         };
-        let receiver = Receiver::new(ingest, &*reader, self.image);
+        let receiver = Receiver::new(ingest, &*reader, self.image).with_registry(may_pull);
         match receiver.receive_image(self.name, &digest).await {
             Ok(()) => Outcome::Stored,
             Err(ReceiveError::Source(why)) => Outcome::Failed(FetchState::Broken, why),
+            // It is not reported as failed, because other nodes may need all of its layers.
+            Err(ReceiveError::Behind) => Outcome::Replaced(None),
             Err(ReceiveError::Here(e)) => {
                 info!(
                     image.reference = self.image,

@@ -187,22 +187,41 @@ async fn only_layers_of_the_named_image_are_sent() {
     }
 }
 
+/// Chunks of a source that waits for the layer itself.
+fn keepalives() -> LayerStream {
+    let keepalive = |()| async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        Some((Ok(LayerChunk::default()), ()))
+    };
+    stream::unfold((), keepalive).boxed()
+}
+
 #[tokio::test]
 async fn a_silent_source_is_given_up_sooner_than_one_that_waits() {
     let (first, top) = holder(Compression::Plain).await;
     let silent = changed(&first, |_| stream::pending().boxed());
-    let waiting = changed(&first, |_| {
-        let keepalive = |()| async {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            Some((Ok(LayerChunk::default()), ()))
-        };
-        stream::unfold((), keepalive).boxed()
-    });
+    let waiting = changed(&first, |_| keepalives());
     tokio::time::pause();
     for (source, limit) in [(silent, SILENCE), (waiting, STARVATION)] {
         let began = Instant::now();
         let given_up = receive(&node(), &source, &top).await.unwrap_err();
         assert!(given_up.to_string().starts_with("nothing received"), "{given_up}");
+        assert!((limit..limit + Duration::from_secs(2)).contains(&began.elapsed()), "{:?}", began.elapsed());
+    }
+}
+
+#[tokio::test]
+async fn the_registry_is_preferred_only_to_a_source_that_has_sent_nothing() {
+    let (first, top) = holder(Compression::Plain).await;
+    let behind = changed(&first, |_| keepalives());
+    let begun = changed(&first, |chunks| chunks.take(1).chain(keepalives()).boxed());
+    tokio::time::pause();
+    for (source, limit, is_behind) in [(behind, FIRST_DATA, true), (begun, STARVATION, false)] {
+        let (second, name, began) = (node(), name(), Instant::now());
+        let ingest = Arc::new(Ingest::new(&second.store));
+        let receiver = Receiver::new(&ingest, &source, IMAGE).with_registry(true);
+        let given_up = Box::pin(receiver.receive_image(&name, &top)).await.unwrap_err();
+        assert_eq!(matches!(given_up, ReceiveError::Behind), is_behind, "{given_up}");
         assert!((limit..limit + Duration::from_secs(2)).contains(&began.elapsed()), "{:?}", began.elapsed());
     }
 }
