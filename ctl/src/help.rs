@@ -29,7 +29,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "dev",
         ],
     ),
-    ("services", &["service", "stack", "domain", "network", "inspect", "why"]),
+    ("services", &["service", "stack", "schedule", "domain", "network", "inspect", "why"]),
     ("storage", &["secret", "config", "volume", "backup", "restore"]),
     ("access", &["context", "admin-cert", "ca", "unlock", "unlock-key", "login", "logout", "completion"]),
     (

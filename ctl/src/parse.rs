@@ -274,7 +274,7 @@ mod tests {
         assert!(said("--credential-spec").contains("--credential-spec is not supported yet"));
         assert!(said("--credential-spec").contains("Windows") && said("--volume").contains("--mount"));
         assert!(said("--replica").contains("--replicas"));
-        assert!(!said("--frobnicate").contains("tip"), "{}", said("--frobnicate"));
+        assert!(!said("--quux-xyzzy").contains("tip"), "{}", said("--quux-xyzzy"));
     }
 
     #[test]

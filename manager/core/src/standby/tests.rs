@@ -68,7 +68,7 @@ impl World {
         self.bed.now.since(Timestamp::ZERO)
     }
     fn volume(&self) -> Arc<Volume> {
-        self.bed.view().volume_by_name("a").unwrap().clone()
+        self.bed.view().volume_by_name("data").unwrap().clone()
     }
     fn state(&self) -> Standby {
         self.volume().standby.as_deref().unwrap().clone()
@@ -100,9 +100,9 @@ impl World {
 #[test]
 fn the_copy_takes_over_when_the_lease_has_ended() {
     for state in [NodeState::Down, NodeState::Unknown] {
-        let mut world = World::new(&[("a", 1), ("b", 1)]);
+        let mut world = World::new(&[("data", 1), ("logs", 1)]);
         let old = world.task("w1");
-        assert_eq!(standby::due(&world.bed.view())[0].volumes, ["a", "b"]);
+        assert_eq!(standby::due(&world.bed.view())[0].volumes, ["data", "logs"]);
         world.copy();
         world.bed.settle(3 * SECOND);
         assert_eq!(world.renew(&old), GRANTED);
@@ -113,7 +113,10 @@ fn the_copy_takes_over_when_the_lease_has_ended() {
         assert!(world.drive());
         assert_eq!(world.bed.spread(&world.db), "w1:0 w2:1 w3:0");
         let new = world.task("w2");
-        assert_eq!(new.notice, "started with the standby copy of volume a from w1: at most 4 s are missing");
+        assert_eq!(
+            new.notice,
+            "started with the standby copy of volume data from w1: at most 4 s are missing"
+        );
         assert_eq!((world.renew(&old), world.renew(&new)), (Some(Lease::Refused), GRANTED));
         assert_eq!(world.state().node, "w3".into());
 
@@ -132,7 +135,7 @@ fn the_copy_takes_over_when_the_lease_has_ended() {
 
 #[test]
 fn a_new_leader_waits_for_an_extension_and_then_lowers_the_bound() {
-    let mut world = World::new(&[("a", 1)]);
+    let mut world = World::new(&[("data", 1)]);
     let (task, id) = (world.task("w1"), world.volume().id);
     world.copy();
     world.bed.change(|draft| standby::extend(draft, &id, MANAGER_EXTENSION));
@@ -153,7 +156,7 @@ fn a_new_leader_waits_for_an_extension_and_then_lowers_the_bound() {
 
 #[test]
 fn no_lease_is_granted_while_a_failover_may_still_be_applied() {
-    let mut world = World::new(&[("a", 1)]);
+    let mut world = World::new(&[("data", 1)]);
     let task = world.task("w1");
     world.copy();
     world.bed.set_state("w1", NodeState::Unknown);
@@ -171,9 +174,9 @@ fn no_lease_is_granted_while_a_failover_may_still_be_applied() {
 fn a_failover_needs_a_copy_of_every_volume() {
     for (is_copied, why) in [
         (false, "there is no complete standby copy"),
-        (true, "task db.1 also waits for volume b, which has no copy on w2"),
+        (true, "task db.1 also waits for volume logs, which has no copy on w2"),
     ] {
-        let mut world = World::new(&[("a", 1), ("b", 0)]);
+        let mut world = World::new(&[("data", 1), ("logs", 0)]);
         if is_copied {
             world.copy();
         }
@@ -186,13 +189,13 @@ fn a_failover_needs_a_copy_of_every_volume() {
 
 #[test]
 fn tasks_from_before_are_replaced_before_the_first_copy() {
-    let mut world = World::new(&[("a", 0)]);
+    let mut world = World::new(&[("data", 0)]);
     let (old, id) = (world.task("w1"), world.volume().id);
     assert_eq!(world.renew(&old), Some(Lease::Unlimited));
     let (on, mut warnings) = (Settings { standby: Some(1), snapshots: None }, Vec::new());
     world.bed.change(|draft| warnings = standby::update(draft, &id, on).unwrap());
     let expected = [
-        "the tasks of volume a stop when the managers are lost for more than 8s",
+        "the tasks of volume data stop when the managers are lost for more than 8s",
         "task db.1 is replaced by one that runs with a lease",
     ];
     assert_eq!(warnings, expected);
@@ -214,7 +217,7 @@ fn tasks_from_before_are_replaced_before_the_first_copy() {
 
 #[test]
 fn an_empty_volume_elsewhere_waits_for_the_lease_too() {
-    let mut world = World::new(&[("a", 1)]);
+    let mut world = World::new(&[("data", 1)]);
     let (old, id, now) = (world.task("w1"), world.volume().id, world.bed.now);
     let job = standby::due(&world.bed.view()).remove(0);
     assert_eq!(world.renew(&old), GRANTED);
@@ -233,33 +236,33 @@ fn an_empty_volume_elsewhere_waits_for_the_lease_too() {
 
 #[test]
 fn the_copy_of_an_unused_volume_is_current_until_a_task_gets_it() {
-    let mut world = World::new(&[("a", 1)]);
-    world.bed.service(with_volumes("db", &["a"]).replicas(0).build());
+    let mut world = World::new(&[("data", 1)]);
+    world.bed.service(with_volumes("db", &["data"]).replicas(0).build());
     world.bed.settle(SECOND);
     world.copy();
     world.bed.settle(SECOND);
     assert!(world.state().copy.unwrap().is_current && standby::due(&world.bed.view()).is_empty());
-    world.bed.service(with_volumes("db", &["a"]).build());
+    world.bed.service(with_volumes("db", &["data"]).build());
     world.bed.settle(SECOND);
     assert_eq!(standby::due(&world.bed.view())[0].base, Some("s1".into()));
 }
 
 #[test]
 fn a_global_service_and_a_standby_copy_exclude_each_other() {
-    let mut world = World::new(&[("a", 1), ("b", 0)]);
+    let mut world = World::new(&[("data", 1), ("logs", 0)]);
     let mut draft = Draft::new(world.bed.view(), world.bed.now);
-    let mut spec = with_volumes("agent", &["a"]).global().build();
+    let mut spec = with_volumes("agent", &["data"]).global().build();
     let denied = crate::control::admission::admit(&mut draft, &ServiceId::default(), &mut spec).unwrap_err();
     assert!(denied.to_string().contains("the global service agent uses it"), "{denied}");
-    world.bed.service(with_volumes("agent", &["b"]).global().build());
+    world.bed.service(with_volumes("agent", &["logs"]).global().build());
     let mut draft = Draft::new(world.bed.view(), world.bed.now);
-    let id = draft.volume_by_name("b").unwrap().id;
+    let id = draft.volume_by_name("logs").unwrap().id;
     assert!(standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).is_err());
 }
 
 #[test]
 fn a_task_from_before_a_failover_delays_no_restore_and_no_copy() {
-    let mut world = World::new(&[("a", 1)]);
+    let mut world = World::new(&[("data", 1)]);
     let (old, id) = (world.task("w1"), world.volume().id);
     world.copy();
     world.bed.set_state("w1", NodeState::Unknown);
@@ -269,8 +272,8 @@ fn a_task_from_before_a_failover_delays_no_restore_and_no_copy() {
     // Without agents: that of the silent node reports nothing.
     world.bed.passes();
     let new = world.task("w2");
-    assert!(users(&world.bed.view(), "a").iter().any(|task| task.id == old.id));
-    let running = crate::control::volume_backup::running_users(&world.bed.view(), "a");
+    assert!(users(&world.bed.view(), "data").iter().any(|task| task.id == old.id));
+    let running = crate::control::volume_backup::running_users(&world.bed.view(), "data");
     assert_eq!(Vec::from_iter(running.iter().map(|task| task.node.as_str())), ["w2"]);
 
     for copies in [0, 1] {
@@ -310,10 +313,11 @@ fn a_name_that_depends_on_the_node_and_a_standby_copy_exclude_each_other() {
 
 #[test]
 fn a_restart_policy_that_may_leave_tasks_stopped_is_named() {
-    let mut world = World::new(&[("a", 0)]);
-    let once = with_volumes("once", &["a"]).with(|_, task| task.restart.condition = RestartCondition::None);
+    let mut world = World::new(&[("data", 0)]);
+    let once =
+        with_volumes("once", &["data"]).with(|_, task| task.restart.condition = RestartCondition::None);
     world.bed.service(once.build());
-    world.bed.service(with_volumes("few", &["a"]).with(|_, task| task.restart.max_attempts = 3).build());
+    world.bed.service(with_volumes("few", &["data"]).with(|_, task| task.restart.max_attempts = 3).build());
     let (mut draft, id) = (Draft::new(world.bed.view(), world.bed.now), world.volume().id);
     let warnings = standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).unwrap();
     for start in
@@ -325,7 +329,7 @@ fn a_restart_policy_that_may_leave_tasks_stopped_is_named() {
 
 #[test]
 fn in_a_restored_cluster_a_user_chooses_the_data() {
-    let mut world = World::new(&[("a", 1)]);
+    let mut world = World::new(&[("data", 1)]);
     let (task, id, uptime) = (world.task("w1"), world.volume().id, world.uptime());
     let mut draft = Draft::new(world.bed.view(), world.bed.now.plus(SECOND));
     let cluster = draft.cluster().map(|cluster| Cluster::clone(cluster)).unwrap_or_default();
@@ -344,7 +348,7 @@ fn in_a_restored_cluster_a_user_chooses_the_data() {
     assert_eq!(world.leases.renew(&draft, &task.node, &task.id, draft.now(), uptime), Some(Lease::Refused));
     assert!(standby::due(&draft).is_empty(), "older data does not become the standby copy");
     let denied = crate::control::volume_move::begin(&mut draft, &id, "w2".into()).unwrap_err().to_string();
-    assert!(denied.contains("swarmctl volume use --node NODE a"), "{denied}");
+    assert!(denied.contains("swarmctl volume use --node NODE data"), "{denied}");
 
     let mut draft = Draft::new(View::clone(&draft), draft.now().plus(SECOND));
     let mut ended = Task::clone(&task);
