@@ -110,8 +110,9 @@ async fn every_route_of_dockers_api_needs_its_right() {
     }
     for (method, pattern, rpc) in ROUTES {
         // An allowed request ends at once: its name, its body and `shmsize` are invalid, and `until` is in the past.
+        // One route exists only with `link`.
         let path = pattern.replace("**", "*").replace('*', "NONE");
-        let line = format!("{method} {path}?until=1&shmsize=x");
+        let line = format!("{method} {path}?until=1&shmsize=x&link=1");
         let body = if *method == "GET" { "" } else { "x" };
         for (rights, credentials) in &users {
             let answer = match credentials {
