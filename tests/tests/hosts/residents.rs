@@ -24,6 +24,7 @@ fn killed_processes_are_replaced() {
     // Effects of a kill while the daemon starts or configures the process.
     h.expect_log(&[
         "domains of services cannot be served by HTTPS",
+        "node has a problem with its networks",
         "no certificate for a domain",
         "process for HTTPS did not answer",
         "DNS sockets cannot be preserved",
