@@ -6,6 +6,7 @@ use swarm_manager_core::control::volume_backup::{Restore, running_users};
 use swarm_manager_core::control::volume_snapshot::{Located, chosen};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
+use swarm_types::node::NodeState;
 use swarm_types::time::Timestamp;
 use tonic::{Code, Status};
 use v1::volume_backup_progress::Step;
@@ -74,7 +75,28 @@ pub(super) async fn find(
             "snapshot {id} is on node {holder}: restore it there, and then use `swarmctl volume move`"
         )));
     }
+    let newest = volume.newest().map(|(node, _)| node);
+    if let Some(newest) = newest.filter(|node| *node != snapshot.0 && request.new_name.is_empty()) {
+        let view = shared.state.view();
+        let is_ready = view.node(&newest).is_some_and(|node| node.status.state == NodeState::Ready);
+        let (holder, newest) = (view.node_name(&snapshot.0), view.node_name(&newest));
+        warnings.push(on_other_node(name, &holder, &newest, is_ready).map_err(Status::failed_precondition)?);
+    }
     Ok((Source::Snapshot(snapshot), warnings))
+}
+
+/// Refuses a snapshot on another node than the newest data, because `holder` would keep its own older copy as what was
+/// replaced. Returns a warning instead if the node `newest` is not ready, so that its data cannot be moved.
+fn on_other_node(name: &str, holder: &str, newest: &str, is_ready: bool) -> Result<String, String> {
+    let places =
+        format!("the snapshot is on node {holder}, and the newest data of volume {name} on {newest}");
+    if is_ready {
+        return Err(format!(
+            "{places}: run `swarmctl volume move {name} {holder}` first, so that the restore keeps what it replaces, \
+             or make a new volume with `--as NEW`"
+        ));
+    }
+    Ok(format!("{places}, which is not ready: that data stays only there, as an older copy"))
 }
 
 /// True if a backup is later than a snapshot, and can be restored: the output of a command only becomes a new volume.
@@ -121,6 +143,14 @@ mod tests {
     use swarm_types::volume_snapshot::VolumeSnapshot;
 
     use super::*;
+
+    #[test]
+    fn a_snapshot_on_a_former_node_needs_a_move_unless_the_newest_data_is_away() {
+        let refusal = on_other_node("data", "w2", "w1", true).unwrap_err();
+        assert!(refusal.contains("`swarmctl volume move data w2` first"), "{refusal}");
+        let warning = on_other_node("data", "w2", "w1", false).unwrap();
+        assert!(warning.contains("on w1, which is not ready"), "{warning}");
+    }
 
     #[test]
     fn a_backup_is_nearer_if_it_is_later_and_has_the_files() {
