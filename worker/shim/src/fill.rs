@@ -51,7 +51,9 @@ impl Marker {
         }
         nix::unistd::syncfs(File::open(to)?)?;
         nix::unistd::chdir("/")?;
-        unlinkat(&self.folder, &self.name, UnlinkatFlags::NoRemoveDir).map_err(Into::into)
+        unlinkat(&self.folder, &self.name, UnlinkatFlags::NoRemoveDir)?;
+        // A marker that a power loss brings back would have the volume emptied, with what programs have synced since.
+        Ok(nix::unistd::fsync(&self.folder)?)
     }
 }
 
