@@ -10,7 +10,6 @@ use swarm_sys::{file, lock};
 use swarm_types::container_volume::DATA_DIR;
 use swarm_worker_shim::record::{Durability, write};
 
-use super::pool::is_pooled;
 use super::{MAKING, Record, Volumes, discard, reserve};
 
 impl Volumes {
@@ -68,5 +67,6 @@ fn fill(dir: &Path, record: &Record, is_new: bool) -> io::Result<()> {
     if is_new {
         fs::write(dir.join("new"), "")?;
     }
-    if is_pooled(dir) { file::sync_dir(dir) } else { Ok(()) }
+    // The rename that follows can reach the disk without these entries: it is outside the pool, or Btrfs logs it alone.
+    file::sync_dir(dir)
 }
