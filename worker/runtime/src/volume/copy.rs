@@ -113,7 +113,7 @@ impl Volumes {
             sync_dir(&self.dir)
         };
         replace().map_err(|source| disk("write", name, source))?;
-        self.change(&former, |record| {
+        self.commit_change(&former, |record| {
             (record.is_local, record.kept_until_ms) = (true, now.plus(KEPT_FOR).0);
         })?;
         Ok(former)
@@ -131,7 +131,7 @@ impl Volumes {
         generation: u64,
     ) -> Result<Option<String>, VolumeError> {
         let (from, written_at_ms) = (self.place(former)?, self.clock.wall().0);
-        self.change(former, |record| {
+        self.commit_change(former, |record| {
             (record.labels, record.generation) = (labels, Some(generation));
             (record.is_local, record.kept_until_ms, record.written_at_ms) = (false, 0, written_at_ms);
         })?;

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use swarm_sys::file::sync_dir;
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
 
-use super::{VolumeError, Volumes};
+use super::{VolumeError, Volumes, disk};
 
 /// Options and state of a volume, stored next to its data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +69,16 @@ impl Record {
 }
 
 impl Volumes {
+    /// Changes the record of an existing volume so that no power loss undoes it: for fields by which data is removed.
+    pub(super) fn commit_change(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut Record),
+    ) -> Result<(), VolumeError> {
+        self.change(name, change)?;
+        sync_dir(&self.dir.join(name)).map_err(|source| disk("change", name, source))
+    }
+
     /// Records that a user of this node created the volume, with a container.
     ///
     /// # Errors

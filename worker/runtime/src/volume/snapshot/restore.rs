@@ -128,7 +128,7 @@ impl Volumes {
             sync_dir(&self.dir).map(|()| Some(kept_as))
         };
         let Some(kept_as) = rename().map_err(|source| disk("rename", name, source))? else { return Ok(None) };
-        self.change(&kept_as, |record| {
+        self.commit_change(&kept_as, |record| {
             (record.is_local, record.is_removed, record.kept_until_ms) = (true, false, 0);
             record.owner.clear();
         })?;
