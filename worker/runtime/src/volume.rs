@@ -298,6 +298,7 @@ impl Volumes {
             // Renamed first, so that the rest is not taken for a volume if this is interrupted.
             let going = self.aside(name);
             fs::rename(&place, &going)?;
+            file::sync_dir(&self.dir)?;
             discard(&going)
         };
         remove().map_err(|source| disk("remove", name, source))

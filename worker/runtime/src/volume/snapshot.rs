@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use nix::unistd::syncfs;
 use serde::{Deserialize, Serialize};
-use swarm_sys::file::{if_exists, remove_if_exists};
+use swarm_sys::file::{if_exists, remove_if_exists, sync_dir};
 use swarm_types::container_volume::DATA_DIR;
 use swarm_types::id::{IdSource, Seed, SnapshotId};
 use swarm_types::time::Timestamp;
@@ -265,6 +265,7 @@ impl Volumes {
     fn remove_snapshot_at(&self, dir: PathBuf) -> io::Result<()> {
         let pin = self.turns.pins.pin(dir);
         remove_if_exists(&pin.dir.join(RECORD))?;
+        if_exists(sync_dir(&pin.dir))?;
         pin.release()
     }
 
