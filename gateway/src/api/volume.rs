@@ -60,7 +60,10 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
             out.push(shown_own(volume));
         }
     }
-    Ok(reply::json(&json!({"Volumes": out, "Warnings": []})))
+    let unreadable = own.iter().filter(|volume| !volume.error.is_empty());
+    let warnings: Vec<_> =
+        unreadable.map(|volume| format!("volume {} cannot be read: {}", volume.name, volume.error)).collect();
+    Ok(reply::json(&json!({"Volumes": out, "Warnings": warnings})))
 }
 
 /// Returns the volumes defined in the cluster, each with the names of the services that use it.
@@ -260,6 +263,7 @@ pub(crate) async fn prune(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let is_left = |volume: &v1::OwnVolume| {
         let is_of_container = is_anonymous(&volume.name);
         (sees_services || is_of_container || volume.local)
+            && volume.error.is_empty()
             && !used.contains_key(&volume.name)
             && filter.fits(&volume.labels, is_of_container || volume.labels.contains_key(ANONYMOUS_LABEL))
     };

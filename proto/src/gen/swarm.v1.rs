@@ -12501,6 +12501,9 @@ pub struct OwnVolume {
     /// It is on a file system with reflinks, so it can have snapshots.
     #[prost(bool, tag = "230")]
     pub reflinks: bool,
+    /// Reason why it cannot be read, so that its size, times, labels and options are not known; empty: none.
+    #[prost(string, tag = "231")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeUse {

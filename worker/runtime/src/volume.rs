@@ -261,11 +261,19 @@ impl Volumes {
 
     /// Returns the volumes with some names; the others need not be readable.
     pub(crate) fn list_where(&self, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<(String, Record)>> {
+        self.records(is_wanted)?.into_iter().map(|(name, record)| Ok((name, record?))).collect()
+    }
+
+    /// Returns the volumes with some names, each with its record or the reason why that cannot be read.
+    pub(crate) fn records(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> io::Result<Vec<(String, io::Result<Record>)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             if !name.starts_with('.') && is_wanted(&name) {
-                let record = self.record(&name)?;
+                let record = self.record(&name);
                 found.push((name, record));
             }
         }

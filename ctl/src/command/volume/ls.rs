@@ -120,11 +120,12 @@ fn on_nodes(
             };
             if filter.fits(&listed) {
                 let created = Timestamp(own.created_at_ms);
+                let if_read = |text: String| if own.error.is_empty() { text } else { "N/A".to_owned() };
                 let values = vec![
                     json!(node.name),
                     json!(own.name),
-                    json!(human::size(own.size_bytes)),
-                    json!(human::ago(created, now)),
+                    json!(if_read(human::size(own.size_bytes))),
+                    json!(if_read(human::ago(created, now))),
                     json!(own.tasks.join(",")),
                     json!(own.name),
                 ];
@@ -201,11 +202,12 @@ mod tests {
             tasks: tasks.iter().map(ToString::to_string).collect(),
             ..OwnVolume::default()
         };
+        let pooled = OwnVolume { error: "mount the pool".into(), ..own("pooled", 0, &[]) };
         let nodes = [
             NodeVolumes {
                 id: "n1".into(),
                 name: "m1".into(),
-                volumes: Ok(vec![own("data", 7_950_000, &["t1"]), own("t1-0", 0, &[])]),
+                volumes: Ok(vec![own("data", 7_950_000, &["t1"]), own("t1-0", 0, &[]), pooled]),
             },
             NodeVolumes {
                 id: "n2".into(),
@@ -219,8 +221,15 @@ mod tests {
             NODE      VOLUME NAME   SIZE      CREATED              TASKS
             m1        data          7.95MB    About a minute ago   t1
             m1        t1-0          0B        About a minute ago
+            m1        pooled        N/A       N/A
         "#]]
         .assert_eq(&list.render(&Format::default()).unwrap());
-        assert_eq!(warnings, ["volumes of node w1 are not known: the node is down"]);
+        assert_eq!(
+            warnings,
+            [
+                "volume pooled on node m1 cannot be read: mount the pool",
+                "volumes of node w1 are not known: the node is down"
+            ]
+        );
     }
 }

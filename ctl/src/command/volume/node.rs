@@ -35,10 +35,15 @@ pub(super) async fn ask(client: &Client) -> Outcome<Vec<NodeVolumes>> {
 }
 
 impl NodeVolumes {
-    /// Returns the node's volumes. After an error, returns none and adds a warning.
+    /// Returns the node's volumes. Adds a warning for each that cannot be read, or if the request has failed.
     pub(super) fn read(&self, warnings: &mut Vec<String>) -> &[OwnVolume] {
         match &self.volumes {
-            Ok(volumes) => volumes,
+            Ok(volumes) => {
+                for OwnVolume { name, error, .. } in volumes.iter().filter(|own| !own.error.is_empty()) {
+                    warnings.push(format!("volume {name} on node {} cannot be read: {error}", self.name));
+                }
+                volumes
+            }
             Err(failure) => {
                 warnings.push(format!("volumes of node {} are not known: {failure}", self.name));
                 &[]

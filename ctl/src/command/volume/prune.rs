@@ -68,7 +68,7 @@ fn may_remove(known: &Known, filter: &VolumePrune) -> bool {
 
 /// True for an unused anonymous volume. Nodes normally remove it together with its container.
 fn is_left_over(own: &OwnVolume) -> bool {
-    is_anonymous(&own.name) && own.tasks.is_empty()
+    is_anonymous(&own.name) && own.tasks.is_empty() && own.error.is_empty()
 }
 
 #[cfg(test)]
@@ -84,6 +84,9 @@ mod tests {
         };
         assert!(is_left_over(&own("7gumbocg6rg5aaaaaaaaaaaaa-0", &[])));
         assert!(!is_left_over(&own("7gumbocg6rg5aaaaaaaaaaaaa-0", &["t1"])));
+        let unreadable =
+            OwnVolume { error: "mount the pool".into(), ..own("7gumbocg6rg5aaaaaaaaaaaaa-0", &[]) };
+        assert!(!is_left_over(&unreadable), "its labels are not known");
         for name in ["data", "data-1", "7gumbocg6rg5aaaaaaaaaaaaa-x", "7gumbocg6rg5aaaaaaaaaaaaa-"] {
             assert!(!is_left_over(&own(name, &[])), "{name}");
         }

@@ -117,6 +117,8 @@ pub struct VolumeInfo {
     pub is_local: bool,
     /// True if its data can have snapshots.
     pub has_reflinks: bool,
+    /// Reason why it cannot be read, so that its size, times, labels and options are not known; empty: none.
+    pub error: String,
 }
 
 /// State of the file system with reflinks that a node has in a file.

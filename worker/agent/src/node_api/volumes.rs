@@ -50,6 +50,7 @@ fn info_out(volume: VolumeInfo) -> v1::OwnVolume {
         containers: volume.containers,
         local: volume.is_local,
         reflinks: volume.has_reflinks,
+        error: volume.error,
     }
 }
 

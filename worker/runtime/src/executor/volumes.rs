@@ -10,6 +10,7 @@ mod snapshot;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -144,18 +145,24 @@ impl NodeVolumes {
         owners.iter().filter(|owner| !all.contains(*owner)).try_for_each(|owner| self.remove_of(owner))
     }
 
-    /// Returns the volumes, with the tasks whose containers use them.
+    /// Returns the volumes, with the tasks whose containers use them. The request for one volume fails if that cannot be
+    /// read, because the managers decide by its answer.
     fn list(&self, only: Option<&str>, measures: bool) -> Result<Vec<VolumeInfo>, ExecError> {
-        let all = self.store.list_where(|name| only.is_none_or(|only| name == only)).map_err(temporary)?;
+        let all = self.store.records(|name| only.is_none_or(|only| name == only)).map_err(temporary)?;
         let users = self.users()?;
-        let info = |(name, record): (String, Record)| {
+        let info = |(name, record): (String, io::Result<Record>)| {
+            let (record, error) = match record {
+                Ok(record) => (record, String::new()),
+                Err(e) if only.is_some() => return Err(temporary(e)),
+                Err(e) => (Record::default(), e.to_string()),
+            };
             let data = self.store.data(&name);
             let mut tasks = users.get(&data).cloned().unwrap_or_default();
             // A volume that is being created for a container counts as used by it.
             let owner = Some(TaskId::new(&record.owner)).filter(|owner| !owner.is_empty());
             tasks.extend(owner.filter(|owner| !tasks.contains(owner)));
             let containers = tasks.iter().filter_map(|task| self.standalone_name(task)).collect();
-            VolumeInfo {
+            Ok(VolumeInfo {
                 tasks,
                 containers,
                 // Files on a file server are not counted, as it may not answer.
@@ -174,9 +181,10 @@ impl NodeVolumes {
                     is_writable: last.is_writable,
                 }),
                 name,
-            }
+                error,
+            })
         };
-        Ok(all.into_iter().map(info).collect())
+        all.into_iter().map(info).collect()
     }
 
     /// Returns the name of a container that a user has started; none for a task.

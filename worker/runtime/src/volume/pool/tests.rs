@@ -180,7 +180,10 @@ async fn a_pool_that_does_not_mount_gives_no_empty_volume() {
     image.write_all_at(b"none", 0).unwrap();
 
     let volumes = disk.open();
+    let [(_, db), (_, plain)]: [_; 2] = volumes.records(|_| true).unwrap().try_into().unwrap();
+    assert_eq!(plain.unwrap().owner, "task");
     let errors = [
+        chain(&db.unwrap_err()),
         chain(&volumes.ready("db", &pooled(), "").await.unwrap_err()),
         chain(&volumes.ready("other", &pooled(), "").await.unwrap_err()),
         chain(&volumes.outdated("db", &pooled()).unwrap_err()),
