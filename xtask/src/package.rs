@@ -62,6 +62,13 @@ pub const TEST: &[Need] = &[
     need("mmdebstrap", "mmdebstrap", "fresh Debian on which the package is installed"),
     need("nginx-light", "nginx", "web server in an image that a test builds"),
     need("docker-registry", "docker-registry", "registry on loopback"),
+    need(
+        "xfsprogs",
+        "xfs_io",
+        "formats pools, and shuts down the file systems of tests as a power loss does",
+    ),
+    need("e2fsprogs", "mkfs.ext4", "formats the disks of tests"),
+    need("btrfs-progs", "mkfs.btrfs", "formats the disks of tests"),
     need("restic", "restic", "reads and writes the same repositories as our backups"),
 ];
 
