@@ -1,5 +1,9 @@
 //! Tests with a real pool. Its disk is a tmpfs, which has no reflinks on any machine, and a size that a test can change.
 
+mod btrfs;
+mod machine;
+mod power_loss;
+
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::sync::Arc;
