@@ -1,6 +1,6 @@
 //! Compares two files without reading them: blocks at the same place on the disk are equal.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsFd;
@@ -31,17 +31,45 @@ type Extent = (Range<u64>, Content);
 /// Returns the sorted byte ranges of `new` that do not share their blocks with `old`, new holes included. Beyond its end, `old`
 /// counts as a hole. Syncs `new`. Unknown, inline and encoded extents count as changed.
 pub(crate) fn changed_ranges(old: &File, new: &File) -> io::Result<Vec<Range<u64>>> {
-    let (old_meta, meta) = (old.metadata()?, new.metadata()?);
-    let (old_extents, new_extents) = match old_meta.dev() == meta.dev() {
-        true => (extents(old)?, extents(new)?),
-        false => (unknown(), unknown()),
-    };
-    // The rest of the last block of `old` is not part of it.
-    let whole = match old_meta.len() < meta.len() {
-        true => old_meta.len() - old_meta.len() % meta.blksize().max(1),
-        false => meta.len(),
-    };
-    Ok(differences(&old_extents, &new_extents, whole, meta.len()))
+    let old = ExtentMap::of(old)?;
+    Ok(ExtentMap::of(new)?.changed_since(&old))
+}
+
+/// Writes the cached changes of a file to the disk. Unlike `fsync`, this leaves an error to be reported to the file's writer.
+pub(crate) fn write_back(file: &File) -> io::Result<()> {
+    fiemap(file.as_fd(), 0).map(drop)
+}
+
+/// Places of the blocks of a file on the disk. Valid while the file exists and is not changed.
+pub(crate) struct ExtentMap {
+    meta: Metadata,
+    extents: Vec<Extent>,
+}
+
+impl ExtentMap {
+    /// Syncs a file and reads its map, which takes time for each extent.
+    pub(crate) fn of(file: &File) -> io::Result<ExtentMap> {
+        Ok(ExtentMap { meta: file.metadata()?, extents: extents(file)? })
+    }
+
+    /// Returns the number of extents.
+    pub(crate) fn count(&self) -> usize {
+        self.extents.len()
+    }
+
+    /// Returns the same as [`changed_ranges`].
+    pub(crate) fn changed_since(&self, old: &ExtentMap) -> Vec<Range<u64>> {
+        let (old_size, size) = (old.meta.len(), self.meta.len());
+        // The rest of the last block of `old` is not part of it.
+        let whole = match old_size < size {
+            true => old_size - old_size % self.meta.blksize().max(1),
+            false => size,
+        };
+        match old.meta.dev() == self.meta.dev() {
+            true => differences(&old.extents, &self.extents, whole, size),
+            false => differences(&unknown(), &unknown(), whole, size),
+        }
+    }
 }
 
 fn unknown() -> Vec<Extent> {

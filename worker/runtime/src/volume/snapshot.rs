@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! ROOT/.snapshots/NAME/ID/_data          the files
+//! ROOT/.snapshots/NAME/ID/links          hard links to the large ones, while the snapshot is being taken
 //! ROOT/.snapshots/NAME/ID/states         inode number and ctime that each had in the volume
 //! ROOT/.snapshots/NAME/ID/snapshot.json  written last and removed first: without it, there is no snapshot
 //! ```
 
 mod inode;
+mod large;
 mod pin;
 mod restore;
 mod take;

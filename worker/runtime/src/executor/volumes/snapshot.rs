@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_stream::stream;
-use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, ready, select};
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use swarm_sys::error::chain;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
@@ -17,7 +17,7 @@ use swarm_worker_agent::executor::snapshot::{
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::super::{blocking, fatal, temporary};
 use super::NodeVolumes;
@@ -29,7 +29,11 @@ use crate::volume::snapshot::{Pinned, Taking};
 const FROZEN_MAX: Duration = Duration::from_secs(5);
 /// Longest time for which containers cannot start, if none runs.
 const STOPPED_MAX: Duration = Duration::from_secs(30);
-/// Most passes before the freeze.
+/// Length of a freeze from which its work is logged as a warning.
+const FROZEN_LONG: Duration = Duration::from_secs(1);
+/// Pause between passes while other nodes are not ready for the freeze.
+const PASS_PAUSE: Duration = Duration::from_millis(500);
+/// Passes before the freeze from which on each must be shorter than the one before.
 const PASSES: usize = 3;
 /// Length of a pass after which so little has changed that the freeze can follow.
 const SHORT_PASS: Duration = Duration::from_millis(20);
@@ -47,6 +51,40 @@ fn reason(error: &VolumeError) -> String {
     match error {
         VolumeError::Disk { source, .. } => chain(source),
         other => chain(other),
+    }
+}
+
+/// True if another pass is likely to shorten the freeze. `lengths`: those of the passes so far.
+fn needs_another_pass(lengths: &[Duration]) -> bool {
+    match lengths {
+        [.., last] if *last < SHORT_PASS => false,
+        // So all further passes together take at most four times as long as the last one.
+        [.., before, last] if lengths.len() >= PASSES => *last <= *before * 3 / 4,
+        _ => true,
+    }
+}
+
+/// A group, when the pass that may be running has ended.
+type Passing = BoxFuture<'static, Result<Group, ExecError>>;
+
+/// Repeats passes until the next step, as the changes of that time would be left for the freeze. Does not wait for the last pass:
+/// containers of other nodes are frozen by then. None: there is no further step.
+async fn pass_until_step(
+    mut group: Group,
+    steps: &mut BoxStream<'static, ()>,
+) -> Result<Option<Passing>, ExecError> {
+    loop {
+        if let Ok(step) = timeout(PASS_PAUSE, steps.next()).await {
+            return Ok(step.map(|()| ready(Ok(group)).boxed()));
+        }
+        let passing: Passing = Box::pin(blocking(move || {
+            group.pass_running();
+            Ok(group)
+        }));
+        group = match select(passing, steps.next()).await {
+            Either::Left((passed, _)) => passed?,
+            Either::Right((step, passing)) => return Ok(step.map(|()| passing)),
+        };
     }
 }
 
@@ -71,6 +109,27 @@ impl Group {
         self.keep_if(|taking| taking.pass(until).map_err(|e| reason(&e)));
     }
 
+    /// Makes a pass while the containers run, and prepares the next one.
+    fn pass_running(&mut self) {
+        self.pass(None);
+        self.keep_if(|taking| taking.prepare().map_err(|e| reason(&e)));
+    }
+
+    /// Logs the work that was done in a freeze, if that was long.
+    fn log_if_long(&self, frozen: Duration) {
+        for taking in self.takings.iter().filter(|_| frozen >= FROZEN_LONG) {
+            let work = taking.work();
+            tracing::warn!(
+                volume.name = taking.name(),
+                frozen_ms = frozen.as_millis(),
+                extents = work.extents,
+                ranges = work.ranges,
+                cloned_bytes = work.cloned_bytes,
+                "tasks were frozen for long for a snapshot"
+            );
+        }
+    }
+
     /// Fails if a volume was refused.
     fn whole(self) -> Result<Group, ExecError> {
         if let Some((name, why)) = self.refused.first_key_value() {
@@ -91,7 +150,8 @@ impl NodeVolumes {
         let (id, taken_at) = (self.store.new_snapshot_id(), self.store.written_now());
         let take = TakeSnapshots { volumes: names.to_vec(), id, kind, taken_at, keep: Duration::ZERO };
         let group = self.clone_running(take).await?.whole()?;
-        let (group, frozen) = self.clone_frozen(group, || (), std::future::ready(())).await?;
+        let (group, frozen) =
+            self.clone_frozen(group.names(), ready(Ok(group)).boxed(), || (), ready(())).await?;
         let group = group.whole()?;
         let finish = |taking: Taking| taking.finish(Duration::ZERO).map_err(temporary);
         let all =
@@ -109,11 +169,13 @@ impl NodeVolumes {
         let (kind, keep) = (take.kind, take.keep);
         let group = self.clone_running(take).await?;
         report(TakeEvent::Prepared);
-        if steps.next().await.is_none() {
+        let names = group.names();
+        let Some(group) = pass_until_step(group, &mut steps).await? else {
             return Err(ExecError::Temporary("take snapshots: the call has ended before the freeze".into()));
-        }
+        };
         let ended = async move { while steps.next().await.is_some() {} };
-        let (mut group, frozen) = self.clone_frozen(group, || report(TakeEvent::Frozen), ended).await?;
+        let (mut group, frozen) =
+            self.clone_frozen(names, group, || report(TakeEvent::Frozen), ended).await?;
         blocking(move || {
             // Again, as a task may have started meanwhile.
             group.keep_if(|taking| self.check_leases(taking.name(), kind));
@@ -154,12 +216,11 @@ impl NodeVolumes {
                     }
                 }
             }
-            for _ in 0..PASSES {
+            let mut lengths = Vec::new();
+            while needs_another_pass(&lengths) {
                 let began = std::time::Instant::now();
-                group.pass(None);
-                if began.elapsed() < SHORT_PASS {
-                    break;
-                }
+                group.pass_running();
+                lengths.push(began.elapsed());
             }
             Ok(group)
         })
@@ -170,14 +231,14 @@ impl NodeVolumes {
     /// of the freeze too.
     async fn clone_frozen(
         &self,
-        mut group: Group,
+        names: Vec<String>,
+        group: Passing,
         on_frozen: impl FnOnce() + Send,
         may_thaw: impl Future<Output = ()> + Send,
     ) -> Result<(Group, Duration), ExecError> {
-        let names = group.names();
         if names.is_empty() {
             on_frozen();
-            return Ok((group, Duration::ZERO));
+            return Ok((group.await?, Duration::ZERO));
         }
         let failed =
             |why: &str| ExecError::Temporary(format!("freeze the containers of {}: {why}", names.join(", ")));
@@ -190,10 +251,14 @@ impl NodeVolumes {
         on_frozen();
         let until = since.unwrap_or_else(Instant::now) + limit;
         let too_long = |why: &str| failed(&format!("{why} within {} s: try again", limit.as_secs()));
-        let pass = blocking(move || {
-            group.pass(Some(until.into_std()));
-            Ok(group)
-        });
+        let pass = async move {
+            let mut group = group.await?;
+            blocking(move || {
+                group.pass(Some(until.into_std()));
+                Ok(group)
+            })
+            .await
+        };
         let group =
             timeout_at(until, pass).await.map_err(|_| too_long("the last changes were not cloned"))??;
         timeout_at(until, may_thaw)
@@ -201,7 +266,9 @@ impl NodeVolumes {
             .map_err(|_| too_long("other nodes have not frozen their containers"))?;
         writers.check()?;
         drop(writers);
-        Ok((group, since.map_or(Duration::ZERO, |since| since.elapsed())))
+        let frozen = since.map_or(Duration::ZERO, |since| since.elapsed());
+        group.log_if_long(frozen);
+        Ok((group, frozen))
     }
 
     /// Refuses a standby copy while a task writes to the volume that would go on after a failover.
@@ -300,5 +367,22 @@ impl SnapshotService for NodeVolumes {
         Box::pin(self.change_unused("rename", name.clone(), move |volumes| {
             volumes.store.set_aside(&name, at).map_err(temporary)
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passes_are_repeated_while_they_become_shorter() {
+        let passes = |all: &[u64]| {
+            let all: Vec<Duration> = all.iter().copied().map(Duration::from_millis).collect();
+            (0..=all.len()).find(|done| !needs_another_pass(&all[..*done]))
+        };
+        assert_eq!(passes(&[5, 5]), Some(1));
+        assert_eq!(passes(&[20_000, 8000, 3000, 1200, 600, 500, 500]), Some(6));
+        assert_eq!(passes(&[100, 900, 300, 19, 1]), Some(4));
+        assert_eq!(passes(&[1000, 2000, 4000, 8000]), Some(3), "the writer is faster than the disk");
     }
 }

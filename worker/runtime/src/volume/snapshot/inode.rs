@@ -1,8 +1,10 @@
 //! Copies single files into a snapshot. Nothing else changes the directories of the copies.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
@@ -12,28 +14,66 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{Gid, Uid, fchownat, linkat, symlinkat};
 
 use super::super::attributes::Attributes;
-use super::super::extent::changed_ranges;
+use super::super::extent::ExtentMap;
 use crate::sys::{copy_nocow_flag, reflink, reflink_range};
 
 /// Most bytes that are cloned in one call, during which programs cannot write to the file.
 const PIECE: u64 = 16 << 20;
 
+/// Work of a pass on regular files.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Work {
+    /// Extents that were read to find the changes.
+    pub(crate) extents: usize,
+    /// Changed ranges and whole files that were cloned.
+    pub(crate) ranges: usize,
+    pub(crate) cloned_bytes: u64,
+}
+
+impl Work {
+    fn read_map(&mut self, file: &File) -> io::Result<ExtentMap> {
+        let map = ExtentMap::of(file)?;
+        self.extents += map.count();
+        Ok(map)
+    }
+
+    fn add_clone(&mut self, bytes: u64) {
+        self.ranges += 1;
+        self.cloned_bytes = self.cloned_bytes.saturating_add(bytes);
+    }
+}
+
 /// Gives the regular file `name` in `folder`, which is created if needed, the content and attributes of `file`. Returns its
-/// inode number.
-pub(super) fn clone_file(file: &File, meta: &Metadata, folder: &File, name: &OsStr) -> io::Result<u64> {
+/// inode number. `maps`: those of copies that were read in advance, by inode number; that of this one is taken out.
+pub(super) fn clone_file(
+    file: &File,
+    meta: &Metadata,
+    folder: &File,
+    name: &OsStr,
+    maps: &mut BTreeMap<u64, ExtentMap>,
+    work: &mut Work,
+) -> io::Result<u64> {
     let flags = OFlag::O_CREAT | OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let copy = File::from(openat(folder, name, flags, Mode::S_IRUSR | Mode::S_IWUSR)?);
     let before = copy.metadata()?;
+    let known = maps.remove(&before.ino());
     if before.len() == 0 && meta.len() <= PIECE {
+        work.add_clone(meta.len());
         clone_whole(file, &copy)?;
     } else {
+        let old = known.map_or_else(|| work.read_map(&copy), Ok)?;
+        let ranges = work.read_map(file)?.changed_since(&old);
+        for range in &ranges {
+            work.add_clone(range.end - range.start);
+        }
         if before.len() != meta.len() {
             copy.set_len(meta.len())?;
         }
-        match clone_changes(file, &copy, meta.len()) {
+        match clone_ranges(file, &copy, &ranges, meta.len()) {
             // The file has become shorter meanwhile, a range does not consist of whole blocks, or see `clone_whole`.
             Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {
                 copy.set_len(0)?;
+                work.add_clone(meta.len());
                 clone_whole(file, &copy)?;
             }
             other => other?,
@@ -55,9 +95,9 @@ fn clone_whole(file: &File, copy: &File) -> io::Result<()> {
     }
 }
 
-/// Clones the ranges that `copy` does not share with `file`. Both have `size` bytes, unless a program changes that meanwhile.
-fn clone_changes(file: &File, copy: &File, size: u64) -> io::Result<()> {
-    for range in changed_ranges(copy, file)? {
+/// Clones sorted ranges of `file` into `copy`. Both have `size` bytes, unless a program changes that meanwhile.
+fn clone_ranges(file: &File, copy: &File, ranges: &[Range<u64>], size: u64) -> io::Result<()> {
+    for range in ranges {
         let mut at = range.start;
         while at < range.end {
             let end = range.end.min(at + PIECE);

@@ -10,9 +10,13 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 
 use super::super::{VolumeError, Volumes, disk};
+use super::inode::Work;
 use super::pin::Pin;
 use super::tree::Tree;
 use super::{Pinned, STATES, check_name};
+
+/// Directory for [`Tree::prepare`], beside the files of the snapshot.
+const LINKS: &str = "links";
 
 /// A snapshot that is not complete.
 pub(crate) struct Taking {
@@ -97,6 +101,18 @@ impl Taking {
         passed.map_err(|source| failed(name, source))
     }
 
+    /// Does the part of the next pass that needs no freeze.
+    pub(crate) fn prepare(&mut self) -> Result<(), VolumeError> {
+        let name = &self.about.volume;
+        let prepared = self.tree.prepare(&self.volumes.data(name), &self.pin.dir.join(LINKS));
+        prepared.map_err(|source| failed(name, source))
+    }
+
+    /// Returns the work of the last pass.
+    pub(crate) fn work(&self) -> Work {
+        self.tree.work()
+    }
+
     /// Writes the snapshot to the disk, with the files of the last pass. `keep` zero: it stays for the time of its kind.
     pub(crate) fn finish(self, keep: Duration) -> Result<Pinned, VolumeError> {
         let Taking { volumes, pin, tree, mut about, generation } = self;
@@ -107,6 +123,7 @@ impl Taking {
             states.push(0);
         }
         about.size_bytes = tree.size_bytes;
+        swarm_sys::tree::remove_if_exists(&pin.dir.join(LINKS)).map_err(|source| failed(&name, source))?;
         fs::write(pin.dir.join(STATES), states).map_err(|source| failed(&name, source))?;
         volumes.commit_snapshot(pin, about, generation, keep).map_err(|source| failed(&name, source))
     }

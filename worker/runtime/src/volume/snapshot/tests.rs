@@ -1,6 +1,7 @@
 //! Tests with volumes on a real XFS.
 
 use std::io::Write;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, lchown, symlink};
 use std::process::Command;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use swarm_types::time::Clock;
 use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
 use swarm_worker_agent::executor::volume::VolumeContent;
 
-use super::super::extent::changed_ranges;
+use super::super::extent::{ExtentMap, changed_ranges};
 use super::super::pack::pack;
 use super::*;
 
@@ -167,12 +168,12 @@ fn a_snapshot_has_each_kind_of_entry_and_is_restored() {
     assert!(left.iter().all(|path| !path.to_string_lossy().contains(".making-")), "{left:?}");
 }
 
-/// Changes a volume at random. Many of the changes fail, as their paths do not fit.
-fn change(data: &Path, random: &mut IdSource) -> io::Result<()> {
+/// Changes a volume at random. Many of the changes fail, as their paths do not fit. Files change from the offset `from` on.
+fn change(data: &Path, from: u64, random: &mut IdSource) -> io::Result<()> {
     const PATHS: [&str; 7] = ["a", "b", "c", "d", "d/a", "d/b", "d/b/a"];
     let mut path = || data.join(PATHS[usize::try_from(random.below(7)).unwrap()]);
     let (one, other) = (path(), path());
-    let (offset, length) = (random.below(40_000), 1 + random.below(12_000));
+    let (offset, length) = (from + random.below(40_000), 1 + random.below(12_000));
     let open = || File::options().write(true).create(true).truncate(false).open(&one);
     let range = (i64::try_from(offset).unwrap(), i64::try_from(length).unwrap());
     let allocate = |flags| -> io::Result<()> { Ok(fallocate(open()?, flags, range.0, range.1)?) };
@@ -201,11 +202,14 @@ fn each_pass_brings_the_copy_up_to_date() {
         let (mut random, id) = (IdSource::new(Seed(seed)), volumes.new_snapshot_id());
         let mut taking = volumes.begin_snapshot("db", id, SnapshotKind::Base, Timestamp(seed)).unwrap();
         let copy = snapshot_dir(&volumes.dir, "db", &id).unwrap().join(DATA_DIR);
+        // With the second, files become large and small again.
+        let from = [0, large::LARGE - 10_000][usize::from(seed >= 2)];
         for pass in 0..25 {
             for _ in 0..5 {
-                let _unfit = change(&data, &mut random);
+                let _unfit = change(&data, from, &mut random);
             }
             taking.pass(None).unwrap();
+            taking.prepare().unwrap();
             assert_eq!(content(&copy), content(&data), "seed {seed}, pass {pass}");
         }
         assert!(taking.finish(Duration::ZERO).unwrap().states().unwrap().is_empty(), "nothing is settled");
@@ -238,6 +242,53 @@ fn a_later_pass_touches_only_what_has_changed() {
     assert!(chain(&late).contains("frozen for too long"), "{late:?}");
     drop(taking);
     assert!(!volumes.dir.join(DIR).exists(), "nothing is left");
+}
+
+/// Creates a large file with 512 extents, and begins a snapshot with a first pass.
+fn fragmented(volumes: &Volumes, path: &Path) -> (File, Taking) {
+    let file = File::create(path).unwrap();
+    file.set_len(512 * 8192).unwrap();
+    for block in 0..512 {
+        file.write_all_at(&[7; 4096], block * 8192).unwrap();
+    }
+    let id = SnapshotId::new("one");
+    let mut taking = volumes.begin_snapshot("db", id, SnapshotKind::Base, Timestamp(1)).unwrap();
+    taking.pass(None).unwrap();
+    (file, taking)
+}
+
+#[test]
+fn a_prepared_pass_reads_one_map_and_clones_only_the_changes_also_after_a_rename() {
+    let disk = Disk::new();
+    let (volumes, data) = disk.open(EARLY);
+    fs::create_dir(data.join("base")).unwrap();
+    let (file, mut taking) = fragmented(&volumes, &data.join("m"));
+    // A pass finds the new name before the old one, after it, and in a renamed directory.
+    for (block, from, to) in [(1, "m", "m"), (2, "m", "z"), (3, "z", "base/a"), (4, "base", "other")] {
+        taking.prepare().unwrap();
+        file.write_all_at(b"row", block * 81_920).unwrap();
+        fs::rename(data.join(from), data.join(to)).unwrap();
+        taking.pass(None).unwrap();
+        let (work, extents) = (taking.work(), ExtentMap::of(&file).unwrap().count());
+        assert!(extents >= 512, "{extents}");
+        assert_eq!((work.extents, work.ranges, work.cloned_bytes), (extents, 1, 4096), "{to}");
+    }
+    let one = taking.finish(Duration::ZERO).unwrap();
+    assert_eq!(content(one.data()), content(&data));
+    assert_eq!(fs::metadata(one.data().join("other/a")).unwrap().nlink(), 1);
+}
+
+#[test]
+fn cached_changes_are_written_before_the_next_pass() {
+    const DELAYED: u32 = 0x4;
+    let disk = Disk::new();
+    let (volumes, data) = disk.open(EARLY);
+    let (file, mut taking) = fragmented(&volumes, &data.join("table"));
+    file.write_all_at(b"row", 4096).unwrap();
+    taking.prepare().unwrap();
+    // From this offset on, the call itself writes nothing.
+    let hole = crate::sys::fiemap(file.as_fd(), 4096).unwrap()[0];
+    assert!(hole.logical <= 4096 && hole.flags & DELAYED == 0, "{:x}", hole.flags);
 }
 
 #[test]

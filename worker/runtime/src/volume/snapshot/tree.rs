@@ -19,19 +19,21 @@ use swarm_types::time::Timestamp;
 
 use super::super::attributes::Attributes;
 use super::super::pack::{below, itself, look, open, shown};
-use super::inode;
+use super::inode::{self, Work};
+use super::large::{LARGE, LargeFiles, Updated};
 
 /// Age in milliseconds from which a change cannot have the same time as one that follows: see `sent.rs`.
 const SETTLED_MS: i64 = 3000;
 
 /// Device and inode number.
-type FileId = (u64, u64);
+pub(super) type FileId = (u64, u64);
 
 /// Copy of a directory that shares its blocks.
 pub(super) struct Tree {
     to: PathBuf,
     /// All entries of the copy, by relative path.
     entries: BTreeMap<Vec<u8>, Entry>,
+    large: LargeFiles,
     /// Disk usage of the source in the last pass.
     pub(super) size_bytes: u64,
 }
@@ -75,16 +77,18 @@ impl Entry {
 impl Tree {
     /// Begins a copy in an empty directory.
     pub(super) fn new(to: PathBuf) -> Tree {
-        Tree { to, entries: BTreeMap::new(), size_bytes: 0 }
+        Tree { to, entries: BTreeMap::new(), large: LargeFiles::default(), size_bytes: 0 }
     }
 
     /// Makes the copy equal to `from`, but for sockets. Fails if it is not done at `until`. After an error, the copy is useless.
     pub(super) fn pass(&mut self, from: &Path, now: Timestamp, until: Option<Instant>) -> io::Result<()> {
+        self.large.begin_pass();
         let mut pass = Pass {
             root: File::open(&self.to)?,
             former: std::mem::take(&mut self.entries),
             entries: BTreeMap::new(),
             links: BTreeMap::new(),
+            large: &mut self.large,
             settled_ms: i64::try_from(now.0).unwrap_or(i64::MAX).saturating_sub(SETTLED_MS),
             size_bytes: 0,
         };
@@ -114,6 +118,16 @@ impl Tree {
         }
         (self.entries, self.size_bytes) = (pass.entries, pass.size_bytes);
         Ok(())
+    }
+
+    /// Shortens the next pass. The caller removes the directory `links` after the last one.
+    pub(super) fn prepare(&mut self, from: &Path, links: &Path) -> io::Result<()> {
+        self.large.prepare(from, &self.to, links)
+    }
+
+    /// Returns the work of the last pass.
+    pub(super) fn work(&self) -> Work {
+        self.large.work
     }
 
     /// Returns path, inode number and ctime of each regular file that cannot have changed without another ctime.
@@ -163,7 +177,7 @@ fn names(folder: &File) -> io::Result<Vec<OsString>> {
     Ok(names)
 }
 
-struct Pass {
+struct Pass<'a> {
     /// Root of the copy.
     root: File,
     /// Entries of the pass before that were not found yet in this one.
@@ -171,12 +185,13 @@ struct Pass {
     entries: BTreeMap<Vec<u8>, Entry>,
     /// Files with several hard links, with their first path.
     links: BTreeMap<FileId, (Vec<u8>, Entry)>,
+    large: &'a mut LargeFiles,
     /// Time in milliseconds since 1970 before which changes are settled.
     settled_ms: i64,
     size_bytes: u64,
 }
 
-impl Pass {
+impl Pass<'_> {
     fn entry(&self, meta: &Metadata, copy: u64) -> Entry {
         let is_settled = meta.ctime().saturating_mul(1000) < self.settled_ms;
         Entry {
@@ -237,7 +252,7 @@ impl Pass {
         }
         let entry = match known {
             Some(known) if known.is_current(&meta) => known,
-            _ => self.copy(&found, &meta, &folder.to, name)?,
+            _ => self.copy(&found, &meta, &folder.to, name, path)?,
         };
         if meta.nlink() > 1 {
             self.links.insert(entry.id, (path.to_vec(), entry));
@@ -247,14 +262,25 @@ impl Pass {
     }
 
     /// Creates the copy of an entry that is no directory, or updates that of a regular file.
-    fn copy(&self, found: &File, meta: &Metadata, folder: &File, name: &OsStr) -> io::Result<Entry> {
+    fn copy(
+        &mut self,
+        found: &File,
+        meta: &Metadata,
+        folder: &File,
+        name: &OsStr,
+        path: &[u8],
+    ) -> io::Result<Entry> {
         let copy = match meta.is_file() {
-            true => inode::clone_file(&open(found)?, meta, folder, name)?,
+            true => self.large.clone_file(&open(found)?, meta, folder, name)?,
             false => inode::make_special(found, meta, folder, name)?,
         };
         let entry = self.entry(meta, copy);
         // Otherwise the copy may be newer than its ctime.
         let is_unchanged = ctime(&found.metadata()?) == ctime(meta);
-        Ok(Entry { changed: entry.changed.filter(|_| is_unchanged), ..entry })
+        let changed = entry.changed.filter(|_| is_unchanged);
+        if meta.is_file() && meta.len() >= LARGE {
+            self.large.add(Updated { path: path.to_vec(), id: entry.id, copy, is_in_use: changed.is_none() });
+        }
+        Ok(Entry { changed, ..entry })
     }
 }
