@@ -26,6 +26,7 @@ mod stop;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
 pub use error::{CreateError, LogError, OpenError, RemoveError, SignalError, StartError, WaitError};
@@ -219,6 +220,14 @@ impl Containers {
     /// Returns the file `cgroup.freeze` of a container; none if this machine cannot freeze it.
     pub(crate) fn freezer(&self, id: &str) -> Option<PathBuf> {
         self.shared.controllers.freezer(&self.parent_of(id), id)
+    }
+
+    /// Starts a process that writes 0 to these files `cgroup.freeze` if this daemon ends or hangs. Dropping the result kills it.
+    pub(crate) fn start_watchdog(&self, freezers: &[PathBuf]) -> std::io::Result<tokio::process::Child> {
+        let mut command = tokio::process::Command::new(&self.shared.settings.shim);
+        command.arg(swarm_worker_shim::thaw::ARGUMENT).args(freezers).env_clear().current_dir("/");
+        // In a process group of its own, as a signal to that of the daemon must not end it.
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0).kill_on_drop(true).spawn()
     }
 
     /// True if a container's processes are frozen.

@@ -4,7 +4,7 @@ mod support;
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -93,15 +93,31 @@ async fn snapshots_have_the_frozen_state_of_all_volumes() {
             .map(|name| fs::read(place.path("volumes").join(name).join("_data/log")).expect("read").len())
     };
 
+    let watchdogs = || support::processes_naming(&format!("{}/", place.parent));
     let mut at_freeze = [0; 2];
     let taken = take(snapshots, "first", SnapshotKind::Requested, || {
         assert!(place.containers.is_frozen("t1"));
         at_freeze = lines();
+        // The arguments of a process appear shortly after its start.
+        let began = std::time::Instant::now();
+        while watchdogs().is_empty() {
+            assert!(began.elapsed() < support::DEADLINE, "no process would thaw it");
+        }
     })
     .await;
     assert!(!place.containers.is_frozen("t1") && !taken.frozen.is_zero());
     assert_eq!(taken.snapshots.iter().map(|about| about.volume.as_str()).collect::<Vec<_>>(), ["one", "two"]);
     assert!(taken.refused["none"].contains("no volume of that name"), "{taken:?}");
+    within(async {
+        while !watchdogs().is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+    })
+    .await;
+    executor.pause(writer.id, true).expect("pause");
+    take(snapshots, "paused", SnapshotKind::Requested, || assert!(watchdogs().is_empty())).await;
+    assert!(place.containers.is_frozen("t1"), "a user has paused it");
+    executor.pause(writer.id, false).expect("unpause");
     let standby = take(snapshots, "copy", SnapshotKind::Standby, || ()).await;
     assert!(
         standby.snapshots.is_empty() && standby.refused["one"].contains("without a lease"),
@@ -123,4 +139,17 @@ async fn snapshots_have_the_frozen_state_of_all_volumes() {
     assert_eq!(lines(), at_freeze);
     assert!(!place.path("volumes/one/_data/later").exists());
     executor.remove(writer.id).await.expect("remove");
+}
+
+#[test]
+fn the_watchdog_thaws_containers_when_its_input_ends() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (removed, freezer) = (dir.path().join("removed/cgroup.freeze"), dir.path().join("cgroup.freeze"));
+    fs::write(&freezer, "1").expect("write");
+    let mut command = Command::new(support::shim());
+    command.arg(swarm_worker_shim::thaw::ARGUMENT).args([&removed, &freezer]).stdin(Stdio::piped());
+    let mut watchdog = command.spawn().expect("start");
+    drop(watchdog.stdin.take());
+    assert!(watchdog.wait().expect("wait").success());
+    assert_eq!(fs::read_to_string(freezer).expect("read"), "0");
 }

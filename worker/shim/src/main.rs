@@ -1,10 +1,11 @@
 //! `swarmd-shim BUNDLE`: the supervisor of one container. `swarmd-shim --tunnel`: the process of this node's
 //! encrypted tunnel. `swarmd-shim --look PATH`: checks if a path exists. `swarmd-shim --exec BUNDLE`: runs
-//! another program in a container. `swarmd` starts all of them, users do not.
+//! another program in a container. `swarmd-shim --thaw FILE…`: thaws containers if the daemon ends.
+//! `swarmd` starts all of them, users do not.
 
 use std::process::ExitCode;
 
-use swarm_worker_shim::{LOOK, enter, keep, mount, remount, supervise, tunnel};
+use swarm_worker_shim::{LOOK, enter, keep, mount, remount, supervise, thaw, tunnel};
 
 fn main() -> ExitCode {
     if let Err(e) = swarm_sys::lookup::use_own_modules() {
@@ -32,6 +33,9 @@ fn main() -> ExitCode {
     }
     if argument == remount::ARGUMENT {
         return remount::main();
+    }
+    if argument == thaw::ARGUMENT {
+        return thaw::main();
     }
     if argument == enter::ARGUMENT {
         let bundle = std::env::args_os().nth(2).unwrap_or_default();

@@ -1,8 +1,8 @@
 //! [`Frozen`]: containers that stand still while the last changes of their volumes are saved. Others start with these volumes
 //! afterwards ([`Still`]).
 //!
-//! If the daemon is killed, the process that saves the volumes thaws them. Their IDs are in a file too, for the next daemon, in case
-//! both are killed.
+//! If the daemon is killed, another process thaws them: the one that saves the volumes, or `swarmd-shim --thaw`. Their IDs are in a
+//! file too, for the next daemon, in case both are killed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_shim::config::Mount;
+use tokio::process::Child;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -49,6 +50,8 @@ pub(super) struct Frozen {
     containers: NodeContainers,
     ids: BTreeSet<String>,
     record: PathBuf,
+    /// Killed after the thaw, and before the next freeze can begin.
+    watchdog: Option<Child>,
     still: Still,
     /// Time shortly before the first one was frozen.
     pub(super) since: Instant,
@@ -134,7 +137,7 @@ impl NodeVolumes {
     }
 
     /// Freezes all containers that can write to these volumes, but for those that a user has paused. `process` thaws them if
-    /// this daemon ends; without one, the next daemon does.
+    /// this daemon ends; without one, a process is started for that.
     pub(super) async fn freeze(
         &self,
         names: &[String],
@@ -153,12 +156,18 @@ impl NodeVolumes {
             ExecError::Temporary(format!("freeze containers: write {}: {e}", record.display()))
         })?;
         // From here on, dropping this thaws them.
-        let frozen =
-            Frozen { containers: self.containers.clone(), ids, record, still, since: Instant::now() };
-        if let Some(process) = process {
-            let freezers: Vec<PathBuf> =
-                frozen.ids.iter().filter_map(|id| self.containers.with(id).freezer(id)).collect();
-            process.set_freezers(&freezers).await;
+        let containers = self.containers.clone();
+        let mut frozen = Frozen { containers, ids, record, watchdog: None, still, since: Instant::now() };
+        let freezers: Vec<PathBuf> =
+            frozen.ids.iter().filter_map(|id| self.containers.with(id).freezer(id)).collect();
+        match process {
+            Some(process) => process.set_freezers(&freezers).await,
+            None => {
+                let started = self.containers.tasks.start_watchdog(&freezers);
+                frozen.watchdog = started
+                    .inspect_err(|error| tracing::warn!(%error, "containers are frozen without a watchdog"))
+                    .ok();
+            }
         }
         for id in &frozen.ids {
             if let Err(error) = self.containers.with(id).freeze(id, true) {
@@ -214,5 +223,6 @@ fn thaw<'a>(containers: &NodeContainers, ids: impl Iterator<Item = &'a str>, rec
 impl Drop for Frozen {
     fn drop(&mut self) {
         thaw(&self.containers, self.ids.iter().map(String::as_str), &self.record);
+        drop(self.watchdog.take());
     }
 }

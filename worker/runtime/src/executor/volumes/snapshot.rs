@@ -27,6 +27,7 @@ use crate::volume::snapshot::{Pinned, Taking};
 
 /// Longest time for which containers are frozen.
 const FROZEN_MAX: Duration = Duration::from_secs(5);
+const _: () = assert!(FROZEN_MAX.as_millis() < swarm_worker_shim::thaw::LIMIT_MS as u128);
 /// Longest time for which containers cannot start, if none runs.
 const STOPPED_MAX: Duration = Duration::from_secs(30);
 /// Length of a freeze from which its work is logged as a warning.
@@ -264,6 +265,10 @@ impl NodeVolumes {
         timeout_at(until, may_thaw)
             .await
             .map_err(|_| too_long("other nodes have not frozen their containers"))?;
+        // A daemon that hung finds the pass done, but the watchdog may have thawed the containers during it.
+        if Instant::now() > until {
+            return Err(too_long("the last changes were not cloned"));
+        }
         writers.check()?;
         drop(writers);
         let frozen = since.map_or(Duration::ZERO, |since| since.elapsed());
