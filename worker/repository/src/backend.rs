@@ -34,11 +34,12 @@ struct Inner {
     listed: Mutex<Option<BTreeSet<Id>>>,
 }
 
-/// Snapshots that are only the parents of later ones, and never written.
+/// Files that only the parents of later snapshots need, and that are never written.
 #[derive(Default)]
 struct Drafts {
+    /// True if the snapshots of the library become drafts.
     are_made: bool,
-    snapshots: BTreeMap<Id, Bytes>,
+    files: BTreeMap<Id, (FileType, Bytes)>,
 }
 
 /// Packs that were read last.
@@ -61,6 +62,13 @@ pub(crate) fn path(kind: FileType, id: &Id) -> String {
 
 pub(crate) fn has_hash(data: &[u8], id: &Id) -> bool {
     hex::encode(Sha256::digest(data)) == *id.to_hex()
+}
+
+fn part_of(file: &Bytes, kind: FileType, id: &Id, part: Part) -> Result<Bytes, RepositoryError> {
+    let start = part.offset as usize;
+    let end = start + part.length as usize;
+    let cut = || RepositoryError::Permanent(format!("{} is shorter than the index has it", path(kind, id)));
+    if end > file.len() { Err(cut()) } else { Ok(file.slice(start..end)) }
 }
 
 impl Backend {
@@ -112,6 +120,15 @@ impl Backend {
 
     pub(crate) fn make_drafts(&self, are_made: bool) {
         lock(&self.0.drafts).are_made = are_made;
+    }
+
+    /// Adds a file that only the library in this process sees.
+    pub(crate) fn add_draft(&self, kind: FileType, id: Id, data: Bytes) {
+        lock(&self.0.drafts).files.insert(id, (kind, data));
+    }
+
+    pub(crate) fn draft(&self, id: &Id) -> Option<Bytes> {
+        lock(&self.0.drafts).files.get(id).map(|(_, data)| data.clone())
     }
 
     pub(crate) fn read_whole_packs(&self) {
@@ -170,6 +187,9 @@ impl Backend {
     }
 
     fn read_part(&self, kind: FileType, id: &Id, part: Part) -> Result<Bytes, RepositoryError> {
+        if let Some(draft) = self.draft(id) {
+            return part_of(&draft, kind, id, part);
+        }
         let mut packs = lock(&self.0.packs);
         if kind != FileType::Pack || !packs.are_whole {
             drop(packs);
@@ -189,11 +209,7 @@ impl Backend {
         {
             packs.kept.pop_front();
         }
-        let start = part.offset as usize;
-        let end = start + part.length as usize;
-        let cut =
-            || RepositoryError::Permanent(format!("{} is shorter than the index has it", path(kind, id)));
-        if end > pack.len() { Err(cut()) } else { Ok(pack.slice(start..end)) }
+        part_of(&pack, kind, id, part)
     }
 
     /// Records a failure, and returns it as an error of the library.
@@ -230,10 +246,9 @@ impl ReadBackend for Backend {
             {
                 files.retain(|(id, _)| listed.contains(id));
             }
-            if kind == FileType::Snapshot {
-                let drafts = lock(&self.0.drafts);
-                files.extend(drafts.snapshots.iter().map(|(id, data)| (*id, data.len() as u64)));
-            }
+            let drafts = lock(&self.0.drafts);
+            let drafts = drafts.files.iter().filter(|(_, (known, _))| *known == kind);
+            files.extend(drafts.map(|(id, (_, data))| (*id, data.len() as u64)));
             Ok(files)
         };
         let what = format!("list {} at {place}", kind.dirname());
@@ -242,12 +257,7 @@ impl ReadBackend for Backend {
     }
 
     fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
-        if kind == FileType::Snapshot
-            && let Some(draft) = lock(&self.0.drafts).snapshots.get(id)
-        {
-            return Ok(draft.clone());
-        }
-        self.failed(self.read(kind, id))
+        self.draft(id).map_or_else(|| self.failed(self.read(kind, id)), Ok)
     }
 
     fn read_partial(
@@ -282,12 +292,9 @@ impl WriteBackend for Backend {
                 all.freeze()
             }
         };
-        if kind == FileType::Snapshot {
-            let mut drafts = lock(&self.0.drafts);
-            if drafts.are_made {
-                drafts.snapshots.insert(*id, data);
-                return Ok(());
-            }
+        if kind == FileType::Snapshot && lock(&self.0.drafts).are_made {
+            self.add_draft(kind, *id, data);
+            return Ok(());
         }
         let (path, size) = (path(kind, id), data.len() as u64);
         let what = format!("write {path} at {}", self.0.store.place());

@@ -33,4 +33,4 @@ pub use repository::{Access, Repository, User};
 pub use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile, SnapshotId};
 pub use rustic_core::{DataId, ReadSource, ReadSourceEntry, RusticResult, TreeId, jiff};
 pub use side_folder::SideFolder;
-pub use writer::{Failures, Kind, Writer};
+pub use writer::{BLOB_MIN, ChangedFile, Failures, Kind, Writer};

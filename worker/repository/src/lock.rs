@@ -74,19 +74,19 @@ pub(crate) enum Access {
 }
 
 /// Encryption of a repository's files.
-struct Cipher(Aes256CtrPoly1305Aes);
+pub(crate) struct Cipher(Aes256CtrPoly1305Aes);
 
 impl Cipher {
-    fn new(key: &MasterKey) -> Cipher {
+    pub(crate) fn new(key: &MasterKey) -> Cipher {
         let key = [&key.encrypt[..], &key.mac.k, &key.mac.r].concat();
         Cipher(Aes256CtrPoly1305Aes::new(Key::from_slice(&key)))
     }
 
-    fn encrypt(&self, text: &[u8]) -> io::Result<Vec<u8>> {
+    pub(crate) fn encrypt(&self, text: &[u8]) -> io::Result<Vec<u8>> {
         let random = hex::decode(&*Id::random().to_hex()).map_err(io::Error::other)?;
         let nonce = &random[..16];
         let sealed = self.0.encrypt(Nonce::from_slice(nonce), text);
-        Ok([nonce, &sealed.map_err(|_| io::Error::other("encrypt a lock"))?].concat())
+        Ok([nonce, &sealed.map_err(|_| io::Error::other("encrypt a file"))?].concat())
     }
 
     /// Returns none if the file is damaged, or has another key.

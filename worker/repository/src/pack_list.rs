@@ -33,7 +33,8 @@ impl PackList {
             let mut sizes = BTreeMap::new();
             for index in repository.stream_files::<IndexFile>()? {
                 let (_, index) = index?;
-                sizes.extend(index.packs.iter().map(|pack| (*pack.id, u64::from(pack.pack_size()))));
+                let stored = index.packs.iter().filter(|pack| backend.draft(&pack.id).is_none());
+                sizes.extend(stored.map(|pack| (*pack.id, u64::from(pack.pack_size()))));
             }
             Ok(sizes)
         };

@@ -1,5 +1,8 @@
 //! [`Writer`]: saves files as snapshots, and finds them again.
 
+mod changes;
+mod parent;
+
 use std::path::PathBuf;
 
 use rustic_core::repofile::{FileType, SnapshotFile, SnapshotSummary};
@@ -9,6 +12,7 @@ use crate::backend::{Backend, path};
 use crate::error::RepositoryError;
 use crate::lock::Lock;
 use crate::pack_list::PackList;
+pub use changes::{BLOB_MIN, ChangedFile};
 
 /// Bytes of the newest packs that are read back after a snapshot was written.
 const READ_BACK_BYTES: u64 = 64 << 20;
@@ -78,16 +82,34 @@ impl Writer {
         R::Open: Send,
         R::Iter: Send,
     {
-        let Some(repository) = &self.repository else {
-            return Err(RepositoryError::Temporary("save files: the index could not be read".into()));
-        };
-        self.backend.make_drafts(kind == Kind::Draft);
         let mut options = BackupOptions::default();
-        options.no_scan = true;
         options.parent_opts.parents = parent.iter().map(|parent| parent.id.to_hex().to_string()).collect();
         // The library adds its counts to these: what a draft has sent belongs to the copy.
         snapshot.summary = parent.and_then(|parent| parent.summary.as_ref()).map(sent);
-        let saved = repository.archive(&options, source, snapshot, &[PathBuf::from(path)]);
+        self.archive(options, source, path, snapshot, kind)
+    }
+
+    fn indexed(&self) -> Result<&rustic_core::Repository<IndexedIdsStatus>, RepositoryError> {
+        let unread = || RepositoryError::Temporary("save files: the index could not be read".into());
+        self.repository.as_ref().ok_or_else(unread)
+    }
+
+    fn archive<R>(
+        &mut self,
+        mut options: BackupOptions,
+        source: &R,
+        path: &str,
+        snapshot: SnapshotFile,
+        kind: Kind,
+    ) -> Result<SnapshotFile, RepositoryError>
+    where
+        R: ReadSource + 'static,
+        R::Open: Send,
+        R::Iter: Send,
+    {
+        self.backend.make_drafts(kind == Kind::Draft);
+        options.no_scan = true;
+        let saved = self.indexed()?.archive(&options, source, snapshot, &[PathBuf::from(path)]);
         self.written.extend(self.backend.take_written());
         let saved = saved.map_err(|e| self.backend.error(&format!("save {path}"), &e))?;
         match self.backend.failure() {
