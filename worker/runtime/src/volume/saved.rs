@@ -9,6 +9,7 @@
 //! ```
 
 mod backup;
+mod base;
 mod capture;
 mod message;
 mod mirror;
@@ -22,6 +23,7 @@ mod source;
 mod tests;
 mod watchdog;
 
+pub(crate) use base::Bases;
 pub(crate) use message::{Marks, Message, Work};
 pub(crate) use process::{DUMP, Process, Saving, open_folder, reserve};
 pub use program::{ARGUMENT, main};

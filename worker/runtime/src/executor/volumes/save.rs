@@ -20,8 +20,7 @@ use super::dump::Dump;
 use super::frozen::{FROZEN_MAX, Writers};
 use super::saved::progress;
 use crate::volume::Turn;
-use crate::volume::saved::{Marks, Message, Origin, Process, Work};
-use crate::volume::snapshot::Pinned;
+use crate::volume::saved::{Bases, Marks, Message, Origin, Process, Work};
 
 /// Interval of messages while commands of containers are run, so that the manager goes on waiting.
 const SIGN: Duration = Duration::from_secs(30);
@@ -50,12 +49,10 @@ fn with_signs<T: Send>(work: impl Future<Output = T> + Send) -> impl Stream<Item
 
 /// Snapshots that are saved instead of their volumes.
 struct Snapshots {
-    sources: Vec<Source>,
     origins: Vec<Origin>,
     /// [`SaveMethod::Stopped`] if no container ran.
     method: SaveMethod,
-    /// They are removed with these.
-    pins: Vec<Pinned>,
+    bases: Bases,
 }
 
 /// Start of a freeze, and the reason for which it may be long.
@@ -171,19 +168,8 @@ impl NodeVolumes {
         if method == SaveMethod::Frozen {
             tracing::info!(frozen_ms = frozen.as_millis(), "tasks thawed after a backup");
         }
-        let store = self.store.clone();
-        blocking(move || {
-            let (mut sources, mut origins) = (Vec::new(), Vec::new());
-            for pinned in &pins {
-                store.remove_snapshot(&pinned.about().volume, &pinned.about().id).map_err(refused)?;
-            }
-            for pinned in &pins {
-                sources.push((pinned.about().volume.clone(), pinned.data().to_owned()));
-                origins.push(Origin::of(pinned).map_err(temporary)?);
-            }
-            Ok(Snapshots { sources, origins, method, pins })
-        })
-        .await
+        let bases = Bases::new(self.store.clone(), pins);
+        blocking(move || Ok(Snapshots { origins: bases.origins().map_err(temporary)?, method, bases })).await
     }
 
     fn save_files(self, mut save: SaveVolumes, is_prepared: bool) -> Events {
@@ -202,8 +188,8 @@ impl NodeVolumes {
                 *path = file.end().await?;
                 dump = Some(file);
             }
-            let (volumes, origins, method, pins) = match self.snapshots_to_save(&save.volumes, save.method).await {
-                Some(taken) => (taken.sources, taken.origins, taken.method, Some(taken.pins)),
+            let (volumes, origins, method, bases) = match self.snapshots_to_save(&save.volumes, save.method).await {
+                Some(taken) => (taken.bases.sources(), taken.origins, taken.method, Some(taken.bases)),
                 None => (volumes, Vec::new(), save.method, None),
             };
             let (cluster, cluster_id) = (save.cluster, save.cluster_id);
@@ -247,7 +233,14 @@ impl NodeVolumes {
                     }
                 }
             }
-            drop((frozen, turns, dump, pins));
+            drop((frozen, turns, dump));
+            if let Some(bases) = bases {
+                blocking(move || {
+                    bases.keep();
+                    Ok(())
+                })
+                .await?;
+            }
         })
     }
 }

@@ -3,6 +3,8 @@
 //! Standard input has a [`Request`], standard error gets [`Message`]s, and standard output the archive of a restored copy. The
 //! process ends when the daemon ends.
 
+mod snapshots;
+
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Stdin, Write};
 use std::path::{Path, PathBuf};
@@ -22,7 +24,6 @@ use super::backup;
 use super::capture::{Capture, Copier};
 use super::message::{CLUSTER_ID, Message, Request, Work, describe, tag};
 use super::restore::{ArchiveError, archive};
-use super::snapshot::{Origin, SnapshotSource};
 use super::source::{AtEnd, Drafted, Pass, VolumeSource};
 use super::watchdog::Watchdog;
 use crate::sys::{run_in_background, run_in_foreground};
@@ -262,30 +263,6 @@ impl Job {
                     writer.save(&source, &path, snapshot, parent.as_ref(), Kind::Final)?
                 }
             });
-        }
-        writer.confirm(&saved)?;
-        saved.iter().for_each(|snapshot| self.send(Message::Copy(describe(snapshot))));
-        Ok(())
-    }
-
-    /// Saves snapshots of volumes, in one pass.
-    fn save_snapshots(
-        &self,
-        mut writer: Writer,
-        volumes: &[(String, PathBuf)],
-        origins: &[Origin],
-        method: SaveMethod,
-        tags: &[String],
-    ) -> Result<(), RepositoryError> {
-        let (began, mut saved) = (self.now(), Vec::with_capacity(volumes.len()));
-        for ((volume, data), origin) in volumes.iter().zip(origins) {
-            self.progress.begin(volume, size(data));
-            let snapshot = self.snapshot(volume, method, tags, origin.taken_at().unwrap_or(began));
-            let (files, path) =
-                (source_of(&writer, volume, data, self.pass_after(began)), path(volume, method));
-            let source =
-                SnapshotSource { files, path: path.clone().into(), origin: Arc::new(origin.clone()), began };
-            saved.push(writer.save(&source, &path, snapshot, None, Kind::Final)?);
         }
         writer.confirm(&saved)?;
         saved.iter().for_each(|snapshot| self.send(Message::Copy(describe(snapshot))));

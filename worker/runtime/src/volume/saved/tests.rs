@@ -1,6 +1,7 @@
 //! Copies are compared with their volumes, and with those of Debian's `restic`.
 
 mod killed;
+mod pool;
 mod snapshot;
 
 use std::collections::BTreeMap;

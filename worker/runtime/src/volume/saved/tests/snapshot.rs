@@ -32,7 +32,7 @@ async fn files_are_read_only_if_their_state_in_the_volume_has_changed() {
             cluster: "shop".into(),
             cluster_id: "c1".into(),
             marks: Marks::default(),
-            origins: vec![Origin { taken_at_ms: TAKEN_AT_MS, states: states.into() }],
+            origins: vec![Origin { taken_at_ms: TAKEN_AT_MS, states: states.into(), ..Origin::default() }],
         });
     }
     assert_eq!((saved[0].method(), saved[0].taken_at_ms), (SaveMethod::Frozen, TAKEN_AT_MS));
