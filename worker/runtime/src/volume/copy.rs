@@ -98,6 +98,8 @@ impl Volumes {
     }
 
     /// Puts the folder `from` in the place of a volume, whose data stays as another volume for some days. Returns its name.
+    /// Removes nothing if it fails. After an interruption, that other volume has the new data or the former, and does not expire:
+    /// it may be all that is left of either.
     pub(super) fn replace(&self, name: &str, from: &Path) -> Result<String, VolumeError> {
         let now = self.clock.wall();
         let mut seconds =
@@ -106,10 +108,14 @@ impl Volumes {
             seconds.find(|former| self.dir.join(former).symlink_metadata().is_err()).unwrap_or_default();
         let replace = || -> io::Result<()> {
             // First under the name of the former data, so that a power failure between these steps loses neither.
-            fs::rename(from, self.dir.join(&former))?;
-            let new = Making(self.dir.join(&former));
-            new.put(&self.dir.join(name))?;
-            std::mem::forget(new); // now with the former data
+            let beside = self.dir.join(&former);
+            fs::rename(from, &beside)?;
+            if let Err(e) = put_in_place(&beside, &self.dir.join(name)) {
+                if let Err(error) = fs::rename(&beside, from) {
+                    tracing::warn!(volume.name = former, %error, "data for a restore stays as a volume of its own");
+                }
+                return Err(e);
+            }
             sync_dir(&self.dir)
         };
         replace().map_err(|source| disk("write", name, source))?;
@@ -122,7 +128,7 @@ impl Volumes {
     /// Brings back data that was replaced, and keeps what is there now in the same way. Returns the name of the volume that has it.
     ///
     /// # Errors
-    /// If the folders cannot be changed; the volume is as before then.
+    /// If the folders cannot be changed; both volumes are as before then.
     pub(crate) fn put_back(
         &self,
         name: &str,
@@ -131,15 +137,23 @@ impl Volumes {
         generation: u64,
     ) -> Result<Option<String>, VolumeError> {
         let (from, written_at_ms) = (self.place(former)?, self.clock.wall().0);
+        let place = self.place(name)?;
+        let before = self.record(former).map_err(|source| disk("read", former, source))?;
         self.commit_change(former, |record| {
             (record.labels, record.generation) = (labels, Some(generation));
             (record.is_local, record.kept_until_ms, record.written_at_ms) = (false, 0, written_at_ms);
         })?;
-        if self.place(name)?.exists() {
-            return self.replace(name, &from).map(Some);
+        let put = if place.exists() {
+            self.replace(name, &from).map(Some)
+        } else {
+            let renamed = fs::rename(&from, &place).and_then(|()| sync_dir(&self.dir));
+            renamed.map(|()| None).map_err(|source| disk("write", name, source))
+        };
+        if put.is_err() {
+            // If this fails too, the data only does not expire.
+            let _kept = self.change(former, |record| *record = before);
         }
-        let put = || fs::rename(&from, self.dir.join(name)).and_then(|()| sync_dir(&self.dir));
-        put().map(|()| None).map_err(|source| disk("write", name, source))
+        put
     }
 
     fn has_room(&self, start: &VolumeStart, needs_reflinks: bool) -> Result<(), VolumeError> {
@@ -282,7 +296,7 @@ impl Arriving {
             return self.volumes.store_snapshot(about, *generation, &copy.0.join(DATA_DIR));
         }
         let put = || -> io::Result<()> {
-            copy.put(&place)?;
+            put_in_place(&copy.0, &place)?;
             sync_dir(&self.volumes.dir)
         };
         put().map_err(|source| disk("write", name, source))
@@ -304,22 +318,20 @@ impl Arriving {
     }
 }
 
-/// Directory of a volume that is unfinished, or was replaced; removed when this is dropped.
-struct Making(PathBuf);
-
-impl Making {
-    /// Moves the volume to `place`, in one step even if another one exists there.
-    fn put(&self, place: &Path) -> io::Result<()> {
-        match place.exists() {
-            true => exchange(&self.0, place).map_err(|e| {
-                let why =
-                    "the file system cannot put one folder in the place of another: remove the volume first";
-                if e.kind() == io::ErrorKind::InvalidInput { io::Error::other(why) } else { e }
-            }),
-            false => fs::rename(&self.0, place),
-        }
+/// Moves the directory of a volume to `place`, in one step even if another one exists there. That one is at `from` then.
+fn put_in_place(from: &Path, place: &Path) -> io::Result<()> {
+    match place.exists() {
+        true => exchange(from, place).map_err(|e| {
+            let why =
+                "the file system cannot put one folder in the place of another: remove the volume first";
+            if e.kind() == io::ErrorKind::InvalidInput { io::Error::other(why) } else { e }
+        }),
+        false => fs::rename(from, place),
     }
 }
+
+/// Directory of a volume that is unfinished, or was replaced; removed when this is dropped.
+struct Making(PathBuf);
 
 impl Drop for Making {
     fn drop(&mut self) {

@@ -6,6 +6,8 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::sync::Arc;
 
 use nix::fcntl::AT_FDCWD;
+use nix::mount::{MsFlags, mount, umount};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, UtimensatFlags, utimensat};
 use nix::sys::time::TimeSpec;
 use swarm_types::container::VolumeMount;
@@ -170,6 +172,35 @@ async fn replaced_data_stays_for_a_week_and_can_return() {
     assert_eq!(volumes.list().unwrap().len(), 3);
     volumes.note_start(&other, "c1", false, ContainerKind::Standalone).unwrap();
     assert_eq!(volumes.record(&other).unwrap().kept_until_ms, 0, "a container uses it");
+}
+
+#[tokio::test]
+async fn a_failed_exchange_keeps_the_data_that_was_to_return() {
+    const FORMER: &str = "db.before-2026-11-21T034203Z";
+    let none = None::<&str>;
+    unshare(CloneFlags::CLONE_NEWNS).unwrap();
+    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();
+    let (_dir, volumes) = volumes();
+    for name in ["db", FORMER] {
+        fs::write(volume(&volumes, name).await.join("row"), name).unwrap();
+    }
+    volumes.change(FORMER, |record| (record.is_local, record.kept_until_ms) = (true, 99)).unwrap();
+    let before = volumes.list().unwrap();
+    let (bytes, _) = archive(&volumes, FORMER);
+    // A mount point cannot be renamed.
+    let place = volumes.dir.join("db");
+    mount(Some(&place), &place, none, MsFlags::MS_BIND, none).unwrap();
+    volumes.put_back("db", FORMER, Labels::new(), 5).unwrap_err();
+    let mut arriving = volumes.arriving();
+    arriving.pass(&start("db"), &bytes[..], |_, _| Ok(true)).unwrap();
+    arriving.put_beside().unwrap_err();
+    drop(arriving);
+    umount(&place).unwrap();
+    assert_eq!(volumes.list().unwrap(), before);
+    for name in ["db", FORMER] {
+        assert_eq!(fs::read_to_string(volumes.data(name).join("row")).unwrap(), name);
+    }
+    assert_eq!(fs::read_dir(&volumes.dir).unwrap().count(), 3, "with the reserve; the new copy is gone");
 }
 
 #[tokio::test]
