@@ -1,10 +1,12 @@
 //! [`Outgoing`]: reads a volume for another node, in passes.
 //!
-//! With reflinks each pass reads a snapshot, and finds the changes by the blocks that it shares with the one before. Without
-//! them, changed files are read and compared with digests ([`Sent`]).
+//! With reflinks each pass reads a snapshot, and finds the changes by the blocks that it shares with the one before. The last
+//! one, for which the tasks are stopped, compares the volume itself: a clone takes time for each extent. Without reflinks,
+//! changed files are read and compared with digests ([`Sent`]).
 
 use std::io::{self, BufWriter, Write};
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use swarm_types::volume_snapshot::SnapshotKind;
 use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeContent, VolumeStart};
@@ -15,7 +17,7 @@ use super::pack::{PIECE, pack_against};
 use super::sent::Sent;
 use super::snapshot::Pinned;
 use super::{VolumeError, Volumes, disk};
-use crate::walk::size;
+use crate::walk::{Walk, size};
 
 /// A volume that is being read. Its methods block.
 pub(crate) struct Outgoing {
@@ -24,6 +26,8 @@ pub(crate) struct Outgoing {
     is_begun: bool,
     /// True if the leader has named a base that is used: such a receiver accepts renamed files.
     finds_renamed: bool,
+    /// True if the blocks of the volume can be compared with those of a snapshot. Btrfs gives each subvolume another device.
+    is_comparable: bool,
     /// Snapshot that this pass reads; none: the volume itself.
     current: Option<Pinned>,
     /// Snapshot that the receiver has.
@@ -39,13 +43,15 @@ impl Outgoing {
             name,
             is_begun: false,
             finds_renamed: false,
+            is_comparable: false,
             current: None,
             base: None,
             sent: None,
         }
     }
 
-    /// Begins a pass, and completes its description. Returns none if the snapshot to read does not exist.
+    /// Begins a pass, and completes its description. Returns none if the snapshot to read does not exist. `in_use` false:
+    /// the caller keeps containers from writing to the volume until the pass is read.
     ///
     /// # Errors
     /// If the snapshots cannot be read.
@@ -53,8 +59,10 @@ impl Outgoing {
         &mut self,
         mut start: VolumeStart,
         wanted: ReadSnapshots,
+        in_use: bool,
     ) -> Result<Option<VolumeStart>, VolumeError> {
         self.current = match wanted.snapshot {
+            None if !in_use && self.is_comparable => None,
             None => self.take_snapshot(),
             Some(id) => {
                 let Some(pinned) = self.volumes.pin_snapshot(&self.name, &id)? else { return Ok(None) };
@@ -65,6 +73,9 @@ impl Outgoing {
         if std::mem::replace(&mut self.is_begun, true) {
             return Ok(Some(start));
         }
+        self.is_comparable = wanted.snapshot.is_none()
+            && self.current.is_some()
+            && is_on_device_of(&self.volumes.data(&self.name), &self.data());
         if let Some(id) = wanted.base.filter(|_| self.current.is_some()) {
             self.base = self.volumes.pin_snapshot(&self.name, &id)?;
         }
@@ -116,4 +127,10 @@ impl Outgoing {
         };
         read().map_err(|source| disk("read", &self.name, source))
     }
+}
+
+/// True if all files below `dir` have the device number of `other`.
+fn is_on_device_of(dir: &Path, other: &Path) -> bool {
+    let mut entries = Walk::new(dir).into_iter().flatten().flatten();
+    other.metadata().is_ok_and(|other| entries.all(|entry| entry.about.dev() == other.dev()))
 }

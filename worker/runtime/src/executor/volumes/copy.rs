@@ -80,7 +80,7 @@ impl Reader {
             self.volumes.refuse_used(&name, if in_use { Users::Standalone } else { Users::All }, true)?;
         }
         let outgoing = Arc::clone(&self.outgoing);
-        let begun = blocking(move || lock(&outgoing).begin(start, wanted).map_err(refused));
+        let begun = blocking(move || lock(&outgoing).begin(start, wanted, in_use).map_err(refused));
         let Some(start) = begun.await? else { return Ok(None) };
         let outgoing = Arc::clone(&self.outgoing);
         let (pieces, receiver) = mpsc::channel::<Piece>(WINDOW);

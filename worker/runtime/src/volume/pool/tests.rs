@@ -2,6 +2,7 @@
 
 mod btrfs;
 mod machine;
+mod moves;
 mod power_loss;
 
 use std::fs::File;
