@@ -88,8 +88,9 @@ impl Usage {
     }
 }
 
-/// Returns the snapshots to remove now: those whose time is over, or else the oldest one if space is short. Only one,
-/// because the space that it frees is not known before. The caller leaves out those that are being read.
+/// Returns the snapshots to remove now: those whose time is over, or else one if space is short. Only one, because the space
+/// that it frees is not known before. It is the oldest, but those of backups go first: they only save time. The caller leaves out
+/// those that are being read.
 pub fn to_remove(snapshots: &[VolumeSnapshot], now: Timestamp, is_short: bool) -> Vec<&VolumeSnapshot> {
     let removable = || snapshots.iter().filter(|snapshot| snapshot.kind != SnapshotKind::Standby);
     let is_over = |snapshot: &&VolumeSnapshot| (1..=now.0).contains(&snapshot.kept_until.0);
@@ -98,7 +99,9 @@ pub fn to_remove(snapshots: &[VolumeSnapshot], now: Timestamp, is_short: bool) -
         return over;
     }
     removable()
-        .min_by_key(|&one| (one.taken_at.0, one.id.as_str(), one.volume.as_str()))
+        .min_by_key(|&one| {
+            (one.kind != SnapshotKind::Base, one.taken_at.0, one.id.as_str(), one.volume.as_str())
+        })
         .into_iter()
         .collect()
 }
@@ -155,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn expired_snapshots_go_first_and_standby_copies_never() {
+    fn expired_snapshots_go_first_then_those_of_backups_and_standby_copies_never() {
         let snapshot = |id: &str, kind, taken_at, kept_until| VolumeSnapshot {
             id: SnapshotId::new(id),
             kind,
@@ -178,6 +181,14 @@ mod tests {
         assert_eq!(ids(&all, 50, true), "new");
         assert_eq!(ids(&all, 90, false), "new old");
         assert_eq!(ids(&all[3..], 90, true), "");
+
+        let mut more = all.to_vec();
+        more.push(snapshot("later-backup", SnapshotKind::Base, 45, 99));
+        more.push(snapshot("backup", SnapshotKind::Base, 40, 99));
+        assert_eq!(ids(&more, 49, false), "");
+        assert_eq!(ids(&more, 49, true), "backup");
+        assert_eq!(ids(&more[..5], 49, true), "later-backup");
+        assert_eq!(ids(&more, 50, true), "new");
     }
 
     proptest! {

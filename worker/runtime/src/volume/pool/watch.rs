@@ -91,7 +91,7 @@ impl Volumes {
         started.inspect_err(|error| tracing::warn!(%error, "old snapshots cannot be removed yet")).ok()
     }
 
-    /// Removes unfinished snapshots and those whose time is over; if none is over and space is short, the oldest one.
+    /// Removes unfinished snapshots and those whose time is over; if none is over and space is short, one other.
     pub(super) fn clean(&self, is_short: bool) -> io::Result<()> {
         let swept = self.remove_unfinished_snapshots();
         let all = self.unpinned_snapshots()?;
