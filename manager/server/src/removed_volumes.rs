@@ -34,7 +34,7 @@ pub(crate) fn is_any_due(view: &View) -> bool {
 /// Sends a request to all connected nodes that have data to delete.
 pub(crate) async fn delete_on_all(shared: &Shared) {
     let nodes: Vec<Arc<Node>> = due(&shared.state.view()).cloned().collect();
-    let results = join_all(nodes.iter().map(|node| delete_on(shared, node))).await;
+    let results = join_all(nodes.iter().map(|node| delete_on(shared, node, None))).await;
     let mut is_done = true;
     for (node, result) in nodes.iter().zip(results) {
         if let Err(e) = result {
@@ -47,11 +47,15 @@ pub(crate) async fn delete_on_all(shared: &Shared) {
     }
 }
 
-/// Makes a node delete the data of removed volumes, and records that it did.
-pub(crate) async fn delete_on(shared: &Shared, node: &Node) -> Result<(), Status> {
+/// Makes a node delete the data of removed volumes, and records that it did. `only`: just that of this volume. One that fails does
+/// not keep the others.
+pub(crate) async fn delete_on(shared: &Shared, node: &Node, only: Option<&str>) -> Result<(), Status> {
     let mut client = NodeApiClient::new(shared.node_channel(node.id).await?);
-    let mut removed = BTreeMap::new();
+    let (mut removed, mut failure) = (BTreeMap::new(), None);
     for (name, generation) in &node.removed_volumes {
+        if only.is_some_and(|only| only != name.as_str()) {
+            continue;
+        }
         let request = v1::RemoveOwnVolumeRequest { name: name.clone(), generation: *generation };
         match client.remove_own_volume(request).await {
             Ok(_) => {}
@@ -62,13 +66,19 @@ pub(crate) async fn delete_on(shared: &Shared, node: &Node) -> Result<(), Status
                 reason = e.message(),
                 "data of a removed volume is kept: a local container uses it"
             ),
-            Err(e) => return Err(e),
+            Err(e) => {
+                failure = failure.or(Some(e));
+                continue;
+            }
         }
         removed.insert(name.clone(), *generation);
     }
-    let written = shared.write(|draft, _| {
-        control::volume::removed(draft, &node.id, &removed);
-        Ok(())
-    });
-    written.await
+    if !removed.is_empty() {
+        let written = shared.write(|draft, _| {
+            control::volume::removed(draft, &node.id, &removed);
+            Ok(())
+        });
+        written.await?;
+    }
+    failure.map_or(Ok(()), Err)
 }

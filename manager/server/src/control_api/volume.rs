@@ -108,14 +108,16 @@ pub(super) async fn remove(
     let view = shared.state.view();
     let removals = view.nodes().filter(|node| node.removed_volumes.contains_key(name));
     let removals = removals.map(|node| async move {
-        let removed = match node.status.state {
-            NodeState::Ready => removed_volumes::delete_on(shared, node).await,
-            state => Err(Status::unavailable(format!("the node is {}", state.as_str()))),
-        };
-        let problem = removed.err()?;
-        let node = node.display_name();
+        let node_name = node.display_name();
+        if node.status.state != NodeState::Ready {
+            let state = node.status.state.as_str();
+            return Some(format!(
+                "data of volume {name} is removed from node {node_name} when it answers: the node is {state}"
+            ));
+        }
+        let problem = removed_volumes::delete_on(shared, node, Some(name.as_str())).await.err()?;
         Some(format!(
-            "data of volume {name} is removed from node {node} when it answers: {}",
+            "removal of volume {name} from node {node_name} is not complete, and will be repeated: {}",
             problem.message()
         ))
     });
@@ -174,7 +176,7 @@ async fn remove_copy(
     let removed = if is_known { remove_on(shared, node, volume).await } else { Ok(()) };
     let warnings = removed.err().map(|e| {
         let node = shared.state.view().node_name(&node);
-        format!("data of volume {name} stays on node {node}: {}", e.message())
+        format!("removal of volume {name} from node {node} is not complete: {}", e.message())
     });
     tracing::info!(volume.name = name, node.id = %node, "copy of a volume removed");
     Ok(v1::RemoveVolumeResponse {

@@ -14,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use swarm_sys::error::chain;
 use swarm_types::container::{MountKind, VolumeMount};
 use swarm_types::container_volume::named;
 use swarm_types::id::TaskId;
@@ -197,7 +198,13 @@ impl NodeVolumes {
     fn remove(&self, wanted: &RemoveVolume) -> Result<(), ExecError> {
         let RemoveVolume { name, generation } = wanted;
         let found = self.store.list_where(|known| known == name.as_str()).map_err(temporary)?.pop();
-        let remove_snapshots = || self.store.remove_snapshots(name, *generation).map_err(temporary);
+        // An error, although the volume is gone, so that the leader repeats the request: a pool that does not mount may have a
+        // standby copy.
+        let remove_snapshots = || {
+            self.store.remove_snapshots(name, *generation).map_err(|e| {
+                ExecError::Temporary(format!("only snapshots are left, if there are any: {}", chain(&e)))
+            })
+        };
         // A standby node has only snapshots.
         let Some((_, record)) = found else {
             return if volume_name(name).is_ok() { remove_snapshots() } else { Ok(()) };
@@ -217,12 +224,17 @@ impl NodeVolumes {
             return Err(ExecError::Fatal(format!("volume {name} is in use by {user}")));
         }
         let _turn = self.store.hold_for_copy(name).map_err(temporary)?;
-        match self.running_with(name, false)?.is_empty() {
+        let is_unused = self.running_with(name, false)?.is_empty();
+        match is_unused {
             true => self.store.remove(name).map_err(temporary)?,
             false => self.store.mark_removed(name).map_err(temporary)?,
         }
         // A standby copy goes only with the volume of the cluster.
-        if *generation > 0 && volume_name(name).is_ok() { remove_snapshots() } else { Ok(()) }
+        match (*generation > 0 && volume_name(name).is_ok(), is_unused) {
+            (true, true) => remove_snapshots(),
+            (true, false) => self.store.remove_snapshots(name, *generation).map_err(temporary),
+            (false, _) => Ok(()),
+        }
     }
 }
 
