@@ -174,7 +174,7 @@ fn copies_have_all_changes_though_only_their_blobs_are_read() {
         let read = place.save(&mut writer, vec![range], |_, _| {});
         assert!(read.is_some_and(|read| read <= most), "generation {generation}: {read:?}");
     }
-    writer.confirm(&[place.copies.last().unwrap().0.clone()]).unwrap();
+    writer.confirm(std::slice::from_ref(&place.copies.last().unwrap().0)).unwrap();
     drop(writer);
     let ids: Vec<String> = place.copies[..2].iter().map(|(copy, _)| copy.id.to_hex().to_string()).collect();
     place.open().remove(&ids).unwrap();
