@@ -82,11 +82,25 @@ impl Writer {
         R::Open: Send,
         R::Iter: Send,
     {
-        let mut options = BackupOptions::default();
-        options.parent_opts.parents = parent.iter().map(|parent| parent.id.to_hex().to_string()).collect();
         // The library adds its counts to these: what a draft has sent belongs to the copy.
         snapshot.summary = parent.and_then(|parent| parent.summary.as_ref()).map(sent);
-        self.archive(options, source, path, snapshot, kind)
+        let last = || self.last_copy(path, |copy| copy.hostname == snapshot.hostname);
+        let parent = parent.cloned().or_else(last);
+        self.archive(source, path, snapshot, parent.as_ref(), kind)
+    }
+
+    /// Returns the newest of the wanted copies of `path`, as a parent. None if the target has lost one of its directories: the
+    /// library does not store a directory that equals the parent's, even if the index lacks it.
+    fn last_copy(&self, path: &str, is_wanted: impl Fn(&SnapshotFile) -> bool) -> Option<SnapshotFile> {
+        let repository = self.repository.as_ref()?;
+        let found = repository.get_matching_snapshots(|copy| copy.paths.contains(path) && is_wanted(copy));
+        let last = found.ok()?.into_iter().max_by_key(|copy| copy.time.timestamp())?;
+        let mut unread = vec![last.tree];
+        while let Some(id) = unread.pop() {
+            let tree = repository.get_tree(&id).ok()?;
+            unread.extend(tree.nodes.iter().filter_map(|node| node.subtree));
+        }
+        Some(last)
     }
 
     fn indexed(&self) -> Result<&rustic_core::Repository<IndexedIdsStatus>, RepositoryError> {
@@ -96,10 +110,10 @@ impl Writer {
 
     fn archive<R>(
         &mut self,
-        mut options: BackupOptions,
         source: &R,
         path: &str,
         snapshot: SnapshotFile,
+        parent: Option<&SnapshotFile>,
         kind: Kind,
     ) -> Result<SnapshotFile, RepositoryError>
     where
@@ -108,7 +122,11 @@ impl Writer {
         R::Iter: Send,
     {
         self.backend.make_drafts(kind == Kind::Draft);
+        let mut options = BackupOptions::default();
         options.no_scan = true;
+        options.parent_opts.parents = parent.iter().map(|parent| parent.id.to_hex().to_string()).collect();
+        // Otherwise the library chooses a parent.
+        options.parent_opts.force = parent.is_none();
         let saved = self.indexed()?.archive(&options, source, snapshot, &[PathBuf::from(path)]);
         self.written.extend(self.backend.take_written());
         let saved = saved.map_err(|e| self.backend.error(&format!("save {path}"), &e))?;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::{BlobType, IndexFile, Metadata, Node, NodeType, SnapshotFile};
-use rustic_core::{BackupOptions, DataId, ReadSource, ReadSourceEntry, RusticResult};
+use rustic_core::{DataId, ReadSource, ReadSourceEntry, RusticResult};
 
 use super::parent::Trees;
 use super::{Kind, Writer};
@@ -90,11 +90,8 @@ impl Writer {
         if divided.is_empty() {
             return Ok(None);
         }
-        let mut options = BackupOptions::default();
-        // No earlier draft is a parent: its files have the same names.
-        options.parent_opts.force = true;
         let draft =
-            self.archive(options, &PartSource::new(&divided), "/", SnapshotFile::default(), Kind::Draft)?;
+            self.archive(&PartSource::new(&divided), "/", SnapshotFile::default(), None, Kind::Draft)?;
         self.reload()?;
         let saved = self.indexed()?.get_tree(&draft.tree);
         let saved = saved.map_err(|e| self.backend.error(&format!("save {path}"), &e))?;
@@ -114,13 +111,12 @@ impl Writer {
     }
 
     fn earlier_trees(&self, path: &str, tag: &str) -> Option<Trees> {
-        let repository = self.repository.as_ref()?;
-        let found = repository.get_matching_snapshots(|copy| {
+        let earlier = self.last_copy(path, |copy| {
             // `restic rewrite` and `restic repair` keep the tags, and may change files.
             let is_original = copy.original.is_none_or(|original| original == copy.id);
-            is_original && copy.tags.contains(tag) && copy.paths.contains(path)
-        });
-        Trees::read(repository, &found.ok()?.first()?.tree)
+            is_original && copy.tags.contains(tag)
+        })?;
+        Trees::read(self.repository.as_ref()?, &earlier.tree)
     }
 
     /// Returns the parts of the files that have changed, and whose earlier content is all there.

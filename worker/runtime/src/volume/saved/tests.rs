@@ -29,6 +29,7 @@ use super::message::{Marks, Message, Request, Work};
 use super::program::Job;
 use super::source::{AtEnd, Drafted, Pass, VolumeSource};
 use crate::volume::Volumes;
+use crate::walk::Walk;
 
 const PASSWORD: &str = "a password";
 
@@ -366,4 +367,25 @@ async fn copies_are_listed_though_the_backups_of_clusters_are_not() {
     assert!(why.starts_with(&folder), "{why}");
     let refused = node.run(Work::List { creates: true }, || {}).map(drop).unwrap_err();
     assert!(refused.to_string().starts_with(&folder), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_the_target_has_lost_is_saved_again() {
+    let node = Node::new();
+    node.copies(Work::List { creates: true });
+    let (data, packs) = (node.volume("db").await, node.repository().join("data"));
+    fs::create_dir(data.join("same")).unwrap();
+    symlink("target", data.join("same/link")).unwrap();
+    node.save("db", SaveMethod::Stopped);
+    let first: Vec<_> = Walk::new(&packs).unwrap().flatten().filter(|entry| entry.about.is_file()).collect();
+    assert!(!first.is_empty());
+    // The second copy has the directories above `same` in a pack of its own.
+    fs::write(data.join("new"), "1").unwrap();
+    node.save("db", SaveMethod::Stopped);
+    for entry in first {
+        fs::remove_file(packs.join(entry.path)).unwrap();
+    }
+    let saved = node.save("db", SaveMethod::Stopped);
+    node.restore(&saved.snapshot_id, "copy");
+    assert_eq!(fs::read_link(node.volumes.data("copy").join("same/link")).unwrap(), Path::new("target"));
 }

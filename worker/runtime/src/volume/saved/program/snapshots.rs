@@ -26,8 +26,10 @@ impl Job {
             self.progress.begin(volume, total_bytes);
             let files = origin.changed_files(data, &path, began);
             let parent = match &origin.changes {
-                Some(changes) => writer.save_changes(&path, &snapshot_tag(&changes.since), &files)?,
-                None => None,
+                Some(changes) if !files.is_empty() => {
+                    writer.save_changes(&path, &snapshot_tag(&changes.since), &files)?
+                }
+                _ => None,
             };
             prepared.push((path, total_bytes, parent));
         }
