@@ -127,6 +127,8 @@ impl Writer {
         options.parent_opts.parents = parent.iter().map(|parent| parent.id.to_hex().to_string()).collect();
         // Otherwise the library chooses a parent.
         options.parent_opts.force = parent.is_none();
+        // The library has this the wrong way round: it compares inode numbers other than 0 only if this is set.
+        options.parent_opts.ignore_inode = true;
         let saved = self.indexed()?.archive(&options, source, snapshot, &[PathBuf::from(path)]);
         self.written.extend(self.backend.take_written());
         let saved = saved.map_err(|e| self.backend.error(&format!("save {path}"), &e))?;

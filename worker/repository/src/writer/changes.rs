@@ -101,6 +101,8 @@ impl Writer {
             // The library leaves out what it cannot read. The copy reads that file again, and reports the error.
             if let (Some(content), Some(node)) = (join(number, parts, &saved), trees.node(&file.path)) {
                 (node.meta.size, node.meta.mtime, node.meta.ctime) = (file.size, file.mtime, file.ctime);
+                // Matches any: the ranges are right for another file of this name too.
+                node.meta.inode = 0;
                 node.content = Some(content);
             }
         }

@@ -58,7 +58,8 @@ impl ReadSource for Table {
     }
     fn entries(&self) -> Self::Iter {
         let time = Timestamp::from_second(self.generation).ok();
-        let meta = Metadata { size: self.data.len() as u64, mtime: time, ctime: time, ..Metadata::default() };
+        let (size, inode) = (self.data.len() as u64, self.generation.unsigned_abs());
+        let meta = Metadata { size, inode, mtime: time, ctime: time, ..Metadata::default() };
         let node = Node::new_node(OsStr::new("table"), NodeType::File, meta);
         let open = Some(Counted(Cursor::new(self.data.clone()), Arc::clone(&self.reads)));
         vec![Ok(ReadSourceEntry { path: "/db/base/table".into(), node, open })].into_iter()

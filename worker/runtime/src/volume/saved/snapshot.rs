@@ -1,6 +1,6 @@
 //! [`SnapshotSource`]: the files of a volume's snapshot for a repository, with the times that they had in the volume.
 //!
-//! The library reads a file again if its ctime differs from that in the last copy, and each snapshot has new inodes.
+//! The library reads a file again if its ctime or inode number differs from that in the last copy, and each snapshot has new inodes.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -118,10 +118,11 @@ impl SnapshotEntries {
             // The same as in the last copy, so that an unchanged directory is not stored again.
             _ => meta.mtime,
         };
-        // Hard links are found by their inode, which must be the same for all of them.
-        if meta.device_id == 0 {
-            meta.inode = state.map_or(0, |&(inode, _, _)| inode);
+        // Hard links are found by both numbers. Only the inode number in the snapshot is unique: a volume may have subvolumes.
+        if meta.device_id != 0 {
+            meta.device_id = meta.inode;
         }
+        meta.inode = state.map_or(meta.device_id, |&(inode, _, _)| inode);
         entry
     }
 }

@@ -11,21 +11,32 @@ use super::Node;
 
 const TAKEN_AT_MS: u64 = 1_700_000_000_000;
 
-/// All files of both snapshots have one size and mtime. `same` has other bytes in the second one, which shows whether it is read.
+/// All files of both snapshots have one size and mtime. They have other bytes in the second one, which shows whether they are read.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_read_only_if_their_state_in_the_volume_has_changed() {
     let node = Node::new();
     node.copies(Work::List { creates: true });
     let mut saved = Vec::new();
-    for (text, changed_at) in [("old", 100), ("new", 200)] {
+    for (text, changed_at, inode) in [("old", 100, 9), ("new", 200, 10)] {
         let data = node.volume(text).await;
         fs::create_dir(data.join("base")).unwrap();
-        for name in ["base/same", "changed", "unsettled"] {
+        for name in ["base/same", "base/replaced", "changed", "linked", "unsettled"] {
             fs::write(data.join(name), text).unwrap();
             File::open(data.join(name)).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(50)).unwrap();
         }
         fs::hard_link(data.join("changed"), data.join("twin")).unwrap();
-        let states = [(hex::encode("base/same"), (7, 100, 0)), (hex::encode("changed"), (8, changed_at, 0))];
+        fs::hard_link(data.join("linked"), data.join("linked too")).unwrap();
+        let states = [
+            ("base/same", (7, 100, 0)),
+            // The rename of a directory changes no ctime of its files.
+            ("base/replaced", (inode, 100, 0)),
+            ("changed", (8, changed_at, 0)),
+            ("twin", (8, changed_at, 0)),
+            // In another subvolume.
+            ("linked", (8, 100, 0)),
+            ("linked too", (8, 100, 0)),
+        ];
+        let states = states.map(|(path, state)| (hex::encode(path), state));
         saved = node.copies(Work::Save {
             volumes: vec![("db".into(), data)],
             method: SaveMethod::Frozen,
@@ -39,7 +50,8 @@ async fn files_are_read_only_if_their_state_in_the_volume_has_changed() {
     node.restore(&saved[0].snapshot_id, "copy");
     let copy = node.volumes.data("copy");
     let read = |name: &str| fs::read_to_string(copy.join(name)).unwrap();
-    assert_eq!(["base/same", "changed", "unsettled", "twin"].map(read), ["old", "new", "new", "new"]);
+    assert_eq!(["base/same", "linked", "linked too"].map(read), ["old"; 3]);
+    assert_eq!(["base/replaced", "changed", "unsettled", "twin"].map(read), ["new"; 4]);
     fs::write(copy.join("twin"), "one file").unwrap();
     assert_eq!(read("changed"), "one file");
 }
