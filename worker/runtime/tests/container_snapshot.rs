@@ -14,10 +14,10 @@ use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::SnapshotId;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::volume_snapshot::SnapshotKind;
-use swarm_worker_agent::executor::Executor;
 use swarm_worker_agent::executor::snapshot::{
     Replaced, RestoreSnapshot, SnapshotService, TakeEvent, TakeSnapshots, TakenSnapshots,
 };
+use swarm_worker_agent::executor::{ExecError, Executor};
 
 /// XFS in a sparse file, as the directory of the volumes.
 struct Mounted(PathBuf);
@@ -62,7 +62,7 @@ async fn take(
     id: &str,
     kind: SnapshotKind,
     frozen: impl FnOnce(),
-) -> TakenSnapshots {
+) -> Result<TakenSnapshots, ExecError> {
     let volumes = ["one", "none", "two"].map(str::to_owned).to_vec();
     let take = TakeSnapshots { volumes, id: SnapshotId::new(id), kind, ..TakeSnapshots::default() };
     let (steps, receiver) = mpsc::unbounded();
@@ -72,8 +72,8 @@ async fn take(
     assert_eq!(within(events.next()).await.expect("event").expect("freeze"), TakeEvent::Frozen);
     frozen();
     drop(steps);
-    match within(events.next()).await {
-        Some(Ok(TakeEvent::Taken(taken))) => taken,
+    match within(events.next()).await.expect("event")? {
+        TakeEvent::Taken(taken) => Ok(taken),
         other => panic!("{other:?}"),
     }
 }
@@ -104,7 +104,8 @@ async fn snapshots_have_the_frozen_state_of_all_volumes() {
             assert!(began.elapsed() < support::DEADLINE, "no process would thaw it");
         }
     })
-    .await;
+    .await
+    .expect("take");
     assert!(!place.containers.is_frozen("t1") && !taken.frozen.is_zero());
     assert_eq!(taken.snapshots.iter().map(|about| about.volume.as_str()).collect::<Vec<_>>(), ["one", "two"]);
     assert!(taken.refused["none"].contains("no volume of that name"), "{taken:?}");
@@ -115,10 +116,14 @@ async fn snapshots_have_the_frozen_state_of_all_volumes() {
     })
     .await;
     executor.pause(writer.id, true).expect("pause");
-    take(snapshots, "paused", SnapshotKind::Requested, || assert!(watchdogs().is_empty())).await;
+    take(snapshots, "paused", SnapshotKind::Requested, || assert!(watchdogs().is_empty()))
+        .await
+        .expect("take");
     assert!(place.containers.is_frozen("t1"), "a user has paused it");
-    executor.pause(writer.id, false).expect("unpause");
-    let standby = take(snapshots, "copy", SnapshotKind::Standby, || ()).await;
+    let unpause = || executor.pause(writer.id, false).expect("unpause");
+    let torn = take(snapshots, "torn", SnapshotKind::Requested, unpause).await.expect_err("t1 has written");
+    assert!(torn.to_string().contains("t1 was unpaused"), "{torn}");
+    let standby = take(snapshots, "copy", SnapshotKind::Standby, || ()).await.expect("take");
     assert!(
         standby.snapshots.is_empty() && standby.refused["one"].contains("without a lease"),
         "{standby:?}"

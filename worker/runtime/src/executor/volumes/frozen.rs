@@ -49,6 +49,8 @@ impl Drop for Still {
 pub(super) struct Frozen {
     containers: NodeContainers,
     ids: BTreeSet<String>,
+    /// Writers that were frozen already, and stay so.
+    paused: BTreeSet<String>,
     record: PathBuf,
     /// Killed after the thaw, and before the next freeze can begin.
     watchdog: Option<Child>,
@@ -66,9 +68,24 @@ pub(super) enum Writers {
     Running,
 }
 
+impl Frozen {
+    /// True if a container is neither frozen nor has ended.
+    fn runs(&self, id: &str) -> bool {
+        let containers = self.containers.with(id);
+        !containers.is_frozen(id) && !containers.processes(id).is_empty()
+    }
+}
+
 impl Writers {
-    /// Fails if a container has started meanwhile, as it had waited for too long.
+    /// Fails if a container has started meanwhile, as it had waited for too long, or if one was unpaused.
     pub(super) fn check(&self) -> Result<(), ExecError> {
+        if let Writers::Frozen(frozen) = self
+            && let Some(id) = frozen.ids.union(&frozen.paused).find(|id| frozen.runs(id))
+        {
+            return Err(ExecError::Temporary(format!(
+                "read volumes: container {id} was unpaused meanwhile: try again"
+            )));
+        }
         let (Writers::Stopped(still) | Writers::Frozen(Frozen { still, .. })) = self else { return Ok(()) };
         if !still.names.borrow().is_empty() {
             return Ok(());
@@ -148,8 +165,8 @@ impl NodeVolumes {
         if running.is_empty() {
             return Ok(Writers::Stopped(still));
         }
-        let ids: BTreeSet<String> =
-            running.into_iter().filter(|id| !self.containers.with(id).is_frozen(id)).collect();
+        let (paused, ids): (BTreeSet<String>, BTreeSet<String>) =
+            running.into_iter().partition(|id| self.containers.with(id).is_frozen(id));
         let record = self.saving.dir.join(format!("{RECORD}{}", self.saving.number()));
         // Not synced: no container is frozen after a power loss.
         fs::write(&record, ids.iter().map(|id| format!("{id}\n")).collect::<String>()).map_err(|e| {
@@ -157,7 +174,8 @@ impl NodeVolumes {
         })?;
         // From here on, dropping this thaws them.
         let containers = self.containers.clone();
-        let mut frozen = Frozen { containers, ids, record, watchdog: None, still, since: Instant::now() };
+        let mut frozen =
+            Frozen { containers, ids, paused, record, watchdog: None, still, since: Instant::now() };
         let freezers: Vec<PathBuf> =
             frozen.ids.iter().filter_map(|id| self.containers.with(id).freezer(id)).collect();
         match process {
