@@ -180,6 +180,7 @@ impl NodeVolumes {
             frozen.ids.iter().filter_map(|id| self.containers.with(id).freezer(id)).collect();
         match process {
             Some(process) => process.set_freezers(&freezers).await,
+            None if freezers.is_empty() => {}
             None => {
                 let started = self.containers.tasks.start_watchdog(&freezers);
                 frozen.watchdog = started
