@@ -45,6 +45,8 @@ struct Group {
     takings: Vec<Taking>,
     /// Volumes that have dropped out, each with the reason.
     refused: BTreeMap<String, String>,
+    /// Length of the last pass while the containers ran.
+    last_pass: Duration,
 }
 
 /// Describes an error without the name of the volume, which the caller adds.
@@ -74,7 +76,8 @@ async fn pass_until_step(
     mut group: Group,
     steps: &mut BoxStream<'static, ()>,
 ) -> Result<Option<Passing>, ExecError> {
-    loop {
+    // The freeze may begin with a pass, and must have time for it and for its own.
+    while group.last_pass <= FROZEN_MAX / 2 {
         if let Ok(step) = timeout(PASS_PAUSE, steps.next()).await {
             return Ok(step.map(|()| ready(Ok(group)).boxed()));
         }
@@ -87,6 +90,7 @@ async fn pass_until_step(
             Either::Right((step, passing)) => return Ok(step.map(|()| passing)),
         };
     }
+    Ok(steps.next().await.map(|()| ready(Ok(group)).boxed()))
 }
 
 impl Group {
@@ -112,8 +116,10 @@ impl Group {
 
     /// Makes a pass while the containers run, and prepares the next one.
     fn pass_running(&mut self) {
+        let began = std::time::Instant::now();
         self.pass(None);
         self.keep_if(|taking| taking.prepare().map_err(|e| reason(&e)));
+        self.last_pass = began.elapsed();
     }
 
     /// Logs the work that was done in a freeze, if that was long.
@@ -219,9 +225,8 @@ impl NodeVolumes {
             }
             let mut lengths = Vec::new();
             while needs_another_pass(&lengths) {
-                let began = std::time::Instant::now();
                 group.pass_running();
-                lengths.push(began.elapsed());
+                lengths.push(group.last_pass);
             }
             Ok(group)
         })
@@ -389,5 +394,15 @@ mod tests {
         assert_eq!(passes(&[20_000, 8000, 3000, 1200, 600, 500, 500]), Some(6));
         assert_eq!(passes(&[100, 900, 300, 19, 1]), Some(4));
         assert_eq!(passes(&[1000, 2000, 4000, 8000]), Some(3), "the writer is faster than the disk");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_pass_that_fits_into_the_freeze_twice_is_repeated_until_the_step() {
+        for (last_pass, is_repeated) in [(FROZEN_MAX / 2, true), (FROZEN_MAX * 3 / 5, false)] {
+            let mut steps = futures::stream::once(tokio::time::sleep(PASS_PAUSE * 3 / 2)).boxed();
+            let group = Group { last_pass, ..Group::default() };
+            let passing = pass_until_step(group, &mut steps).await.unwrap().unwrap();
+            assert_eq!(passing.await.unwrap().last_pass != last_pass, is_repeated);
+        }
     }
 }
