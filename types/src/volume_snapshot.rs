@@ -65,7 +65,9 @@ impl SnapshotKind {
     pub fn kept_for(self) -> Option<Duration> {
         match self {
             SnapshotKind::Requested => Some(DAY),
-            SnapshotKind::Deploy | SnapshotKind::Replaced | SnapshotKind::Base => Some(DAY * 7),
+            SnapshotKind::Deploy | SnapshotKind::Replaced => Some(DAY * 7),
+            // Longer than the period of a weekly backup, which would otherwise race with its removal.
+            SnapshotKind::Base => Some(DAY * 8),
             SnapshotKind::Standby => None,
         }
     }
