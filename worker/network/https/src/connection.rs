@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
-use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use hyper::client::conn::http1::{Builder, SendRequest};
@@ -35,12 +34,7 @@ const MOST_KEPT: usize = 256;
 const MOST_HEADERS: usize = 500;
 
 /// Connection on which requests can be sent, one after the other.
-#[derive(Debug)]
-pub(crate) struct Sender {
-    pub(crate) requests: SendRequest<Body>,
-    /// Thread that reads and writes its socket. A request of another thread has to wake it, and is woken by it.
-    thread: ThreadId,
-}
+pub(crate) type Sender = SendRequest<Body>;
 
 /// Connection on which many requests can be sent at a time.
 pub(crate) type SharedSender = http2::SendRequest<Body>;
@@ -63,17 +57,14 @@ impl Connections {
         Connections { tls: Some(tls), ..Connections::default() }
     }
 
-    /// Returns a connection to a task that has been idle for less than `longest`, one of this thread if there is any. The task
-    /// may close it at any moment.
+    /// Returns a connection to a task that has been idle for less than `longest`. The task may close it at any moment.
     pub(crate) fn idle(&self, to: SocketAddr, longest: Duration) -> Option<Sender> {
         let mut kept = lock(&self.kept);
         let open = kept.get_mut(&to)?;
-        let (now, here) = (Instant::now(), thread::current().id());
-        let is_usable = |(since, sender): &(Instant, Sender)| {
-            sender.requests.is_ready() && now.duration_since(*since) < longest
-        };
-        let own = open.iter().rposition(|one| one.1.thread == here && is_usable(one));
-        let at = own.or_else(|| open.iter().rposition(is_usable))?;
+        let at = open.iter().rposition(|(_, sender)| sender.is_ready())?;
+        if open[at].0.elapsed() >= longest {
+            return None;
+        }
         open.remove(at).map(|(_, sender)| sender)
     }
 
@@ -98,7 +89,7 @@ impl Connections {
             Builder::new().max_headers(MOST_HEADERS).handshake(stream).await.map_err(io::Error::other)?;
         // Errors are returned with the request that they concern.
         self.running.spawn(async move { drop(connection.with_upgrades().await) });
-        Ok(Sender { requests: sender, thread: thread::current().id() })
+        Ok(sender)
     }
 
     /// Returns the connection to a task for gRPC, and opens it if need be.
@@ -143,7 +134,7 @@ impl Connections {
     pub(crate) fn keep_only(&self, tasks: &BTreeSet<SocketAddr>) {
         lock(&self.shared).retain(|task, sender| tasks.contains(task) && !sender.is_closed());
         lock(&self.kept).retain(|task, open| {
-            open.retain(|(since, sender)| since.elapsed() < IDLE && !sender.requests.is_closed());
+            open.retain(|(since, sender)| since.elapsed() < IDLE && !sender.is_closed());
             tasks.contains(task) && !open.is_empty()
         });
     }
@@ -154,26 +145,4 @@ async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
     let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
     crate::socket::configure(&stream)?;
     Ok(stream)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_connection_of_this_thread_comes_before_a_newer_one() {
-        let (connections, to) = (Connections::default(), SocketAddr::from(([127, 0, 0, 1], 1)));
-        let threads = [thread::current().id(), thread::spawn(|| thread::current().id()).join().unwrap()];
-        let mut of_task = Vec::new();
-        for thread in threads {
-            let (near, far) = tokio::io::duplex(64);
-            of_task.push(far);
-            let mut sender = connections.begin_http1(near).await.unwrap();
-            sender.requests.ready().await.unwrap();
-            connections.keep(to, Sender { thread, ..sender });
-        }
-        let taken: Vec<ThreadId> =
-            std::iter::from_fn(|| connections.idle(to, IDLE)).map(|one| one.thread).collect();
-        assert_eq!(taken, threads);
-    }
 }

@@ -37,7 +37,6 @@ mod program;
 mod proxy_protocol;
 mod request_rule;
 pub mod route;
-mod runtimes;
 mod server;
 mod socket;
 mod sticky;

@@ -17,7 +17,6 @@ use swarm_sys::lock;
 use swarm_types::time::Clock;
 use swarm_worker_process::{frame, resident};
 use tokio::net::TcpListener;
-use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -70,7 +69,8 @@ fn failed(error: &io::Error) -> ExitCode {
 fn run(clock: Arc<dyn Clock>) -> io::Result<()> {
     let build = own_build();
     let socket = begin()?;
-    let runtimes = crate::runtimes::start()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().thread_name("swarmd-https").enable_all().build()?;
     let (send, mut orders) = mpsc::unbounded_channel();
     let certificates = Arc::new(Certificates::default());
     let tls = tls(Arc::clone(&certificates)).map_err(io::Error::other)?;
@@ -92,12 +92,11 @@ fn run(clock: Arc<dyn Clock>) -> io::Result<()> {
         forwarder,
         log,
         tls: TlsAcceptor::from(Arc::new(tls)),
-        runtimes: runtimes.iter().map(|runtime| runtime.handle().clone()).collect(),
         clients: TaskTracker::new(),
         stop: CancellationToken::new(),
     };
     info!(version = env!("CARGO_PKG_VERSION"), "process for HTTPS started");
-    runtimes[0].block_on(async {
+    runtime.block_on(async {
         let mut accepting = CancellationToken::new();
         while let Some(Order::Listen(sockets)) = orders.recv().await {
             let next = CancellationToken::new();
@@ -123,7 +122,7 @@ fn run(clock: Arc<dyn Clock>) -> io::Result<()> {
             warn!("connections were still open at the end");
         }
     });
-    runtimes.into_iter().for_each(Runtime::shutdown_background);
+    runtime.shutdown_background();
     Ok(())
 }
 

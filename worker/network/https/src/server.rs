@@ -17,7 +17,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use swarm_types::trusted_proxy::{self, Sends};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -29,7 +28,7 @@ use crate::body::Body;
 use crate::forward::Forwarder;
 use crate::idle::{ClientStream, HeadTimer, Transport};
 use crate::origin::Peer;
-use crate::{head, proxy_protocol, runtimes, socket};
+use crate::{head, proxy_protocol, socket};
 
 /// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -68,8 +67,6 @@ pub(crate) struct Server {
     pub(crate) forwarder: Arc<Forwarder>,
     pub(crate) log: Arc<AccessLog>,
     pub(crate) tls: TlsAcceptor,
-    /// Runtimes for new connections.
-    pub(crate) runtimes: Arc<[Handle]>,
     /// Connections under way.
     pub(crate) clients: TaskTracker,
     /// Cancelled when the process is to end: each connection completes its request.
@@ -92,11 +89,10 @@ impl Server {
                 accepted = listener.accept() => accepted,
                 () = stop.cancelled() => return,
             };
-            // The runtime of the connection registers the socket with its own epoll.
-            match accepted.and_then(|(stream, client)| Ok((stream.into_std()?, client))) {
+            match accepted {
                 Ok((stream, client)) => {
-                    let served = self.clone().serve(stream, client, scheme);
-                    self.clients.spawn_on(served, &runtimes::least_busy(&self.runtimes));
+                    let this = self.clone();
+                    self.clients.spawn(async move { this.serve(stream, client, scheme).await });
                 }
                 Err(e) => {
                     debug!(error = %e, "connection cannot be accepted");
@@ -106,14 +102,7 @@ impl Server {
         }
     }
 
-    async fn serve(self, stream: std::net::TcpStream, client: SocketAddr, scheme: Scheme) {
-        let mut stream = match TcpStream::from_std(stream) {
-            Ok(stream) => stream,
-            Err(e) => {
-                debug!(error = %e, "connection cannot be accepted");
-                return;
-            }
-        };
+    async fn serve(self, mut stream: TcpStream, client: SocketAddr, scheme: Scheme) {
         // Fails only if the client has gone.
         let _set = socket::configure(&stream);
         let mut limits = Limits::OF_CLIENT;

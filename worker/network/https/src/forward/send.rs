@@ -83,7 +83,7 @@ async fn send_on(
     body: Option<Body>,
 ) -> Result<Response<Incoming>, Unanswered> {
     let request = head.clone().map(|()| body.unwrap_or_else(body::empty));
-    let response = sender.requests.try_send_request(request).await.map_err(|mut e| {
+    let response = sender.try_send_request(request).await.map_err(|mut e| {
         let unsent = e.take_message().map(Request::into_body);
         Unanswered { error: e.into_error(), unsent }
     })?;

@@ -60,7 +60,6 @@ impl Bed {
             forwarder: Arc::default(),
             log: Arc::new(AccessLog::new(Arc::new(Stopped), "m1".into())),
             tls: TlsAcceptor::from(Arc::new(tls(certificates).unwrap())),
-            runtimes: Arc::from([Handle::current()]),
             clients: TaskTracker::new(),
             stop: CancellationToken::new(),
         };
