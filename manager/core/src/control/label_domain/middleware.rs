@@ -235,7 +235,7 @@ pub(in crate::control) fn warnings(view: &View, spec: &ServiceSpec) -> Vec<Strin
 pub fn closing(before: &View, after: &View) -> Vec<String> {
     let (own_before, own_after) = (served(before), served(after));
     let mut lost = BTreeSet::new();
-    for old in before.services() {
+    for old in before.services().filter(|service| !service.spec.domains.is_empty()) {
         let Some(new) = after.service(&old.id) else { continue };
         let had = own_before.get(&old.id).unwrap_or(&old.spec.domains);
         let has = own_after.get(&old.id).unwrap_or(&new.spec.domains);
