@@ -19,8 +19,11 @@ use crate::store::View;
 
 /// Returns the slot numbers from 1 on that are not active, lowest first.
 pub fn lowest_free(active: &BTreeSet<u64>) -> impl Iterator<Item = u64> {
-    let mut taken = active.iter().copied().peekable();
-    (1u64..).filter(move |n| {
+    // Usually no number is missing, and a service that grows by many plans is not walked for each.
+    let is_dense = |last: &&u64| active.first() == Some(&1) && usize::try_from(**last) == Ok(active.len());
+    let first = active.last().filter(is_dense).map_or(1, |last| last + 1);
+    let mut taken = active.range(first..).copied().peekable();
+    (first..).filter(move |n| {
         while taken.peek().is_some_and(|t| t < n) {
             taken.next();
         }
