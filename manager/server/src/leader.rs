@@ -332,7 +332,10 @@ impl Driver {
             // The next leader plans the same.
             Ok((_, Err(e))) if e.is_change_of_leader() => {
                 tracing::info!(error = %e, "transaction was not committed");
-                self.handle(Input::Lost);
+                // A former leader would rebuild its loops for nothing, and keep the nodes' sessions meanwhile.
+                if self.shared.raft.status().is_leader() {
+                    self.handle(Input::Lost);
+                }
             }
             Ok((_, Err(e))) => {
                 tracing::warn!(error = %e, "transaction was not committed, will retry");
