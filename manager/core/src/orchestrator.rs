@@ -23,12 +23,16 @@ use swarm_types::task_state::TaskState;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::plan::Plan;
+use crate::plan::{MAX_CHANGES, Plan};
 use crate::reason::Reason;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
 use new_task::{Start, create, set_desired};
 use slot::{Slot, key_of, numbered, on_node};
+
+/// Most new slots in one plan. The allocator and the scheduler each change a new task once more: if the plan has room for
+/// that, the task is written to the log once instead of three times, and starts before the last one is created.
+const MOST_NEW_SLOTS: usize = MAX_CHANGES / 3;
 
 /// The control loop. Keeps the active slots, so that a service of a million tasks is not walked for each event, and the
 /// objects to check next.
@@ -40,6 +44,14 @@ pub struct Orchestrator {
     dirty_slots: BTreeSet<(ServiceId, SlotKey)>,
     dirty_services: BTreeSet<ServiceId>,
     dirty_nodes: BTreeSet<NodeId>,
+}
+
+/// New slots of one plan.
+#[derive(Default)]
+struct Growth {
+    created: usize,
+    /// Services that get more slots in the next plan.
+    unfinished: BTreeSet<ServiceId>,
 }
 
 impl ControlLoop for Orchestrator {
@@ -66,6 +78,18 @@ impl ControlLoop for Orchestrator {
     }
 
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
+        let mut growth = Growth::default();
+        let wake = self.plan_dirty(plan, ctx, &mut growth);
+        if growth.unfinished.is_empty() {
+            return wake;
+        }
+        self.dirty_services.append(&mut growth.unfinished);
+        Wake::Now
+    }
+}
+
+impl Orchestrator {
+    fn plan_dirty(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, growth: &mut Growth) -> Wake {
         while let Some((service, key)) = self.dirty_slots.pop_first() {
             self.read_slot(plan, &service, key);
         }
@@ -82,7 +106,7 @@ impl ControlLoop for Orchestrator {
                 // `job_run` creates its tasks.
                 Some(service) if service.is_scheduled() => true,
                 Some(service) => match service.spec.mode {
-                    Mode::Replicated { replicas } => self.replicate(plan, ctx, &service, replicas),
+                    Mode::Replicated { replicas } => self.replicate(plan, ctx, &service, replicas, growth),
                     Mode::ReplicatedJob { completions, concurrent } => {
                         job::replicate(plan, ctx, &service, completions, concurrent)
                     }
@@ -106,16 +130,7 @@ impl ControlLoop for Orchestrator {
         }
         Wake::Never
     }
-}
 
-/// True if a change of a task cannot affect its slot or service, as with most events.
-fn same_for_us(old: &Task, new: &Task) -> bool {
-    old.desired_state == new.desired_state
-        && old.status.state.is_terminal() == new.status.state.is_terminal()
-        && old.node == new.node
-}
-
-impl Orchestrator {
     fn notice(&mut self, object: &Object) {
         match object {
             Object::Service(service) => self.notice_service(service),
@@ -168,18 +183,24 @@ impl Orchestrator {
         ctx: &mut Context<'_>,
         service: &Arc<Service>,
         replicas: u64,
+        growth: &mut Growth,
     ) -> bool {
         let active = self.active.entry(service.id).or_default();
         let have = u64::try_from(active.len()).expect("a count fits 64 bits");
         if have < replicas {
             let missing = usize::try_from(replicas - have).unwrap_or(usize::MAX);
+            let wanted = missing.min(MOST_NEW_SLOTS - growth.created);
             // No more than the plan can hold: the next pass creates the others.
-            let free: Vec<u64> = mode::lowest_free(active).take(missing.min(plan.room())).collect();
+            let free: Vec<u64> = mode::lowest_free(active).take(wanted.min(plan.room())).collect();
             for &number in &free {
                 create(plan, ctx, service, numbered(number), Start::Now, Reason::ScaledUp);
                 active.insert(number);
             }
-            return free.len() == missing;
+            growth.created += free.len();
+            if wanted < missing {
+                growth.unfinished.insert(service.id);
+            }
+            return free.len() == wanted;
         }
         let surplus = usize::try_from(have - replicas).unwrap_or(usize::MAX);
         let mut left = surplus;
@@ -217,6 +238,13 @@ impl Orchestrator {
         self.active.remove(service);
         true
     }
+}
+
+/// True if a change of a task cannot affect its slot or service, as with most events.
+fn same_for_us(old: &Task, new: &Task) -> bool {
+    old.desired_state == new.desired_state
+        && old.status.state.is_terminal() == new.status.state.is_terminal()
+        && old.node == new.node
 }
 
 /// Removes a slot: its tasks stop, and their history is deleted (a later slot of the same number starts anew).

@@ -45,6 +45,20 @@ fn from_spec_to_assigned_in_one_plan() {
 }
 
 #[test]
+fn each_task_of_a_large_service_is_written_once() {
+    let mut world = Testbed::new(&["w1"]);
+    let id = world.service(service("web").replicas(6000).constraint("node.labels.disk==ssd").build());
+    let mut counts = Vec::new();
+    while world.pass() {
+        let view = world.view();
+        counts.push(view.task_count_of_service(&id));
+        let is_final = |status: &swarm_types::task::TaskStatus| status.err.contains("no suitable node");
+        assert!(view.tasks_of_service(&id).all(|task| is_final(&task.status)), "after {counts:?}");
+    }
+    assert_eq!(counts, [1666, 3332, 4998, 6000]);
+}
+
+#[test]
 fn spread_scale_up_scale_down_remove() {
     let mut world = Testbed::new(&["w1", "w2", "w3"]);
     let id = image(&mut world, 5, "image:1");

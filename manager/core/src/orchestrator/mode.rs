@@ -70,7 +70,9 @@ mod tests {
     fn gaps_are_filled_first() {
         let free = |taken: &[u64]| lowest_free(&taken.iter().copied().collect()).take(3).collect::<Vec<_>>();
         assert_eq!(free(&[]), [1, 2, 3]);
+        assert_eq!(free(&[1, 2]), [3, 4, 5]);
         assert_eq!(free(&[1, 3]), [2, 4, 5]);
+        assert_eq!(free(&[0, 2]), [1, 3, 4]);
         assert_eq!(free(&[2, 3, 9]), [1, 4, 5]);
     }
 }
