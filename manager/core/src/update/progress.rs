@@ -99,6 +99,8 @@ impl Progress {
             progress.done &= given_up == 0;
             progress.held += given_up as u64;
         }
+        // The orchestrator has yet to create some slots, whose tasks may fail.
+        progress.done &= !matches!(service.spec.mode, Mode::Replicated { replicas } if active < replicas);
         // Slots in which the new template has failed come last.
         progress.outdated.sort_by_key(|slot| slot.failed.as_ref().map(|task| task.status.applied_at));
         progress.done &= progress.outdated.is_empty() && progress.busy == 0 && progress.relieved.is_empty();

@@ -126,6 +126,18 @@ fn slots_that_are_about_to_be_given_up_are_not_filled_anew() {
     assert_eq!(slots(&world, &id), ["1: b", "2: b"]);
 }
 
+#[test]
+fn an_update_is_not_done_while_slots_are_missing() {
+    let mut world = Testbed::new(&["w1"]);
+    let id = world.service(service("web").replicas(1).build());
+    world.settle(MINUTE);
+    let mut service = Service::clone(world.view().service(&id).unwrap());
+    let is_done = |service: &Service| Progress::read(&world.view(), service, Timestamp(1), world.now).done;
+    assert!(is_done(&service));
+    service.spec.mode = Mode::Replicated { replicas: 2 };
+    assert!(!is_done(&service));
+}
+
 fn stop_first(image: &str, change: impl FnOnce(&mut ServiceSpec)) -> ServiceSpec {
     spec(image, |s| {
         s.update.order = UpdateOrder::StopFirst;
