@@ -38,7 +38,7 @@ pub enum Wake {
     Never,
     /// At this time.
     At(Timestamp),
-    /// At once: the plan was full and work is left.
+    /// At once: work is left for which the plan had no room.
     Now,
 }
 

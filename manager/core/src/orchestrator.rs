@@ -23,16 +23,12 @@ use swarm_types::task_state::TaskState;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::plan::{MAX_CHANGES, Plan};
+use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
 use new_task::{Start, create, set_desired};
 use slot::{Slot, key_of, numbered, on_node};
-
-/// Most new slots in one plan. The allocator and the scheduler each change a new task once more: if the plan has room for
-/// that, the task is written to the log once instead of three times, and starts before the last one is created.
-const MOST_NEW_SLOTS: usize = MAX_CHANGES / 3;
 
 /// The control loop. Keeps the active slots, so that a service of a million tasks is not walked for each event, and the
 /// objects to check next.
@@ -47,9 +43,9 @@ pub struct Orchestrator {
 }
 
 /// New slots of one plan.
-#[derive(Default)]
 struct Growth {
-    created: usize,
+    /// Number of slots that may still be created.
+    allowed: usize,
     /// Services that get more slots in the next plan.
     unfinished: BTreeSet<ServiceId>,
 }
@@ -78,7 +74,9 @@ impl ControlLoop for Orchestrator {
     }
 
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
-        let mut growth = Growth::default();
+        // The allocator and the scheduler each change a new task once more. If the plan has room for that, the task is
+        // written to the log once instead of three times, and starts before the last one is created.
+        let mut growth = Growth { allowed: (plan.room() / 3).max(1), unfinished: BTreeSet::new() };
         let wake = self.plan_dirty(plan, ctx, &mut growth);
         if growth.unfinished.is_empty() {
             return wake;
@@ -189,14 +187,14 @@ impl Orchestrator {
         let have = u64::try_from(active.len()).expect("a count fits 64 bits");
         if have < replicas {
             let missing = usize::try_from(replicas - have).unwrap_or(usize::MAX);
-            let wanted = missing.min(MOST_NEW_SLOTS - growth.created);
+            let wanted = missing.min(growth.allowed);
             // No more than the plan can hold: the next pass creates the others.
             let free: Vec<u64> = mode::lowest_free(active).take(wanted.min(plan.room())).collect();
             for &number in &free {
                 create(plan, ctx, service, numbered(number), Start::Now, Reason::ScaledUp);
                 active.insert(number);
             }
-            growth.created += free.len();
+            growth.allowed -= free.len();
             if wanted < missing {
                 growth.unfinished.insert(service.id);
             }
