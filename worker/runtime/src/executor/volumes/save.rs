@@ -234,13 +234,11 @@ impl NodeVolumes {
                 }
             }
             drop((frozen, turns, dump));
-            if let Some(bases) = bases {
-                blocking(move || {
-                    bases.keep();
-                    Ok(())
-                })
-                .await?;
-            }
+            let keep = move || {
+                bases.into_iter().for_each(Bases::keep);
+                Ok(())
+            };
+            blocking(keep).await?;
         })
     }
 }
