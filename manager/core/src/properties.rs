@@ -321,7 +321,9 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
     let mut placed = Vec::new();
     for task in waiting {
         let needs = Needs::of(view, &task);
-        let old = view.task(&GroupKey::waiting(&task).predecessor).filter(|old| old.is_live());
+        // A task that is to run at once needs a place of its own.
+        let is_held = task.desired_state == TaskState::Ready;
+        let old = view.task(&GroupKey::waiting(&task).predecessor).filter(|old| is_held && old.is_live());
         let starts_first = old.is_some_and(|old| crate::enforcer::handover::starts_first(view, old));
         let best = |without: Option<&Arc<Task>>| {
             let infos = totals(view, &tasks, without);
@@ -449,6 +451,19 @@ proptest! {
         unplace(&mut world);
         prop_assert_eq!(scheduler_of(&world), dumb_twin(&world.view(), world.now));
     }
+}
+
+#[test]
+fn a_successor_that_is_to_run_does_not_take_the_place_of_the_old_task() {
+    let service = |replicas, shape| Op::Service { name: 0, replicas, image: 0, shape, reach: 0 };
+    let mut world = world(&["n0", "n1", "n2"]);
+    for op in [Op::NodeState(0, 1), service(1, 0), Op::Pass, Op::Agents, service(2, 4), Op::Pass, Op::Pass] {
+        perform(&mut world, &op);
+    }
+    unplace(&mut world);
+    let placed = scheduler_of(&world);
+    assert_eq!(placed.len(), 1, "one of four places is free");
+    assert_eq!(placed, dumb_twin(&world.view(), world.now));
 }
 
 /// The update order changes while a task waits for the one that it relieves.
