@@ -63,7 +63,7 @@ pub(super) struct Frozen {
 pub(super) enum Writers {
     /// None runs, and none starts until this is dropped.
     Stopped(Still),
-    Frozen(Frozen),
+    Frozen(Box<Frozen>),
     /// They cannot be frozen on this machine.
     Running,
 }
@@ -86,7 +86,11 @@ impl Writers {
                 "read volumes: container {id} was unpaused meanwhile: try again"
             )));
         }
-        let (Writers::Stopped(still) | Writers::Frozen(Frozen { still, .. })) = self else { return Ok(()) };
+        let still = match self {
+            Writers::Stopped(still) => still,
+            Writers::Frozen(frozen) => &frozen.still,
+            Writers::Running => return Ok(()),
+        };
         if !still.names.borrow().is_empty() {
             return Ok(());
         }
@@ -205,7 +209,7 @@ impl NodeVolumes {
             }
             sleep(Duration::from_millis(1)).await;
         }
-        Ok(Writers::Frozen(frozen))
+        Ok(Writers::Frozen(Box::new(frozen)))
     }
 
     /// Lets the containers continue that an earlier daemon has frozen.
