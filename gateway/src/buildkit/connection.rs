@@ -11,8 +11,8 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use proto::moby::buildkit::v1::control_server::ControlServer;
 use proto::moby::buildkit::v1::frontend::llb_bridge_server::LlbBridgeServer;
-use tonic::Status;
 use tonic::body::Body;
+use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::build::Builds;
@@ -93,6 +93,10 @@ pub(crate) fn open_session(daemon: &Arc<Daemon>, call: Call) -> Outcome<(Reply, 
         };
         match sessions.open(about, connection).await {
             Ok(opened) => opened.closed().await,
+            // A client whose build has ended at once may close the connection before the first frame.
+            Err(e) if e.code() == Code::Unavailable => {
+                tracing::debug!(error = e.message(), "a client disconnected before its session began");
+            }
             Err(e) => tracing::warn!(error = e.message(), "cannot open the session of a build"),
         }
     };
