@@ -38,11 +38,11 @@ mkdir -p /proc /sys /dev /tmp /run /var /root
 ln -s /run /var/run
 mount --bind / /root; cd /root; mount --move . /; exec chroot . /start
 ";
-/// Mounts the file systems that programs expect (control groups of version 2 only), runs the tests and switches off. If
-/// the tests do not end within 600 s, prints what each thread waits for.
+/// Mounts the file systems that programs expect (cgroup v2 only, with the option that systemd sets), runs the tests and
+/// switches off. If the tests do not end within 600 s, prints what each thread waits for.
 const START: &str = "#!/bin/sh
 mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t devtmpfs dev /dev
-mount -t tmpfs run /run; mount -t tmpfs tmp /tmp; mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t tmpfs run /run; mount -t tmpfs tmp /tmp; mount -t cgroup2 -o nsdelegate cgroup2 /sys/fs/cgroup
 mount -t securityfs securityfs /sys/kernel/security
 modprobe -a veth bridge tun
 echo 'guest: '$(uname -r)

@@ -102,7 +102,7 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
     let open_files: OwnedFd = File::open("/proc/self/fd").map_err(|e| fail("open /proc/self/fd", &e))?.into();
     // Programs of the container must not read this process's memory or open files.
     sys::prctl(libc::PR_SET_DUMPABLE, 0).map_err(|e| fail("hide from the container", &e))?;
-    setns(pidfd, namespaces(request)).map_err(|e| fail("enter the container", &e.into()))?;
+    setns(&pidfd, namespaces(request)).map_err(|e| fail("enter the container", &e.into()))?;
     let terminal = request.tty.map(|size| Terminal::open_entered(&open_files, size)).transpose();
     let terminal = terminal.map_err(|e| fail("make a terminal", &e))?;
     drop(open_files);
@@ -115,11 +115,14 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
     let Some(child) = child else {
         sys::reset_signals();
         if let Some(work) = &request.files {
-            drop(doors);
+            drop((doors, pidfd));
             sys::leave(files::run(work, mapping));
         }
         let output = Some(null).filter(|_| request.detach);
-        let failure = match doors.enter() {
+        // After the cgroups: with `nsdelegate`, which systemd sets, the kernel moves a process only between cgroups that
+        // are both inside the caller's cgroup namespace.
+        let entered = doors.enter().and_then(|()| Ok(setns(pidfd, CloneFlags::CLONE_NEWCGROUP)?));
+        let failure = match entered {
             Ok(()) => become_program(bundle, config, request, terminal.as_ref(), output.as_ref(), mapping),
             Err(e) => fail("enter the container's cgroups", &e),
         };
@@ -132,7 +135,7 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
         }
         sys::leave(failure.code)
     };
-    drop(doors);
+    drop((doors, pidfd));
     if let Some((told, ours)) = started {
         drop(ours);
         return until_started(told);
@@ -155,12 +158,12 @@ fn until_started(pipe: OwnedFd) -> Result<i32, StartFailure> {
     }
 }
 
+/// The namespaces to enter before the process is created. The process enters the cgroup namespace itself.
 fn namespaces(request: &ExecConfig) -> CloneFlags {
     let own = CloneFlags::CLONE_NEWPID
         | CloneFlags::CLONE_NEWNET
         | CloneFlags::CLONE_NEWIPC
-        | CloneFlags::CLONE_NEWUTS
-        | CloneFlags::CLONE_NEWCGROUP;
+        | CloneFlags::CLONE_NEWUTS;
     // The layers of another image are paths on the host, so the mount namespace is kept.
     if request.layers.is_empty() { own | CloneFlags::CLONE_NEWNS } else { own }
 }
