@@ -12,8 +12,8 @@ use nix::sys::socket::{
     setsockopt, socket, sockopt,
 };
 
-use super::{self as netlink, Buffer, Message, Writer};
-use crate::raw;
+use super::{Buffer, Message, Writer};
+use crate::{netlink, raw};
 
 /// Most bytes of independent requests that are sent to the kernel at once.
 const CHUNK: usize = 256 * 1024;

@@ -28,7 +28,8 @@ pub(crate) fn attach(tun: BorrowedFd<'_>, name: &str) -> io::Result<()> {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         for (to, from) in request.ifr_name.iter_mut().zip(name.bytes()) {
-            *to = from.cast_signed();
+            // `c_char` is signed on x86-64 and unsigned on arm64.
+            *to = libc::c_char::from_ne_bytes([from]);
         }
         let flags = libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_VNET_HDR;
         request.ifr_ifru.ifru_flags = i16::try_from(flags).map_err(|_| io::ErrorKind::InvalidInput)?;

@@ -23,17 +23,16 @@ impl RuntimeExecutor {
             Ok(container) if container.pid == 0 => {}
             // As in Docker, a container of `docker run` counts as running at once.
             Ok(_) if task.is_standalone() => {}
-            Ok(container) if let Some(check) = self.health.check(task.id) => {
-                if !self.health.until_healthy(task.id, check, container).await {
+            Ok(container) => {
+                let is_ready = match self.health.check(task.id) {
+                    Some(check) => self.health.until_healthy(task.id, check, container).await,
+                    None => task.attachments.is_empty() || self.until_serves(task, container).await,
+                };
+                if !is_ready {
                     container.pid = 0;
                 }
             }
-            Ok(container) if !task.attachments.is_empty() => {
-                if !self.until_serves(task, container).await {
-                    container.pid = 0;
-                }
-            }
-            Ok(_) | Err(ExecError::Temporary(_)) => {}
+            Err(ExecError::Temporary(_)) => {}
         }
         started
     }
