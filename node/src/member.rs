@@ -2,6 +2,7 @@
 
 mod authority;
 mod data_key;
+mod handover;
 mod lease;
 mod successor;
 

@@ -34,6 +34,7 @@ use tonic::Status;
 
 use crate::addr::{self, AddrError};
 use crate::member::{Machine, Member, MemberError};
+use crate::shutdown;
 use crate::state_dir::NodeRecord;
 use crate::{entropy, taken_port};
 use joining::Pending;
@@ -270,7 +271,11 @@ impl Node {
         let phase = std::mem::replace(&mut *self.phase.lock().await, Phase::Inactive);
         match phase {
             Phase::Member(active) => {
-                Box::pin(active.extend_leases(&self.machine)).await;
+                let ends_machine = shutdown::is_machine_stopping().await;
+                if ends_machine {
+                    shutdown::with_more_time(Box::pin(active.hand_over_tasks(&self.machine))).await;
+                }
+                Box::pin(active.extend_leases(&self.machine, ends_machine)).await;
                 active.pause(&self.machine).await;
             }
             Phase::Locked(locked) => locked.pause().await,

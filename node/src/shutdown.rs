@@ -27,11 +27,15 @@ pub(crate) async fn stop_containers(executor: &RuntimeExecutor) {
         return;
     }
     tracing::info!("system is shutting down: stopping all containers");
-    let stopped = executor.shutdown_all();
-    tokio::pin!(stopped);
+    with_more_time(executor.shutdown_all()).await;
+}
+
+/// Keeps the service manager waiting until `work` is done, which must have a time limit of its own.
+pub(crate) async fn with_more_time(work: impl Future<Output = ()>) {
+    tokio::pin!(work);
     loop {
         sd_notify::extend_stop(EXTEND_BY);
-        if timeout(EXTEND_EVERY, &mut stopped).await.is_ok() {
+        if timeout(EXTEND_EVERY, &mut work).await.is_ok() {
             return;
         }
     }

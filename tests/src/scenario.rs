@@ -267,6 +267,7 @@ impl Scenario {
         let host = host.ok_or_else(|| format!("no host {name}"))?;
         match (what, rest) {
             ("power-off", []) => self.sim.kill(host, true),
+            ("shutdown", []) => self.sim.shut_down(host, None),
             ("power-on" | "start", []) => self.sim.boot(host),
             ("kill", []) => self.sim.kill(host, false),
             ("freeze", []) => self.sim.pause(host, None),

@@ -16,6 +16,7 @@ pub mod manager;
 pub mod net;
 mod networks;
 pub mod run;
+mod shutdown;
 pub mod user;
 pub mod worker;
 pub mod workload;
@@ -241,6 +242,9 @@ impl Sim {
                 if self.hosts[host].life == life {
                     self.resume(host);
                 }
+            }
+            What::ShuttingDown { host, until_ms, off_ms, .. } => {
+                self.continue_shutdown(host, until_ms, off_ms)
             }
             What::Boot { host } => self.boot(host),
             What::Break { host, conn } => self.broke(host, conn),
@@ -529,6 +533,7 @@ fn meant_for(what: &What) -> Option<(Host, u64)> {
         | What::Beat { host, life, .. }
         | What::Late { host, life, .. }
         | What::HostAnswered { host, life, .. }
+        | What::ShuttingDown { host, life, .. }
         | What::OpDone { host, life, .. } => Some((*host, *life)),
         What::Deliver { .. }
         | What::Exit { .. }

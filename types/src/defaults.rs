@@ -34,6 +34,8 @@ pub const RESTART_DELAY: Duration = Duration::from_secs(5);
 pub const UPDATE_MONITOR: Duration = Duration::from_secs(5);
 /// Time between the stop signal and SIGKILL.
 pub const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// Longest time that a task on a node that shuts down keeps running while its replacement is prepared.
+pub const SHUTDOWN_HANDOVER: Duration = Duration::from_secs(15);
 /// Time after which the tasks of a Down node become ORPHANED.
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// Time for which a removed node's certificate is still refused after it has expired.

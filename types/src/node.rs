@@ -125,6 +125,8 @@ pub struct NodeDescription {
     pub generic: BTreeMap<String, u64>,
     /// Address at which the node serves its metrics (`--metrics-addr`); unspecified IP address: on all of its addresses.
     pub metrics_addr: Option<SocketAddr>,
+    /// True while the host shuts down or reboots: the node takes no tasks, and its tasks are moved to other nodes.
+    pub is_shutting_down: bool,
 }
 
 /// Network part of a node's description.
@@ -163,7 +165,7 @@ pub struct NodeStatus {
     pub reason: NodeReason,
     /// Source address of the node's connections, without a port.
     pub addr: String,
-    /// Time of the last change of `state` (leader's clock).
+    /// Time of the last change of `state`, or of the start of a shutdown (leader's clock).
     pub since: Timestamp,
 }
 
@@ -228,6 +230,8 @@ impl Node {
     }
     /// True if the node accepts new tasks.
     pub fn takes_tasks(&self) -> bool {
-        self.status.state == NodeState::Ready && self.spec.availability == Availability::Active
+        self.status.state == NodeState::Ready
+            && self.spec.availability == Availability::Active
+            && !self.description.is_shutting_down
     }
 }

@@ -31,6 +31,8 @@ pub enum Cause {
     NodeUnfit = 7,
     /// A volume of the task before it was moved, saved or restored.
     VolumeMoved = 8,
+    /// The node of the task before it was shut down or rebooted.
+    NodeShutDown = 9,
 }
 
 impl Cause {
@@ -45,6 +47,7 @@ impl Cause {
             Cause::NodeRemoved,
             Cause::NodeUnfit,
             Cause::VolumeMoved,
+            Cause::NodeShutDown,
         ];
         all.into_iter().find(|cause| *cause as u32 == number).unwrap_or_default()
     }

@@ -16,6 +16,10 @@ use crate::store::View;
 pub const LEFT: &str = "node said good-bye";
 /// Status message of a node in state Unknown: its daemon is silent, but its host answers.
 pub const AWAY: &str = "the daemon does not answer, its host does: tasks stay there for now";
+/// Status message of a node whose host is shutting down or rebooting.
+pub const SHUTTING_DOWN: &str = "node is shutting down";
+/// Status message of a node that is Down after it announced its shutdown.
+pub const SHUT_DOWN: &str = "node was shut down";
 /// Error of a task that was running when its node went down. Cleared once the node's agent reports the task's state, or
 /// has been back for a moment without reporting a change.
 pub const NODE_DOWN: &str = "node is down";

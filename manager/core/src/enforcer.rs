@@ -26,6 +26,7 @@ use swarm_types::volume::{MoveStep, VolumeMove};
 
 use crate::absence::{NODE_DOWN, is_lost};
 use crate::context::Context;
+use crate::control::standby;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::orchestrator::new_task::{Start, put_beside, replace, set_desired};
 use crate::orchestrator::slot::{Slot, key_of};
@@ -126,7 +127,8 @@ impl ControlLoop for Enforcer {
             let left_alone: Vec<TaskId> = plan.fresh()[before..].iter().filter_map(left_alone).collect();
             self.look_again(plan, left_alone);
             let next = gives_up_at(plan, &node).or_else(|| handover::settles_at(plan, &node));
-            self.timers.extend(next.filter(|at| *at > ctx.now).map(|at| (at, node)));
+            let times = next.into_iter().chain(handover::ends_at(plan, &node));
+            self.timers.extend(times.filter(|at| *at > ctx.now).map(|at| (at, node)));
         }
         self.timers.first().map_or(Wake::Never, |(at, _)| Wake::At(*at))
     }
@@ -203,7 +205,7 @@ impl Enforcer {
             return;
         }
         let node = plan.node(&task.node).cloned();
-        let why = unfit(task, node.as_deref()).filter(|why| *why != Unfit::Drained || !is_copied(plan, task));
+        let why = unfit(task, node.as_deref()).filter(|why| !stays_for_data(plan, task, *why));
         let concerns_us = why.is_some() || self.relieved.contains(&task.id) || is_lost(task);
         let is_relieved =
             concerns_us && task.is_wanted() && task.is_live() && make_room(plan, ctx, task, why);
@@ -216,6 +218,13 @@ impl Enforcer {
             orphan(plan, ctx, &task.id, why.unwrap_or(Unfit::Down));
         }
     }
+}
+
+/// True if the task stays on an unfit node for the sake of its volumes. On a node that shuts down, a task with a standby
+/// copy is stopped by the node itself, and the end of its lease decides where it runs next.
+fn stays_for_data(view: &View, task: &Task, why: Unfit) -> bool {
+    (why == Unfit::Drained && is_copied(view, task))
+        || (why == Unfit::ShuttingDown && !standby::volumes_of(view, task).is_empty())
 }
 
 /// True if the data of a task is being copied to another node: the task goes on until the rest can follow.
@@ -321,7 +330,8 @@ pub(crate) fn leave(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, wh
                 // The task had not started yet: its replacement waits for the same time.
                 _ if task.desired_state == TaskState::Ready => Start::After(task.start_after),
                 Unfit::Removed | Unfit::Down | Unfit::Left | Unfit::FailedOver => Start::Now,
-                Unfit::Drained
+                Unfit::ShuttingDown
+                | Unfit::Drained
                 | Unfit::Constraints
                 | Unfit::Resources
                 | Unfit::VolumeMoves

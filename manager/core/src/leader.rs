@@ -275,7 +275,7 @@ impl Leader {
                 if self.sessions.ended(node, session, goodbye) {
                     self.assignments.ended(&node, session);
                     self.networks.ended(&node, session);
-                    self.due |= goodbye;
+                    self.due |= self.sessions.is_dirty();
                 }
             }
         }

@@ -46,6 +46,7 @@ enum Op {
     Node { name: u8, label: bool },
     NodeState(u8, u8),
     Availability(u8, u8),
+    ShuttingDown(u8, bool),
     RemoveNode(u8),
     Container { node: u8, nth: u8, there: bool },
     End { nth: u8, state: u8 },
@@ -63,6 +64,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (0u8..4, any::<bool>()).prop_map(|(name, label)| Op::Node { name, label }),
         2 => (0u8..4, 0u8..3).prop_map(|(n, s)| Op::NodeState(n, s)),
         2 => (0u8..4, 0u8..3).prop_map(|(n, s)| Op::Availability(n, s)),
+        1 => (0u8..4, any::<bool>()).prop_map(|(n, on)| Op::ShuttingDown(n, on)),
         1 => (0u8..4).prop_map(Op::RemoveNode),
         2 => (0u8..4, 0u8..4, any::<bool>()).prop_map(|(node, nth, there)| Op::Container { node, nth, there }),
         3 => (any::<u8>(), 0u8..3).prop_map(|(nth, state)| Op::End { nth, state }),
@@ -175,6 +177,14 @@ fn perform(world: &mut Testbed, op: &Op) {
         Op::Availability(n, to) => {
             let all = [Availability::Active, Availability::Pause, Availability::Drain];
             world.edit_node(&name(n), |node| node.spec.availability = all[usize::from(to)]);
+        }
+        Op::ShuttingDown(n, on) => {
+            let now = world.now;
+            world.edit_node(&name(n), |node| {
+                if node.description.is_shutting_down != on {
+                    (node.description.is_shutting_down, node.status.since) = (on, now);
+                }
+            });
         }
         Op::RemoveNode(n) => world.change(|d| {
             let _not_there = control::node::remove(d, &name(n).into(), true);

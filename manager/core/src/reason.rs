@@ -18,6 +18,7 @@ pub enum Reason {
     NodeGone,
     NodeDown,
     NodeDrained,
+    NodeShutDown,
     NodeUnfit,
     HistoryFull,
     // Progress of tasks.
@@ -83,6 +84,7 @@ impl Reason {
             Reason::NodeGone => "node removed",
             Reason::NodeDown => "node down",
             Reason::NodeDrained => "node drained",
+            Reason::NodeShutDown => "node shut down",
             Reason::NodeUnfit => "node no longer fits",
             Reason::HistoryFull => "history full",
             Reason::Allocated => "allocated",

@@ -14,7 +14,7 @@ use swarm_types::task::{Attempt, Task};
 use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
-use crate::absence::{NODE_DOWN, has_left};
+use crate::absence::{NODE_DOWN, SHUTTING_DOWN, has_left};
 use crate::reason::Reason;
 
 /// Reason why a task may not stay on its node.
@@ -26,6 +26,8 @@ pub enum Unfit {
     Down,
     /// The node has left the cluster, and stops its containers.
     Left,
+    /// The host of the node shuts down or reboots.
+    ShuttingDown,
     /// The node is drained.
     Drained,
     /// The node does not satisfy the task's constraints (any more).
@@ -46,6 +48,7 @@ impl fmt::Display for Unfit {
             Unfit::Removed => "node was removed from the cluster",
             Unfit::Down => NODE_DOWN,
             Unfit::Left => "node left the cluster",
+            Unfit::ShuttingDown => SHUTTING_DOWN,
             Unfit::Drained => "node is drained",
             Unfit::Constraints => "assigned node no longer meets constraints",
             Unfit::Resources => "assigned node no longer has the reserved resources",
@@ -63,6 +66,7 @@ impl Unfit {
             Unfit::Removed => Reason::NodeGone,
             Unfit::Down | Unfit::Left | Unfit::FailedOver => Reason::NodeDown,
             Unfit::NoLease => Reason::NeedsLease,
+            Unfit::ShuttingDown => Reason::NodeShutDown,
             Unfit::Drained => Reason::NodeDrained,
             Unfit::Constraints | Unfit::Resources => Reason::NodeUnfit,
             Unfit::VolumeMoves => Reason::VolumeMoves,
@@ -76,6 +80,8 @@ pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
     let Some(node) = node else { return Some(Unfit::Removed) };
     if node.status.state == NodeState::Down {
         Some(if has_left(node) { Unfit::Left } else { Unfit::Down })
+    } else if node.description.is_shutting_down {
+        Some(Unfit::ShuttingDown)
     } else if node.spec.availability == Availability::Drain {
         Some(Unfit::Drained)
     } else if !task.spec.placement.constraints.iter().all(|c| c.matches(node)) {
@@ -110,6 +116,10 @@ pub fn decide(task: &Task) -> Decision {
     }
     // The task may have been rejected before its start was due: the full delay still counts.
     let ended = task.status.applied_at.max(task.start_after);
+    // The program did not fail: its node stopped it. That costs neither an attempt nor the delay.
+    if task.status.state == TaskState::Shutdown {
+        return Decision::At(ended, task.attempt);
+    }
     let attempt = next_attempt(task.attempt, policy, ended);
     match policy.max_attempts {
         max if max > 0 && attempt.count > max => Decision::Never,

@@ -371,7 +371,9 @@ impl Driver {
         for event in events {
             match event {
                 Event::Updated { old: Object::Node(old), new: Object::Node(new) }
-                    if old.role != new.role || old.spec != new.spec =>
+                    if old.role != new.role
+                        || old.spec != new.spec
+                        || old.description.is_shutting_down != new.description.is_shutting_down =>
                 {
                     let changed = self.shared.cluster_changed(&new.id);
                     self.shared.sessions.send_to_node(&new.id, Message::ClusterChanged(changed));
@@ -446,6 +448,7 @@ fn diary(proposal: &Proposal) {
                 tracing::info!(node.id = %node, "daemon of a node does not answer, but its host does: its tasks stay");
             }
             (Key::Node(node), Reason::NodeLeft) => tracing::info!(node.id = %node, "node has left"),
+            (Key::Node(node), Reason::NodeShutDown) => tracing::info!(node.id = %node, "node was shut down"),
             (Key::Service(_), _) => tracing::info!(object = %key, reason = %reason, "service state changed"),
             _ => tracing::debug!(object = %key, reason = %reason, "decided"),
         }

@@ -12,7 +12,6 @@ use v1::control_client::ControlClient;
 
 use super::{Machine, Member};
 use crate::manager_role::ManagerRole;
-use crate::shutdown;
 
 /// Time limit for the extensions: the daemon stops without them too.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -41,13 +40,12 @@ impl Stop {
 impl Member {
     /// Extends the leases of this node if its containers go on, and those of all nodes if it is a manager. The agent and
     /// the manager must still run.
-    pub(crate) async fn extend_leases(&self, machine: &Machine) {
+    pub(crate) async fn extend_leases(&self, machine: &Machine, ends_machine: bool) {
         let has_leases = machine.executor.leases().is_some_and(|leases| !leases.tasks().borrow().is_empty());
         let manager = self.manager.as_ref().filter(|role| has_standby(role));
         if !has_leases && manager.is_none() {
             return;
         }
-        let ends_machine = shutdown::is_machine_stopping().await;
         let own = async {
             if has_leases && !ends_machine && timeout(PATIENCE, self.agent.extend_leases()).await.is_err() {
                 tracing::warn!(

@@ -90,6 +90,7 @@ impl From<&NodeDescription> for v1::NodeDescription {
             network: Some((&d.network).into()),
             container_level: d.container_level,
             allows_host_access: d.allows_host_access,
+            is_shutting_down: d.is_shutting_down,
             generic: d.generic.clone(),
             metrics_addr: d.metrics_addr.map(|addr| addr.to_string()).unwrap_or_default(),
         }
@@ -109,6 +110,7 @@ impl TryFrom<v1::NodeDescription> for NodeDescription {
             missing_controllers: d.missing_controllers,
             container_level: d.container_level,
             allows_host_access: d.allows_host_access,
+            is_shutting_down: d.is_shutting_down,
             generic: d.generic,
             metrics_addr: socket_addr(&d.metrics_addr, "metrics_addr")?,
             network: d.network.map(TryFrom::try_from).transpose()?.unwrap_or_default(),

@@ -2031,6 +2031,9 @@ pub struct NodeDescription {
     /// Commit of the build; empty: unknown.
     #[prost(string, tag = "51")]
     pub engine_build: ::prost::alloc::string::String,
+    /// The host shuts down or reboots: the node takes no tasks, and its tasks are moved to other nodes.
+    #[prost(bool, tag = "400")]
+    pub is_shutting_down: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NetworkDescription {

@@ -2,11 +2,11 @@
 //! silent.
 //!
 //! Checked only where nothing else can be the reason: for a while the machine had power and was not suspended,
-//! and the network had no fault. A node that leaves is Down at once.
+//! and the network had no fault. A node that leaves or shuts down is Down at once.
 
 use std::time::Duration;
 
-use swarm_manager_core::absence::has_left;
+use swarm_manager_core::absence::{SHUT_DOWN, has_left};
 use swarm_types::defaults;
 use swarm_types::node::{Node, NodeState};
 
@@ -23,7 +23,11 @@ const WRITTEN: Duration = Duration::from_secs(5);
 /// # Errors
 /// Fails if the node was declared down although its host answers.
 pub fn check(sim: &Sim, old: &Node, new: &Node) -> Result<(), String> {
-    if new.status.state != NodeState::Down || old.status.state == NodeState::Down || has_left(new) {
+    if new.status.state != NodeState::Down
+        || old.status.state == NodeState::Down
+        || has_left(new)
+        || new.status.message == SHUT_DOWN
+    {
         return Ok(());
     }
     let grace = sim.view().cluster().map_or(defaults::NODE_DOWN_GRACE, |c| c.spec.node_down_grace);

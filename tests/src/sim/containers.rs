@@ -163,8 +163,13 @@ impl Containers {
 
     /// The host loses power.
     pub fn power_loss(&mut self) {
+        self.end_all(&Exit { code: 255, ..Exit::default() });
+    }
+
+    /// Ends all running containers.
+    pub fn end_all(&mut self, exit: &Exit) {
         for container in self.all.values_mut().filter(|c| c.state == FoundState::Running) {
-            container.state = FoundState::Exited(Exit { code: 255, ..Exit::default() });
+            container.state = FoundState::Exited(exit.clone());
         }
     }
 

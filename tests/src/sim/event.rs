@@ -50,6 +50,8 @@ pub enum What {
     Ask { ask: u64 },
     /// A suspended process continues.
     Resume { host: Host, life: u64 },
+    /// The daemon of a host that shuts down checks whether its tasks have stopped; at `until_ms` it waits no longer.
+    ShuttingDown { host: Host, life: u64, until_ms: u64, off_ms: Option<u64> },
     /// A host boots.
     Boot { host: Host },
     /// A connection that lost a message breaks.

@@ -40,7 +40,7 @@ impl Sim {
             1 => self.dice.below(4000),
             _ => self.dice.below(20_000),
         };
-        match self.dice.below(14) {
+        match self.dice.below(15) {
             0 | 1 => self.kill_for(host, false, while_ms),
             2 | 3 => self.kill_for(host, true, while_ms),
             4 if self.dice.below(2) == 0 => self.pause(host, Some(while_ms)),
@@ -57,6 +57,7 @@ impl Sim {
             }
             11 => self.set_clock(host),
             12 => self.fill_disk(host, while_ms),
+            13 => self.shut_down(host, Some(while_ms)),
             _ => self.hurt_container(host),
         }
     }

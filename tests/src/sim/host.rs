@@ -136,6 +136,7 @@ impl Sim {
         state.up = true;
         (state.paused, state.asleep) = (false, false);
         state.worker.description.network.site = vec![own_addr(host)];
+        state.worker.description.is_shutting_down = false;
         state.backlog.clear();
         state.life += 1;
         state.clock.restart();

@@ -395,7 +395,7 @@ impl Sim {
         self.lost(host, if leader.is_some() { LostReason::Redirected } else { LostReason::Broken });
     }
 
-    fn lost(&mut self, host: Host, reason: LostReason) {
+    pub(super) fn lost(&mut self, host: Host, reason: LostReason) {
         let Some(running) = self.working(host) else { return };
         if let Some(conn) = running.conn.take() {
             self.send_stream(host, conn.manager, conn.id, Body::HungUp { conn: conn.id });

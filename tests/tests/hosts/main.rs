@@ -47,6 +47,7 @@ mod process;
 mod residents;
 mod scaling;
 mod secrets;
+mod shutdown;
 mod slow_link;
 mod ssh;
 mod stacks;

@@ -51,6 +51,7 @@ pub struct Agent {
     pub(crate) status: watch::Sender<Status>,
     pub(crate) tasks: OwnTasks,
     pub(crate) leave: CancellationToken,
+    pub(crate) host_shutdown: CancellationToken,
     pub(crate) named_leader: NamedLeader,
     pub(crate) extension: watch::Sender<Extension>,
     pub(crate) layers: LayerApi,
@@ -65,6 +66,7 @@ pub struct Handle {
     status: watch::Receiver<Status>,
     tasks: OwnTasks,
     leave: CancellationToken,
+    host_shutdown: CancellationToken,
     named_leader: NamedLeader,
     extension: watch::Sender<Extension>,
     layers: LayerApi,
@@ -100,6 +102,12 @@ impl Handle {
         drop(state.wait_for(|state| *state == Extension::Answered).await);
     }
 
+    /// Tells the managers that the host shuts down, so that they move its tasks away. They confirm it in the description
+    /// of [`Status::node`]; managers of released versions do not.
+    pub fn announce_shutdown(&self) {
+        self.host_shutdown.cancel();
+    }
+
     /// Makes this node leave the cluster: informs a manager, stops and removes every container.
     /// [`Agent::run`] returns when that is done.
     pub fn leave(&self) {
@@ -118,6 +126,7 @@ impl Agent {
     ) -> (Self, Handle) {
         let (status, watcher) = watch::channel(Status::default());
         let leave = CancellationToken::new();
+        let host_shutdown = CancellationToken::new();
         let tasks = OwnTasks::default();
         let named_leader = NamedLeader::default();
         let extension = watch::Sender::new(Extension::None);
@@ -126,6 +135,7 @@ impl Agent {
             status: watcher,
             tasks: tasks.clone(),
             leave: leave.clone(),
+            host_shutdown: host_shutdown.clone(),
             named_leader: named_leader.clone(),
             extension: extension.clone(),
             layers: layers.clone(),
@@ -140,6 +150,7 @@ impl Agent {
                 status,
                 tasks,
                 leave,
+                host_shutdown,
                 named_leader,
                 extension,
                 layers,

@@ -11,6 +11,7 @@ use swarm_types::id::{Seed, TaskId};
 use swarm_types::network_set::NetworkSet;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::task_reason::TaskReason;
+use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::agent::{Agent as Core, Effect, Input, LostReason};
 use swarm_worker_core::observed::Found;
@@ -71,6 +72,7 @@ pub(crate) struct Driver {
     waits: mpsc::UnboundedReceiver<(TaskId, String)>,
     wake_at: Option<Timestamp>,
     leaving: bool,
+    is_shutting_down: bool,
     goodbye_by: Option<tokio::time::Instant>,
 }
 
@@ -104,6 +106,7 @@ impl Driver {
             waits,
             wake_at: None,
             leaving: false,
+            is_shutting_down: false,
             goodbye_by: None,
         }
     }
@@ -133,7 +136,7 @@ impl Driver {
     }
 
     async fn serve(&mut self, shutdown: CancellationToken) {
-        let leave = self.agent.leave.clone();
+        let (leave, host_shutdown) = (self.agent.leave.clone(), self.agent.host_shutdown.clone());
         loop {
             let done = self.core.is_idle() && !self.networks.is_keeping();
             if self.leaving && done && self.goodbye_by.is_none() {
@@ -147,6 +150,7 @@ impl Driver {
                 biased;
                 () = shutdown.cancelled() => return,
                 () = leave.cancelled(), if !self.leaving => self.leave(),
+                () = host_shutdown.cancelled(), if !self.is_shutting_down => self.announce_shutdown(),
                 Some(event) = self.events.recv() => self.event(event),
                 Some(done) = self.running.join_next(), if !self.running.is_empty() => {
                     self.joined(done);
@@ -183,6 +187,17 @@ impl Driver {
             self.goodbye_by = Some(tokio::time::Instant::now() + GOODBYE_PATIENCE);
         }
         self.handle(Input::Leave);
+    }
+
+    /// The announcement is part of the description, which a node sends when it registers: so each new leader gets it too.
+    fn announce_shutdown(&mut self) {
+        self.is_shutting_down = true;
+        let manager = self.agent.status.borrow().manager.clone();
+        if let Some(manager) = manager {
+            self.managers.named_leader(manager);
+            self.session_number += 1;
+            self.lost(LostReason::Redirected);
+        }
     }
 
     fn event(&mut self, event: Event) {
@@ -390,6 +405,7 @@ impl Driver {
             executor: Arc::clone(&self.agent.executor),
             states: Arc::clone(&self.states),
             extension: self.agent.extension.clone(),
+            is_shutting_down: self.is_shutting_down,
             layers: Some(self.agent.layers.clone()),
             others: self.managers.others(&addr),
             addr,
@@ -418,8 +434,11 @@ impl Driver {
     }
 
     fn report(&mut self, statuses: Vec<(TaskId, TaskStatus)>) {
-        let has_failed =
-            |status: &TaskStatus| !status.err.is_empty() && status.reason != TaskReason::WaitsForVolume;
+        let has_failed = |status: &TaskStatus| {
+            !status.err.is_empty()
+                && status.reason != TaskReason::WaitsForVolume
+                && status.state != TaskState::Shutdown
+        };
         for (task, status) in statuses.iter().filter(|(_, status)| has_failed(status)) {
             info!(task.id = %task, state = %status.state, error = status.err, "task failed");
         }

@@ -47,6 +47,8 @@ pub(crate) struct Session {
     pub(crate) states: Arc<TaskStates>,
     /// Extension of the leases, for a daemon that stops.
     pub(crate) extension: watch::Sender<Extension>,
+    /// True if the host shuts down, which the session announces to the manager.
+    pub(crate) is_shutting_down: bool,
     /// `None`: the node offers no layers.
     pub(crate) layers: Option<LayerApi>,
     /// Manager to dial, `host:port`.
@@ -195,7 +197,8 @@ impl Session {
         &self,
         mut client: DispatcherClient<Channel>,
     ) -> Result<(v1::Registered, Streaming<v1::SessionMessage>), SessionError> {
-        let description = self.executor.describe().await;
+        let mut description = self.executor.describe().await;
+        description.is_shutting_down = self.is_shutting_down;
         let request = v1::SessionRequest { description: Some((&description).into()), answers_calls: true };
         let opened = async {
             let mut stream = client.session(request).await?.into_inner();

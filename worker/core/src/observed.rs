@@ -18,6 +18,8 @@ pub struct Exit {
     pub oom_killed: bool,
     /// Reason, for the user, if the program did not end by itself: its node went down, or its supervisor was killed.
     pub interrupted: Option<String>,
+    /// True if the daemon stopped the program because the host was shutting down. That is not a failure of the task.
+    pub is_host_shutdown: bool,
     /// Result of the health checks, if the container had any.
     pub health: Option<HealthStatus>,
     /// Time of the end by the node's clock; zero if unknown.

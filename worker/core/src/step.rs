@@ -233,10 +233,10 @@ pub fn advance(task: &Task, state: TaskState, now: Timestamp) -> Option<TaskStat
     })
 }
 
-/// Returns the task's state after its container ended. A program that was stopped because its node went down
-/// counts as failed, whatever its exit code.
+/// Returns the task's state after its container ended. A program that was interrupted, as by a power loss, counts as
+/// failed, whatever its exit code; one that was stopped for a shutdown of the host does not.
 fn verdict(task: &Task, exit: &Exit) -> TaskState {
-    match (task.desired_state >= TaskState::Shutdown, exit.code, &exit.interrupted) {
+    match (task.desired_state >= TaskState::Shutdown || exit.is_host_shutdown, exit.code, &exit.interrupted) {
         (true, _, _) => TaskState::Shutdown,
         (false, 0, None) => TaskState::Complete,
         (false, _, _) => TaskState::Failed,
@@ -250,7 +250,7 @@ fn ended(task: &Task, state: TaskState, exit: &Exit, now: Timestamp) -> Option<T
     container.exit_code = exit.code;
     container.oom_killed = exit.oom_killed;
     container.health = exit.health.clone().or(container.health.take());
-    if state == TaskState::Failed {
+    if state == TaskState::Failed || exit.is_host_shutdown {
         let reason = if exit.interrupted.is_none() { TaskReason::ExitCode } else { TaskReason::Other };
         status.set_err(reason, exit_words(exit));
     }

@@ -34,7 +34,7 @@ pub use exec::EnterError;
 pub use log::{LogLine, LogOptions};
 pub use recover::Found;
 pub use state::State;
-pub(crate) use stop::{NODE_STOPPED, SUPERVISOR_LOST};
+pub(crate) use stop::{HOST_SHUT_DOWN, NODE_STOPPED, SUPERVISOR_LOST};
 pub use swarm_worker_shim::config::{self, ContainerConfig};
 pub use swarm_worker_shim::log::Stream as LogStream;
 pub use swarm_worker_shim::record::{Exit, StartFailure, Started};

@@ -41,7 +41,7 @@ async fn all_get_their_stop_signal_and_their_grace_period() {
         assert!(matches!(place.containers.state(id).expect("state"), Some(State::Exited(_))), "{id}");
     }
     assert_eq!(place.output("a").await, "up\nbye");
-    let stopped = Some(NODE_STOPPED.to_owned());
+    let stopped = Some("node m1 was shut down".to_owned());
     let killed = (137, stopped.clone());
     assert_eq!(ends(&place.executor()).await, [(0, stopped), killed.clone(), (3, None), killed]);
 }

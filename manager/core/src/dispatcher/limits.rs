@@ -63,6 +63,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         allows_host_access: _,
         generic,
         metrics_addr: _,
+        is_shutting_down: _,
     } = sent;
     let labels = engine_labels.iter().flat_map(|(key, value)| [key, value]);
     Ok(name("hostname", hostname)?

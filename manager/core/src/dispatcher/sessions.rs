@@ -29,7 +29,7 @@ use swarm_types::id::{NodeId, SessionId};
 use swarm_types::node::{NetworkDescription, NodeDescription, NodeState};
 use swarm_types::time::Timestamp;
 
-use crate::absence::LEFT;
+use crate::absence::{LEFT, SHUT_DOWN};
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::dispatcher::pace::Pace;
@@ -205,8 +205,8 @@ impl Sessions {
         }
     }
 
-    /// Ends a session. If the node leaves the cluster (`goodbye`), it is Down at once; otherwise it may return until
-    /// the time at which it would have been Down anyway. Returns false if the session was not the current one.
+    /// Ends a session. If the node leaves the cluster (`goodbye`) or shuts down, it is Down at once; otherwise it may
+    /// return until the time at which it would have been Down anyway. Returns false if the session was not the current one.
     pub fn ended(&mut self, node: NodeId, session: SessionId, goodbye: bool) -> bool {
         if self.current(&node) != Some(session) {
             return false;
@@ -214,6 +214,8 @@ impl Sessions {
         let Some(live) = self.live.remove(&node) else { return false };
         if goodbye {
             self.give_up(node, Reason::NodeLeft, LEFT);
+        } else if live.description.is_shutting_down {
+            self.give_up(node, Reason::NodeShutDown, SHUT_DOWN);
         } else {
             let until = live.seen.plus(self.grace());
             self.silent_since.insert(node, live.seen);

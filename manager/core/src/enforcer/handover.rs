@@ -8,11 +8,13 @@
 //! A node that is down may only be disconnected, or suspended: its tasks get relievers, and if it returns before those
 //! run, the old tasks stay. A node that is drained, or no longer fits, keeps a task until the reliever is ready to
 //! start, with its image; with the update order start-first until the reliever runs, because that order lets two tasks
-//! run in one slot for a moment. (Swarm stops the old task first, and pulls the image afterwards.)
+//! run in one slot for a moment. (Swarm stops the old task first, and pulls the image afterwards.) A node that
+//! shuts down does the same, but only for [`SHUTDOWN_HANDOVER`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_types::defaults::SHUTDOWN_HANDOVER;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::policy::{RestartCondition, UpdateOrder};
@@ -86,7 +88,11 @@ pub(super) fn next_step(view: &View, task: &Task, why: Option<Unfit>, now: Times
         (Some(why), relief) => match why {
             Unfit::Down if task.status.state == TaskState::Running => lose(view, task, relief),
             Unfit::Drained | Unfit::Constraints => make_way(view, task, why, relief, now),
+            Unfit::ShuttingDown if ends_at(view, &task.node).is_some_and(|at| at > now) => {
+                make_way(view, task, why, relief, now)
+            }
             Unfit::Down
+            | Unfit::ShuttingDown
             | Unfit::Left
             | Unfit::Removed
             | Unfit::Resources
@@ -168,6 +174,12 @@ pub(crate) fn may_be_needless(view: &View, task: &Task) -> bool {
 pub(super) fn settles_at(view: &View, node: &NodeId) -> Option<Timestamp> {
     let node = view.node(node).filter(|node| node.status.state != NodeState::Down)?;
     view.tasks_on_node(&node.id).any(|task| is_lost(task)).then(|| node.status.since.plus(SETTLED))
+}
+
+/// Returns the time at which the tasks of a node that shuts down stop, even if their relievers are not ready.
+pub(super) fn ends_at(view: &View, node: &NodeId) -> Option<Timestamp> {
+    let node = view.node(node).filter(|node| node.description.is_shutting_down)?;
+    Some(node.status.since.plus(SHUTDOWN_HANDOVER))
 }
 
 /// Returns the relievers of the task, oldest first.

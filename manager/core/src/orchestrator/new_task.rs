@@ -108,6 +108,7 @@ fn cause(why: Reason) -> Cause {
         Reason::SpecChanged => Cause::SpecChanged,
         Reason::NodeDown => Cause::NodeDown,
         Reason::NodeDrained => Cause::NodeDrained,
+        Reason::NodeShutDown => Cause::NodeShutDown,
         Reason::NodeGone => Cause::NodeRemoved,
         Reason::NodeUnfit => Cause::NodeUnfit,
         Reason::VolumeMoves => Cause::VolumeMoved,

@@ -116,6 +116,7 @@ fn span(time: Duration) -> String {
 pub(super) fn state(view: &View, id: &NodeId) -> &'static str {
     let Some(node) = view.node(id) else { return " (removed from the cluster)" };
     match (node.status.state, node.spec.availability) {
+        _ if node.description.is_shutting_down => " (shutting down)",
         (NodeState::Ready, Availability::Active) => "",
         (NodeState::Ready, Availability::Pause) => " (paused)",
         (NodeState::Ready, Availability::Drain) => " (drained)",

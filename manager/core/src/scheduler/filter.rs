@@ -26,6 +26,8 @@ use super::node_info::NodeInfo;
 pub enum FilterReason {
     /// The node does not respond, or does not exist.
     NotReady(NodeState),
+    /// The host of the node shuts down or reboots.
+    ShuttingDown,
     /// The node is paused.
     Paused,
     /// The node is drained.
@@ -139,6 +141,9 @@ pub fn ready(node: &Node) -> Option<FilterReason> {
     if node.status.state != NodeState::Ready {
         return Some(FilterReason::NotReady(node.status.state));
     }
+    if node.description.is_shutting_down {
+        return Some(FilterReason::ShuttingDown);
+    }
     match node.spec.availability {
         Availability::Active => None,
         Availability::Pause => Some(FilterReason::Paused),
@@ -201,7 +206,7 @@ impl FilterReason {
     /// Returns the filter that gave the reason.
     pub fn kind(&self) -> Kind {
         match self {
-            FilterReason::NotReady(_) => Kind::NotReady,
+            FilterReason::NotReady(_) | FilterReason::ShuttingDown => Kind::NotReady,
             FilterReason::Paused => Kind::Paused,
             FilterReason::Drained => Kind::Drained,
             FilterReason::Cpu { .. } => Kind::Cpu,
@@ -226,6 +231,7 @@ impl fmt::Display for FilterReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             FilterReason::NotReady(state) => write!(f, "not ready: node is {}", state.as_str()),
+            FilterReason::ShuttingDown => f.write_str("shutting down"),
             FilterReason::Paused => f.write_str("paused"),
             FilterReason::Drained => f.write_str("drained"),
             FilterReason::Cpu { needs, free } => {

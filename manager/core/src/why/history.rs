@@ -104,6 +104,7 @@ fn cause(view: &View, task: &Task, old: Option<&Task>) -> Option<String> {
         (Cause::SpecChanged, None) => "the service changed".to_owned(),
         (Cause::NodeDown, _) => format!("{node} went down"),
         (Cause::NodeDrained, _) => format!("{node} was drained"),
+        (Cause::NodeShutDown, _) => format!("{node} was shut down"),
         (Cause::NodeRemoved, _) => format!("{node} was removed from the cluster"),
         (Cause::NodeUnfit, _) => format!("{node} no longer fitted{}", suffix(error)),
         (Cause::VolumeMoved, _) => "its volume was moved, saved or restored".to_owned(),

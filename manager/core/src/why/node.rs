@@ -49,7 +49,10 @@ pub(super) fn findings(query: &Query<'_>, node: &Node) -> Vec<Finding> {
 fn state(view: &View, node: &Node) -> Finding {
     let (name, status) = (view.node_name(&node.id), &node.status);
     let (mut reasons, mut steps) = (Vec::new(), Vec::new());
-    if status.state != NodeState::Ready {
+    if node.description.is_shutting_down {
+        reasons.push("it is shutting down".to_owned());
+        steps.push(remedy::command(view, &node.id, &Step::Start));
+    } else if status.state != NodeState::Ready {
         let message =
             if status.message.is_empty() { String::new() } else { format!(" ({})", status.message) };
         reasons.push(format!("it is {} since {}{message}", status.state.as_str(), minute(status.since)));

@@ -215,6 +215,10 @@ impl Trial<'_> {
                 node.status.state = NodeState::Ready;
                 fix
             }
+            FilterReason::ShuttingDown => {
+                node.description.is_shutting_down = false;
+                Fix::Node(Step::Start)
+            }
             FilterReason::Paused | FilterReason::Drained => {
                 node.spec.availability = Availability::Active;
                 Fix::Node(Step::Activate)

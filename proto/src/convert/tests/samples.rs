@@ -445,6 +445,7 @@ pub(super) fn full_node() -> Node {
     node.status.reason = NodeReason::Left;
     node.description.missing_controllers = vec!["pids".into()];
     (node.description.container_level, node.description.allows_host_access) = (1, true);
+    node.description.is_shutting_down = true;
     node.description.generic = [("gpu".into(), 4)].into();
     node.description.metrics_addr = Some("[::]:9323".parse().unwrap());
     node.standalone = full_places();

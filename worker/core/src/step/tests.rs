@@ -161,6 +161,16 @@ fn a_program_that_its_node_interrupted_has_failed() {
 }
 
 #[test]
+fn a_program_that_was_stopped_for_a_shutdown_of_its_host_has_not_failed() {
+    let why = "node m1 was shut down";
+    for code in [0, 137, 143] {
+        let end = Exit { interrupted: Some(why.into()), is_host_shutdown: true, ..exit(code) };
+        let status = after(&task(Running, Running), Op::Wait, &Outcome::Ended(end), NOW).unwrap();
+        assert_eq!((status.state, status.err.as_str()), (Shutdown, why), "{code}");
+    }
+}
+
+#[test]
 fn the_node_keeps_the_time_at_which_a_task_began_to_run() {
     let mut task = task(Running, Ready);
     assert_eq!(advance(&task, Starting, NOW).unwrap().running_since, Timestamp::ZERO);

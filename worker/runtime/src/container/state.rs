@@ -7,7 +7,7 @@ use swarm_sys::file::if_exists;
 use swarm_worker_shim::bundle::Bundle;
 use swarm_worker_shim::record::{self, Exit, Process, StartFailure, Started};
 
-use super::NODE_STOPPED;
+use super::HOST_SHUT_DOWN;
 
 /// State of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub(super) fn started(bundle: &Bundle) -> Option<Started> {
 fn exit(bundle: &Bundle) -> io::Result<Option<Exit>> {
     if let Some(mut exit) = record::read::<Exit>(&bundle.exit())? {
         if bundle.node_stops().exists() {
-            exit.error.get_or_insert_with(|| NODE_STOPPED.to_owned());
+            exit.error.get_or_insert_with(|| HOST_SHUT_DOWN.to_owned());
         }
         return Ok(Some(exit));
     }

@@ -18,7 +18,9 @@ const START_PATIENCE: Duration = Duration::from_secs(10);
 const UNKNOWN: i32 = 255;
 /// Error of a container whose supervisor was killed.
 pub(crate) const SUPERVISOR_LOST: &str = "supervisor lost";
-/// Error of a container that ended with its node.
+/// Error of a container that the daemon stopped because the host was shutting down.
+pub(crate) const HOST_SHUT_DOWN: &str = "host shut down";
+/// Error of a container that ended with its node, without being stopped first.
 pub(crate) const NODE_STOPPED: &str = "node stopped";
 
 impl Containers {

@@ -7,7 +7,7 @@ use swarm_worker_agent::executor::Exit;
 use swarm_worker_shim::lease;
 
 use super::RuntimeExecutor;
-use crate::container::{self, NODE_STOPPED, SUPERVISOR_LOST};
+use crate::container::{self, HOST_SHUT_DOWN, NODE_STOPPED, SUPERVISOR_LOST};
 
 impl RuntimeExecutor {
     pub(super) fn exit(&self, exit: &container::Exit) -> Exit {
@@ -15,6 +15,7 @@ impl RuntimeExecutor {
             code: exit.code,
             oom_killed: exit.oom_killed,
             interrupted: self.interruption(exit),
+            is_host_shutdown: exit.error.as_deref() == Some(HOST_SHUT_DOWN),
             health: None,
             at: Timestamp(exit.finished_at_ms),
         }
@@ -31,6 +32,7 @@ impl RuntimeExecutor {
     pub(super) fn interruption(&self, exit: &container::Exit) -> Option<String> {
         let node = &self.settings.hostname;
         match exit.error.as_deref()? {
+            HOST_SHUT_DOWN => Some(format!("node {node} was shut down")),
             NODE_STOPPED => Some(format!("node {node} lost power or rebooted while this task ran")),
             SUPERVISOR_LOST => {
                 Some(format!("swarmd-shim, the parent of this task's program, was killed on node {node}"))

@@ -10,7 +10,7 @@ use swarm_types::node::{Node, NodeDescription, NodeReason, NodeState};
 use swarm_types::time::Timestamp;
 
 use super::Sessions;
-use crate::absence::AWAY;
+use crate::absence::{AWAY, SHUTTING_DOWN};
 use crate::dispatcher::limits;
 use crate::plan::Plan;
 use crate::reason::Reason;
@@ -21,7 +21,7 @@ impl Sessions {
     /// which it may be written.
     pub(super) fn write(&mut self, plan: &mut Plan, id: &NodeId, now: Timestamp) -> Option<Timestamp> {
         let mut node = Node::clone(plan.node(id)?);
-        let was = node.status.state;
+        let was = (node.status.state, node.description.is_shutting_down);
         let mut later = None;
         let reason = if let Some(live) = self.live.get(id) {
             let (description, message) = named(plan, &node, &live.description);
@@ -34,6 +34,9 @@ impl Sessions {
             }
             node.status.state = NodeState::Ready;
             (node.status.reason, node.status.message) = (NodeReason::Other, message);
+            if node.description.is_shutting_down {
+                node.status.message = SHUTTING_DOWN.into();
+            }
             node.status.addr.clone_from(&live.addr);
             Reason::NodeRegistered
         } else if let Some(gone) = self.gone.get(id) {
@@ -52,7 +55,8 @@ impl Sessions {
         } else {
             return None;
         };
-        if node.status.state != was {
+        node.description.is_shutting_down &= node.status.state == NodeState::Ready;
+        if (node.status.state, node.description.is_shutting_down) != was {
             node.status.since = now;
         }
         plan.put_node(node, reason);

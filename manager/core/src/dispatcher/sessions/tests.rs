@@ -104,6 +104,23 @@ fn a_goodbye_is_down_at_once_and_a_lost_connection_is_not() {
 }
 
 #[test]
+fn a_node_that_shuts_down_takes_no_tasks_and_is_down_when_its_session_ends() {
+    let (mut sessions, mut view) = registered();
+    let node = |view: &View| view.node(&"n".into()).unwrap().clone();
+    let mut announced = registration(&view, "n", "b");
+    announced.description.is_shutting_down = true;
+    assert!(sessions.register(&view, "n".into(), announced, at(10)));
+    commit(&mut sessions, &mut view, at(10));
+    assert_eq!((node(&view).takes_tasks(), node(&view).status.since), (false, at(10)));
+    assert!(sessions.ended("n".into(), "b".into(), false));
+    assert_eq!(commit(&mut sessions, &mut view, at(20)), ["update node n: node shut down"]);
+    assert!(!crate::absence::has_left(&node(&view)));
+    assert!(sessions.register(&view, "n".into(), registration(&view, "n", "c"), at(30)));
+    commit(&mut sessions, &mut view, at(30));
+    assert!(node(&view).takes_tasks());
+}
+
+#[test]
 fn the_second_registration_replaces_the_first() {
     let (mut sessions, view) = registered();
     sessions.register(&view, "n".into(), registration(&view, "n", "b"), at(1));

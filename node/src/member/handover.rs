@@ -1,0 +1,66 @@
+//! Hands the tasks of this node over to other nodes before the host shuts down.
+//!
+//! The managers decide what happens to each task, as for a drain. This only waits for them, and never without a limit:
+//! whatever still runs afterwards is stopped by [`crate::shutdown`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_types::defaults::{SHUTDOWN_HANDOVER, STOP_GRACE_PERIOD, WITHDRAW_PATIENCE};
+use swarm_types::task::Task;
+use swarm_worker_agent::Status;
+use tokio::time::{sleep, timeout};
+
+use super::{Machine, Member};
+
+/// Time for the managers to confirm the announcement, or to record a status. It outlasts the election of a leader.
+const MANAGER_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl Member {
+    /// Announces the shutdown, and waits until the managers have taken the tasks out of the load balancers and stopped
+    /// them. The agent and the manager must still run.
+    pub(crate) async fn hand_over_tasks(&self, machine: &Machine) {
+        self.agent.announce_shutdown();
+        let mut status = self.agent.status();
+        let is_confirmed =
+            |status: &Status| status.node.as_ref().is_some_and(|n| n.description.is_shutting_down);
+        if !timeout(MANAGER_TIMEOUT, status.wait_for(is_confirmed)).await.is_ok_and(|seen| seen.is_ok()) {
+            tracing::info!("no manager confirmed the shutdown: tasks are stopped without a handover");
+            return;
+        }
+        tracing::info!("system is shutting down: moving tasks to other nodes");
+        let tasks = || self.tasks_to_hand_over(machine);
+        let limit = SHUTDOWN_HANDOVER + WITHDRAW_PATIENCE + MANAGER_TIMEOUT;
+        // Without a session, as when the other managers shut down too, no further decision can arrive.
+        let mut connected_at = tokio::time::Instant::now();
+        wait_until(limit, || {
+            if status.borrow().session.is_some() {
+                connected_at = tokio::time::Instant::now();
+            }
+            connected_at.elapsed() > MANAGER_TIMEOUT || !tasks().iter().any(|task| task.is_wanted())
+        })
+        .await;
+        let grace = |task: &Arc<Task>| task.spec.container.stop_grace_period.unwrap_or(STOP_GRACE_PERIOD);
+        let longest = tasks().iter().map(grace).max().unwrap_or_default();
+        wait_until(longest + MANAGER_TIMEOUT, || tasks().iter().all(|task| task.is_wanted())).await;
+        wait_until(MANAGER_TIMEOUT, || status.borrow().owed == 0 || status.borrow().session.is_none()).await;
+    }
+
+    /// Returns the tasks that have not ended, except those with a lease, which the managers leave in place.
+    fn tasks_to_hand_over(&self, machine: &Machine) -> Vec<Arc<Task>> {
+        let leased =
+            machine.executor.leases().map(|leases| leases.tasks().borrow().clone()).unwrap_or_default();
+        let mut tasks = self.agent.tasks();
+        tasks.retain(|task| task.is_live() && !leased.contains(&task.id));
+        tasks
+    }
+}
+
+/// Waits until the condition holds or the time is over.
+async fn wait_until(limit: Duration, mut condition: impl FnMut() -> bool) {
+    let end = tokio::time::Instant::now() + limit;
+    while !condition() && tokio::time::Instant::now() < end {
+        sleep(POLL_INTERVAL).await;
+    }
+}

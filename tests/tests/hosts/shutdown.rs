@@ -1,0 +1,55 @@
+//! A host that shuts down tells the managers first: no request to another node fails, and no restart attempt is used.
+
+use std::os::unix::fs::PermissionsExt;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use swarm_tests::hosts::{Hosts, until};
+
+use super::probe::{addr, page_from};
+use super::steady_load::Steady;
+
+const WEB: &str = "sh -c 'mkdir -p /tmp/www && hostname > /tmp/www/who && exec httpd -f -p 80 -h /tmp/www'";
+
+#[test]
+fn a_shutdown_loses_no_request_and_uses_no_restart_attempt() {
+    // Test hosts have no systemd; the ring `machines` has the real one.
+    let tools = tempfile::tempdir().unwrap();
+    let systemctl = tools.path().join("systemctl");
+    std::fs::write(&systemctl, "#!/bin/sh\necho stopping\nexit 1\n").unwrap();
+    std::fs::set_permissions(&systemctl, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", tools.path().display(), std::env::var("PATH").unwrap());
+    let h = Hosts::up_with(1, 1, |settings| {
+        settings.daemon_env.push(("PATH".into(), path));
+    });
+    h.ok("m1", "update --dispatcher-heartbeat 5s");
+    let quick = "--stop-signal SIGKILL -d";
+    h.ok("m1", &format!("service create {quick} --name web --mode global -p 8080:80 demo:1 {WEB}"));
+    let once = "--restart-condition on-failure --restart-max-attempts 1 --constraint node.hostname==w1";
+    h.ok("m1", &format!("service create {quick} --name once {once} --network none demo:1"));
+    h.until_running("m1", "web", 2);
+    h.until_running("m1", "once", 1);
+    let entry = (addr(&h, "m1"), 8080);
+    let mut pages = std::collections::BTreeSet::new();
+    until("both tasks answer through m1", || {
+        pages.extend(page_from(&h, "client", &format!("{}:{}", entry.0, entry.1)));
+        pages.len() == 2
+    });
+
+    let load = Steady::at_ports(&h, "client", &[entry]);
+    for _ in 0..2 {
+        kill(Pid::from_raw(h.cluster.daemon_pid("w1").unwrap()), Signal::SIGTERM).unwrap();
+        until("the daemon has ended", || h.cluster.daemon_pid("w1").is_none());
+        assert_eq!(h.live_containers("w1"), [""; 0]);
+        h.cluster.kill("w1").unwrap();
+        h.until_node("m1", "w1", "Status", "Down");
+        assert_eq!(h.inspect("m1", "node inspect w1")["Status"]["Message"], "node was shut down");
+        h.cluster.start("w1").unwrap();
+        h.until_running("m1", "web", 2);
+        h.until_running("m1", "once", 1);
+    }
+    load.all_answered("through m1");
+    let why = h.ok("m1", "why once");
+    assert!(why.contains("w1 was shut down"), "{why}");
+    h.end();
+}
