@@ -1,11 +1,16 @@
 //! The commands `check`, which writes nothing, and `fix` and `gen`, which write files.
 
+use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::package;
-use crate::program::{cargo, cargo_command, show};
+use crate::program::{self, cargo, cargo_command, show};
+
+/// Time limit of a command that answers immediately.
+const ANSWER: Duration = Duration::from_secs(60);
 
 pub fn check() -> Result<()> {
     package::install(package::BUILD)?;
@@ -16,8 +21,44 @@ pub fn check() -> Result<()> {
     // Private items have pages too, because only developers of this project read them.
     doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links");
     show(doc.args(["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"]))?;
-    println!("check: no problems{dependencies}");
+    let toolchains = check_toolchains()?;
+    println!("check: no problems{dependencies}{toolchains}");
     Ok(())
+}
+
+/// Compiles the binaries with the oldest supported Rust, and for arm64, as the README promises. Each needs another
+/// toolchain, whose directory a variable names; `.ci/run` installs both. Returns a note on those that were not checked.
+fn check_toolchains() -> Result<String> {
+    let directory = |variable| std::env::var_os(variable).filter(|value| !value.is_empty());
+    let mut note = String::new();
+    match directory("SWARM_OLDEST_RUST") {
+        Some(toolchain) => {
+            let (toolchain, oldest) = (Path::new(&toolchain), env!("CARGO_PKG_RUST_VERSION"));
+            let version = program::output(Command::new(toolchain.join("bin/rustc")).arg("-V"), ANSWER)?;
+            ensure!(
+                version.starts_with(&format!("rustc {oldest}.")),
+                "SWARM_OLDEST_RUST is not Rust {oldest}: {version}"
+            );
+            check_with(toolchain, "oldest-rust", &[])?;
+        }
+        None => note += "; the oldest supported Rust was not checked (SWARM_OLDEST_RUST)",
+    }
+    match directory("SWARM_ARM64_RUST") {
+        Some(toolchain) => {
+            package::install(package::ARM64)?;
+            check_with(Path::new(&toolchain), "arm64", &["--target", "aarch64-unknown-linux-gnu"])?;
+        }
+        None => note += "; arm64 was not checked (SWARM_ARM64_RUST)",
+    }
+    Ok(note)
+}
+
+/// Runs `cargo check` on all that a user compiles, in a target directory of its own.
+fn check_with(toolchain: &Path, name: &str, args: &[&str]) -> Result<()> {
+    let mut command = program::for_cargo(Command::new(toolchain.join("bin/cargo")));
+    command.env("RUSTC", toolchain.join("bin/rustc")).env("CARGO_TARGET_DIR", program::built(name)?);
+    command.args(["check", "--locked", "--quiet", "--workspace", "--exclude", "swarm-tests"]);
+    show(command.args(args)).with_context(|| format!("compile with {}", toolchain.display()))
 }
 
 /// Runs a command with time that no other process wants. The scheduler divides the time between sessions first

@@ -37,6 +37,11 @@ pub const DIST: &[Need] = &[
     need("rpm", "rpmbuild", "makes the .rpm"),
 ];
 
+pub const ARM64: &[Need] = &[
+    need("gcc-aarch64-linux-gnu", "aarch64-linux-gnu-gcc", "C compiler and linker for arm64"),
+    need("libc6-dev-arm64-cross", "/usr/aarch64-linux-gnu/include/stdlib.h", "C library for arm64"),
+];
+
 pub const BENCH: &[Need] = &[need("nftables", "nft", "flushes and lists firewall rules")];
 
 pub const TEST: &[Need] = &[
