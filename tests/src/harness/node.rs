@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -35,14 +35,36 @@ pub type Texts = BTreeMap<String, String>;
 
 /// Repository in memory, shared by nodes: each copy with its data, and the backups of the cluster.
 #[derive(Clone, Default)]
-pub struct Repository(Arc<Mutex<Vec<(v1::SavedVolume, String)>>>, Arc<Mutex<Vec<v1::OwnBackup>>>);
+pub struct Repository {
+    copies: Arc<Mutex<Vec<(v1::SavedVolume, String)>>>,
+    backups: Arc<Mutex<Vec<v1::OwnBackup>>>,
+    /// Set when the repository is created.
+    password: Arc<OnceLock<String>>,
+}
 
 impl Repository {
+    /// True once a node has created it.
+    pub fn exists(&self) -> bool {
+        self.password.get().is_some()
+    }
+    fn open(&self, request: v1::ListSavedVolumesRequest) -> Result<(), Status> {
+        let given = request.repository.unwrap_or_default().password;
+        let own = if request.create {
+            Some(self.password.get_or_init(|| given.clone()))
+        } else {
+            self.password.get()
+        };
+        match own {
+            Some(own) if *own == given => Ok(()),
+            Some(_) => Err(Status::failed_precondition("the password does not open it")),
+            None => Err(Status::failed_precondition("there is no repository")),
+        }
+    }
     fn lock(&self) -> MutexGuard<'_, Vec<(v1::SavedVolume, String)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
     fn backups(&self) -> MutexGuard<'_, Vec<v1::OwnBackup>> {
-        self.1.lock().unwrap_or_else(PoisonError::into_inner)
+        self.backups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -232,8 +254,8 @@ impl Service<http::Request<Body>> for Calls {
                 "ListSavedVolumes" => {
                     let codec =
                         ProstCodec::<v1::ListSavedVolumesResponse, v1::ListSavedVolumesRequest>::default();
-                    let list = service_fn(move |_: Request<v1::ListSavedVolumesRequest>| {
-                        ready(Ok::<_, Status>(Response::new(calls.list())))
+                    let list = service_fn(move |r: Request<v1::ListSavedVolumesRequest>| {
+                        ready(calls.repository.open(r.into_inner()).map(|()| Response::new(calls.list())))
                     });
                     Grpc::new(codec).unary(list, request).await
                 }

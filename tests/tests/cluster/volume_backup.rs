@@ -52,11 +52,17 @@ fn find(nodes: &[v1::NodeEntry], name: &str) -> v1::Node {
     nodes.find(|node| node.description.as_ref().unwrap().hostname == name).unwrap()
 }
 
+async fn fake(cluster: &Cluster, nodes: &[v1::NodeEntry], name: &str, repository: &Repository) -> FakeNode {
+    let (own, clock) = (cluster.host(name).credentials(), cluster.clock.clone());
+    FakeNode::start(&cluster.any().addr(), own, clock, &find(nodes, name), repository).await
+}
+
 /// Replaces the daemons of both workers. The manager's own agent is no fake, so its node is drained: it needs no backups.
 async fn replace_workers(
     cluster: &mut Cluster,
     control: &mut Control,
     nodes: &[v1::NodeEntry],
+    repositories: [&Repository; 2],
 ) -> (FakeNode, FakeNode) {
     let manager = find(nodes, "m1");
     let availability = v1::Availability::from(Availability::Drain).into();
@@ -64,15 +70,38 @@ async fn replace_workers(
     let version = manager.meta.unwrap().version;
     let request = v1::UpdateNodeRequest { node_id: manager.id, version, spec: Some(spec) };
     control.update_node(request).await.unwrap();
-    let (repository, addr) = (Repository::default(), cluster.any().addr());
     let mut workers = Vec::new();
-    for name in ["w1", "w2"] {
+    for (name, repository) in ["w1", "w2"].into_iter().zip(repositories) {
         cluster.host_mut(name).stop().await;
-        let (own, clock) = (cluster.host(name).credentials(), cluster.clock.clone());
-        workers.push(FakeNode::start(&addr, own, clock, &find(nodes, name), &repository).await);
+        workers.push(fake(cluster, nodes, name, repository).await);
     }
     let w2 = workers.pop().unwrap();
     (workers.pop().unwrap(), w2)
+}
+
+/// The first attempt creates the repository from one node, and fails on the other.
+#[tokio::test]
+async fn a_target_can_be_set_again_after_its_folder_was_shared() {
+    let mut cluster = Cluster::with(1, 2, patient()).await;
+    cluster.expect_log(&["node is down"]);
+    let mut control = cluster.any().control();
+    let nodes = cluster.nodes().await.unwrap();
+    let folders = [Repository::default(), Repository::default()];
+    let (w1, w2) = replace_workers(&mut cluster, &mut control, &nodes, [&folders[0], &folders[1]]).await;
+    let target = v1::SetBackupTargetRequest { url: "/backups".into(), ..Default::default() };
+    let refused = control.set_backup_target(target.clone()).await.unwrap_err();
+    assert!(refused.message().contains("Every node must have the same folder"), "{refused}");
+    let stored = control.get_backup_target(v1::GetBackupTargetRequest {}).await.unwrap().into_inner();
+    assert_eq!(stored, v1::GetBackupTargetResponse::default());
+
+    w1.end().await;
+    w2.end().await;
+    let shared = folders.iter().find(|folder| folder.exists()).unwrap();
+    let mut workers = Vec::new();
+    for name in ["w1", "w2"] {
+        workers.push(fake(&cluster, &nodes, name, shared).await);
+    }
+    control.set_backup_target(target).await.unwrap();
 }
 
 /// The nodes of this ring have no file system with reflinks.
@@ -111,7 +140,7 @@ async fn a_volume_is_restored_when_its_node_is_lost() {
     use_volume(&mut control).await;
 
     let nodes = cluster.nodes().await.unwrap();
-    let (w1, w2) = replace_workers(&mut cluster, &mut control, &nodes).await;
+    let (w1, w2) = replace_workers(&mut cluster, &mut control, &nodes, [&Repository::default(); 2]).await;
     w1.volumes().insert("data".into(), "rows".into());
 
     let save = v1::SaveVolumesNowRequest { volumes: vec!["data".into()] };

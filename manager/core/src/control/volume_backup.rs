@@ -56,6 +56,21 @@ pub fn set_target(draft: &mut Draft, target: &BackupTarget) -> Result<(), Denied
     Ok(())
 }
 
+/// Returns the cluster's password for repositories. If it has none yet, stores `new`.
+///
+/// # Errors
+/// Fails if there is no cluster, or a manager is too old.
+pub fn ensure_password(draft: &mut Draft, new: &str) -> Result<String, Denied> {
+    let mut cluster = cluster::get(draft)?;
+    if !cluster.backup_target.password.is_empty() {
+        return Ok(cluster.backup_target.password);
+    }
+    all_managers_know(draft, LEVEL)?;
+    new.clone_into(&mut cluster.backup_target.password);
+    draft.put_cluster(cluster);
+    Ok(new.to_owned())
+}
+
 /// Returns a volume whose data is on a node and belongs to the cluster.
 fn own(draft: &Draft, id: &VolumeId) -> Result<Volume, Denied> {
     let volume = on_nodes(draft, id)?;

@@ -41,13 +41,7 @@ pub(crate) async fn set(
         return Ok(v1::SetBackupTargetResponse::default());
     }
     let url = BackupTarget::read_url(&url).map_err(Status::invalid_argument)?;
-    let view = shared.state.view();
-    let known = view.cluster().map(|cluster| cluster.backup_target.password.clone()).unwrap_or_default();
-    let password = match [password, known].into_iter().find(|password| !password.is_empty()) {
-        Some(password) => password,
-        None => swarm_backup::Key::password()
-            .map_err(|e| Status::internal(format!("generate a password: {e}")))?,
-    };
+    let password = if password.is_empty() { stored_password(shared).await? } else { password };
     let target = BackupTarget { url, password, login, is_refused: false };
     let v1::ListSavedVolumesResponse { volumes, host_keys, .. } = open(shared, &target).await?;
     let (backups, own) = (volumes.len() as u64, own_copies(shared, &volumes));
@@ -66,6 +60,14 @@ pub(crate) async fn set(
         .await?;
     tracing::info!(url = target.url, "backup target set");
     Ok(v1::SetBackupTargetResponse { backups, host_keys })
+}
+
+/// Returns the cluster's password. A new one is stored before any node uses it: a command that fails later may
+/// already have created the repository, which only this password opens.
+async fn stored_password(shared: &Shared) -> Result<String, Status> {
+    let new =
+        swarm_backup::Key::password().map_err(|e| Status::internal(format!("generate a password: {e}")))?;
+    shared.write(|draft, _| volume_backup::ensure_password(draft, &new)).await
 }
 
 /// Removes the locks of the repository, and returns their owners.
