@@ -182,6 +182,7 @@ impl Engine {
         self.read_notifications();
         // A new port is closed in the transaction that publishes it.
         self.host_rules.setting = plan.published_ports;
+        self.host_rules.serves_domains = plan.serves_domains;
         self.plan_host_rules(false);
         let spent = |rooms: &Rooms| rooms.values().map(|r| r.route.spent() + r.nft.spent()).sum::<Duration>();
         let before = spent(&self.rooms);

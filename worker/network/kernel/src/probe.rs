@@ -8,6 +8,7 @@
 
 mod accept;
 mod closed;
+mod domain_port;
 mod host_rules;
 mod input_match;
 mod input_reader;

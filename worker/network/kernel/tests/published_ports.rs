@@ -209,6 +209,54 @@ async fn rules_of_ufw_and_firewalld_hold() {
     lab.expect("firewalld", "b80 b445 b5432 c5432", "a80 a445 a5432 b80 b445 b5432 c445 c5432").await;
 }
 
+fn domains() -> Plan {
+    Plan { serves_domains: true, ..Plan::default() }
+}
+
+#[tokio::test]
+async fn a_default_that_closes_the_ports_of_domains_is_reported_with_a_command_that_opens_them() {
+    let lab = Lab::new();
+    for rules in [
+        nft("policy drop; iif lo accept; tcp dport 22 accept"),
+        nft("tcp dport 80 accept; reject"),
+        "iptables-nft -P INPUT DROP".to_owned(),
+        "ip6tables-nft -A INPUT -j REJECT".to_owned(),
+        "iptables-legacy -P INPUT DROP".to_owned(),
+    ] {
+        lab.run(&rules);
+        assert_eq!(lab.apply(Plan::default()).await, "", "no domain: {rules}");
+        let text = lab.apply(domains()).await;
+        assert!(
+            text.contains("443/tcp, so clients do not reach domains") && !text.contains('\n'),
+            "{rules}: {text}"
+        );
+        let remedy = text.split_once("open the ports (").unwrap().1.split_once("), or").unwrap().0;
+        lab.run(&remedy.replace("tables -I", "tables-nft -I"));
+        assert_eq!(lab.apply(domains()).await, "", "{rules}; {remedy}");
+        lab.flush();
+    }
+    for decided in ["tcp dport { 80, 443 } drop", "ip saddr 10.0.0.0/8 accept; ip6 saddr fd00::/8 accept"] {
+        lab.run(&nft(&format!("policy drop; {decided}")));
+        assert_eq!(lab.apply(domains()).await, "", "{decided}");
+        lab.flush();
+    }
+}
+
+#[tokio::test]
+async fn ufw_and_firewalld_get_their_own_commands_for_the_ports_of_domains() {
+    let lab = Lab::new();
+    let kernel = lab.host.kernel();
+    kernel.apply(domains()).await.unwrap();
+    let has = |remedy: &str| kernel.problems().borrow().iter().any(|problem| problem.text.contains(remedy));
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/published_ports");
+    lab.run(&format!("iptables-nft-restore {folder}/ufw.v4"));
+    wait_for("the problem with ufw, which allows port 80", || has("(ufw allow 443/tcp)"));
+    lab.flush();
+    wait_for("the problem to go", || kernel.problems().borrow().is_empty());
+    lab.run(&format!("nft -f {folder}/firewalld.nft"));
+    wait_for("the problem with firewalld", || has("--add-port=443/tcp; firewall-cmd --reload"));
+}
+
 #[tokio::test]
 async fn ports_follow_the_rules_and_the_setting() {
     let lab = Lab::new();

@@ -39,7 +39,7 @@ use connections::ConnectionResets;
 
 use crate::config::Configs;
 use crate::facts;
-use crate::https::{CertificateEnds, Https};
+use crate::https::{self, CertificateEnds, Https};
 use crate::keys::Keys;
 use crate::mtu_probe::MtuProbe;
 use crate::node_networks::OwnNetworks;
@@ -357,6 +357,7 @@ impl Engine {
 
     async fn apply(&mut self) {
         self.plan.published_ports = self.set.own.as_ref().map(|own| own.published_ports).unwrap_or_default();
+        self.plan.serves_domains = https::is_needed(&self.set);
         let applied = self.kernel.apply(self.plan.clone()).await;
         self.broken = applied.err().map(|e| {
             let text = chain(&e);

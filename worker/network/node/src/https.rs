@@ -277,6 +277,11 @@ impl Https {
     }
 }
 
+/// True if this node has to serve domains.
+pub(crate) fn is_needed(set: &NetworkSet) -> bool {
+    set.own.is_some() && !Routes::of(set).is_empty()
+}
+
 fn set_routes(proxy: &mut Proxy, routes: &Routes) -> io::Result<()> {
     proxy.ask(&Request::Routes(routes.clone()), &[]).map(|_| ())
 }

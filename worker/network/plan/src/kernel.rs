@@ -25,6 +25,8 @@ pub struct Plan {
     pub namespaces: BTreeMap<Place, Arc<Namespace>>,
     /// Rules of other programs on the host that hold for the ports which its tables lead to containers.
     pub published_ports: PublishedPorts,
+    /// True if the node serves domains. Its sockets for them are behind the host's firewall like those of any program.
+    pub serves_domains: bool,
 }
 
 /// A network namespace.

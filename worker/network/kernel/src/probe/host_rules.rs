@@ -19,7 +19,7 @@ use tracing::info;
 use super::input_rule::is_input;
 use super::packet::Device;
 use super::port_table::{Host, Port, TABLE, decide};
-use super::{DEVICES, legacy_table, others, problem};
+use super::{DEVICES, domain_port, legacy_table, others, problem};
 use crate::namespace::enter;
 use crate::netns::{Netns, is_link_local};
 use crate::nft::LowTables;
@@ -32,6 +32,7 @@ const PAUSE_FACTOR: u32 = 200;
 #[derive(Debug, Default)]
 pub(crate) struct HostRules {
     pub(crate) setting: PublishedPorts,
+    pub(crate) serves_domains: bool,
     /// True until the rules may have changed.
     pub(crate) is_current: bool,
     nftables: LowTables,
@@ -59,7 +60,7 @@ impl HostRules {
         if self.paused_until.is_some_and(|until| Instant::now() < until) {
             return;
         }
-        self.is_current &= self.host.as_ref().is_none_or(|host| host.ports.is_empty());
+        self.is_current &= self.host.as_ref().is_none_or(|host| !host.has_ports());
     }
 
     /// Puts the tables for the ports in `plan`, the contents of the host's namespace, into it. Returns true if that
@@ -95,16 +96,20 @@ impl HostRules {
 
     fn refresh(&mut self, netns: &mut Netns, plan: &Namespace, poll: bool) -> io::Result<()> {
         let ports = if self.rules.is_empty() { BTreeSet::new() } else { ports(plan) };
-        let is_same = |host: &Host| host.setting == self.setting && host.ports == ports;
+        let (setting, serves_domains) = (self.setting, self.serves_domains && !self.rules.is_empty());
+        let is_same = |host: &Host| {
+            (host.setting, host.serves_domains, &host.ports) == (setting, serves_domains, &ports)
+        };
         if !poll && self.host.as_ref().is_some_and(is_same) {
             return Ok(());
         }
-        let mut host = Host { setting: self.setting, ports, ..Host::default() };
-        if !host.ports.is_empty() {
+        let mut host = Host { setting, ports, serves_domains, ..Host::default() };
+        if host.has_ports() {
             add_devices(netns, &mut host)?;
         }
         if self.host.as_ref() != Some(&host) {
-            let (tables, problems) = decide(&self.rules, &host);
+            let (tables, mut problems) = decide(&self.rules, &host);
+            problems.extend(domain_port::problems(&self.rules, &host));
             if tables != self.tables {
                 let chains = tables.iter().flat_map(|table| table.chains.keys());
                 let ports: BTreeSet<&str> = chains.filter_map(|name| name.strip_prefix("p_")).collect();

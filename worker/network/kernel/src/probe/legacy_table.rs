@@ -18,7 +18,7 @@ use crate::nft::{LowExpression, LowHook, LowRule, LowTable, LowTables};
 use crate::sys;
 
 /// Name of the converted tables.
-const NAME: &str = "filter (legacy)";
+pub(super) const NAME: &str = "filter (legacy)";
 /// Size of the name of a table, and of the head of a match or a target.
 const HEAD: usize = 32;
 

@@ -52,8 +52,16 @@ impl Port {
 pub(super) struct Host {
     pub(super) setting: PublishedPorts,
     pub(super) ports: BTreeSet<Port>,
+    pub(super) serves_domains: bool,
     pub(super) devices: Vec<Device>,
     pub(super) addresses: BTreeSet<IpAddr>,
+}
+
+impl Host {
+    /// True if the rules of the host may concern a port of swarmd.
+    pub(super) fn has_ports(&self) -> bool {
+        self.serves_domains || !self.ports.is_empty()
+    }
 }
 
 /// Numbers and protocols of ports, by the chain or rule that concerns them.
