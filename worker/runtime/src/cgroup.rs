@@ -45,6 +45,8 @@ pub struct Hierarchy {
     pub version: Version,
     /// Controllers of the hierarchy that swarmd uses.
     pub controllers: BTreeSet<String>,
+    /// Mount options of a version 2 hierarchy, such as `nsdelegate`.
+    pub options: String,
 }
 
 /// Hierarchies of this machine. Plain data, from which the capabilities reported to the cluster are read.
@@ -89,14 +91,14 @@ impl Controllers {
                 "cgroup2" => (Version::V2, available(&point)),
                 _ => continue,
             };
-            found.add(point, version, &names);
+            found.add(point, version, &names, &mount.options);
         }
         // Last, because not all containers have a group there.
         found.hierarchies.sort_by_key(|hierarchy| hierarchy.is_cpuset() || hierarchy.is_block_io());
         found
     }
 
-    fn add(&mut self, mount: PathBuf, version: Version, names: &str) {
+    fn add(&mut self, mount: PathBuf, version: Version, names: &str, options: &str) {
         let known: BTreeSet<String> =
             self.hierarchies.iter().flat_map(|h| h.controllers.iter().cloned()).collect();
         let mut controllers: BTreeSet<String> = names
@@ -110,7 +112,9 @@ impl Controllers {
         }
         // A version 2 hierarchy without controllers is still useful: it groups the processes of each container.
         if !controllers.is_empty() || version == Version::V2 {
-            self.hierarchies.push(Hierarchy { mount, version, controllers });
+            let is_own = |option: &&str| version == Version::V2 && !["rw", "ro", "seclabel"].contains(option);
+            let options = options.split(',').filter(is_own).collect::<Vec<_>>().join(",");
+            self.hierarchies.push(Hierarchy { mount, version, controllers, options });
         }
     }
 
@@ -330,7 +334,12 @@ fn view(hierarchy: &Hierarchy) -> Option<View> {
     match hierarchy.version {
         Version::V2 if hierarchy.controllers.is_empty() => None,
         Version::V2 => {
-            Some(View { name: String::new(), fstype: "cgroup2".to_owned(), options: String::new() })
+            // A mount in the host's cgroup namespace replaces the options of the whole hierarchy, for the host too.
+            Some(View {
+                name: String::new(),
+                fstype: "cgroup2".to_owned(),
+                options: hierarchy.options.clone(),
+            })
         }
         Version::V1 => {
             // Programs in containers read their limits from these hierarchies, but not their devices.
@@ -392,7 +401,8 @@ mod tests {
 
     #[test]
     fn version_2_has_one_group_with_all_limits() {
-        let line = "41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n";
+        let line =
+            "41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw,seclabel,nsdelegate,memory_recursiveprot\n";
         let found =
             Controllers::from_mounts(mount::parse(line), |_| "cpuset cpu io memory pids\n".to_owned());
         let (plan, warnings) = found.plan("/a/b", "c1", &limits());
@@ -401,6 +411,7 @@ mod tests {
         assert_eq!(plan.groups[0].dir, Path::new("/sys/fs/cgroup/a/b/c1"));
         let writes: Vec<_> = plan.groups[0].writes.iter().map(|(f, v)| format!("{f}={v}")).collect();
         assert_eq!(writes, ["cpu.max=150000 100000", "memory.max=4096", "pids.max=7"]);
+        assert_eq!(plan.views[0].options, "nsdelegate,memory_recursiveprot");
     }
 
     #[test]

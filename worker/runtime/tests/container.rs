@@ -8,6 +8,7 @@ use std::time::Duration;
 use support::{Place, bind, within};
 use swarm_worker_runtime::container::config::{FileMount, Limits, Mount, Network, Propagation, Rlimit};
 use swarm_worker_runtime::container::{ContainerConfig, SignalError, StartError, State, WaitError};
+use swarm_worker_shim::enter::ExecConfig;
 
 #[tokio::test]
 async fn exit_code_and_output_are_kept() {
@@ -174,6 +175,36 @@ async fn stats_see_a_running_container() {
         assert_eq!(stats.pids, 2);
     }
     assert!(stats.cpu_nanos > 0 || !place.containers.controllers().has("cpuacct"));
+    place.containers.remove("c").await.expect("remove");
+    place.assert_clean();
+}
+
+/// Does what systemd and Docker in Docker do: moves to a child cgroup and, in version 2, enables the controllers.
+const NESTING: &str = "set -e; cd /sys/fs/cgroup; [ -e cgroup.procs ] || { mkdir systemd; cd memory; }
+    mkdir -p init/deeper; echo $$ > init/deeper/cgroup.procs
+    for name in $(cat cgroup.controllers 2>/dev/null); do echo +$name > cgroup.subtree_control; done
+    echo up; exec sleep 1000";
+
+#[tokio::test]
+async fn a_privileged_container_manages_cgroups_below_its_own() {
+    let place = Place::default();
+    let (exit, output) = place.run("plain", place.shell(NESTING)).await;
+    assert!(exit.code != 0 && output.contains("Read-only file system"), "{output}");
+    place.containers.remove("plain").await.expect("remove");
+
+    place.begin("c", ContainerConfig { privileged: true, ..place.shell(NESTING) }).await.expect("start");
+    place.until_written("c", "up").await;
+    // Health checks are started in the same way.
+    let args = ["grep", "-c", "/init/deeper$", "/proc/1/cgroup"].map(str::to_owned).to_vec();
+    let child = place.containers.enter("c", &ExecConfig { args, ..ExecConfig::default() }).expect("enter");
+    let output = within(child.wait_with_output()).await.expect("output");
+    assert_eq!(output.stdout, b"1\n", "{output:?}");
+    assert_eq!(place.containers.processes("c").len(), 1);
+    assert!(place.containers.stats("c").memory_and_cache_bytes > 0);
+    for is_frozen in [true, false] {
+        place.containers.freeze("c", is_frozen).expect("freeze");
+        assert_eq!(place.containers.is_frozen("c"), is_frozen);
+    }
     place.containers.remove("c").await.expect("remove");
     place.assert_clean();
 }

@@ -27,6 +27,21 @@ async fn version_2_alone_has_every_controller() {
     }
 }
 
+#[tokio::test]
+async fn a_container_in_the_cgroup_namespace_of_the_host_leaves_its_mount_options() {
+    let place = Place::default();
+    let options = || {
+        let mounts = swarm_sys::mount::list().expect("mounts");
+        mounts.into_iter().find(|mount| mount.kind == "cgroup2").expect("version 2").options
+    };
+    let before = options();
+    assert!(before.contains("nsdelegate"), "as with systemd: {before}");
+    let mut config = place.shell("true");
+    config.isolation.host_cgroups = true;
+    assert_eq!(place.run("c", config).await.0.code, 0);
+    assert_eq!(options(), before);
+}
+
 /// In version 2 a group has the files of its limits only if its parent passes the controllers on.
 #[tokio::test]
 async fn the_process_for_backups_starts_in_a_group_with_limits() {

@@ -60,7 +60,7 @@ pub struct View {
     pub name: String,
     /// `cgroup` or `cgroup2`.
     pub fstype: String,
-    /// Mount options, for example `memory`; empty for version 2.
+    /// Mount options, for example `memory` or `nsdelegate`.
     pub options: String,
 }
 
@@ -78,21 +78,26 @@ impl CgroupPlan {
                     .map_err(|e| format!("write {value} to {}: {e}", group.dir.join(file).display()))?;
             }
         }
-        self.open()
+        self.open(None)
     }
 
-    /// Opens the existing cgroups, so that a process can enter them.
+    /// Opens the existing cgroups, so that a process can enter them. `first`: the container's first process, if it runs.
+    ///
+    /// In version 2 that is the cgroup of `first`: a privileged container may have moved it to a child cgroup and
+    /// enabled controllers, after which the kernel admits no process to the parent.
     ///
     /// # Errors
     /// The failed step and its cause.
-    pub fn open(&self) -> Result<Doors, String> {
+    pub fn open(&self, first: Option<i32>) -> Result<Doors, String> {
         let mut doors = Doors::default();
         for group in &self.groups {
             let open = |e| format!("open cgroup {}: {e}", group.dir.display());
             match fs::OpenOptions::new().write(true).open(group.dir.join("tasks")) {
                 Ok(tasks) => doors.tasks.push(tasks),
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                    doors.born_into = Some(fs::File::open(&group.dir).map_err(open)?);
+                    let moved_to = first.and_then(|pid| descendant_with(&group.dir, pid));
+                    doors.born_into =
+                        Some(fs::File::open(moved_to.as_ref().unwrap_or(&group.dir)).map_err(open)?);
                 }
                 Err(e) => return Err(open(e)),
             }
@@ -127,10 +132,23 @@ impl CgroupPlan {
 
 /// Lists the processes in one cgroup and those below it.
 pub fn processes(dir: &Path) -> Vec<i32> {
-    let own = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
-    let mut pids: Vec<i32> = own.lines().filter_map(|l| l.parse().ok()).filter(|p| *p > 0).collect();
+    let mut pids = members(dir);
     pids.extend(below(dir).iter().flat_map(|d| processes(d)));
     pids
+}
+
+/// Lists the processes in one cgroup.
+fn members(dir: &Path) -> Vec<i32> {
+    let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
+    text.lines().filter_map(|l| l.parse().ok()).filter(|p| *p > 0).collect()
+}
+
+/// Returns the cgroup below `dir` that has a process.
+fn descendant_with(dir: &Path, pid: i32) -> Option<PathBuf> {
+    let find = |child: PathBuf| {
+        if members(&child).contains(&pid) { Some(child) } else { descendant_with(&child, pid) }
+    };
+    below(dir).into_iter().find_map(find)
 }
 
 /// Removes a cgroup and those that the container created below it; true if it no longer exists.

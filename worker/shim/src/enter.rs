@@ -97,7 +97,7 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
         return Err(gone());
     }
     let mapping = IdMapping::of_running(&config, first).map_err(|_| gone())?;
-    let doors = config.cgroup.open().map_err(StartFailure::setup)?;
+    let doors = config.cgroup.open(Some(first.pid)).map_err(StartFailure::setup)?;
     let null = null(request).map_err(|e| fail("open the null device", &e))?;
     let open_files: OwnedFd = File::open("/proc/self/fd").map_err(|e| fail("open /proc/self/fd", &e))?.into();
     // Programs of the container must not read this process's memory or open files.

@@ -188,7 +188,7 @@ fn enter_root(
     mapping.map_or(Ok(()), IdMapping::map_dev)?;
     shared_memory.map_or(Ok(()), namespace::mount_shared_memory)?;
     devices::make(&devices)?;
-    kernel_files::cgroup_views(&config.cgroup.views)?;
+    kernel_files::cgroup_views(&config.cgroup.views, config.privileged)?;
     crate::security_label::label_message_queues(config)?;
     let terminal = config.tty.then(open_terminal).transpose();
     let terminal = terminal.map_err(|e| StartFailure::setup(format!("make a terminal: {}", reason(&e))))?;

@@ -120,8 +120,9 @@ fn devices() -> Done {
     Ok(())
 }
 
-/// Mounts the container's own cgroups below `/sys/fs/cgroup`, read-only.
-pub(crate) fn cgroup_views(views: &[View]) -> Done {
+/// Mounts the container's own cgroups below `/sys/fs/cgroup`. Only a privileged container may change them, which
+/// systemd and container engines need.
+pub(crate) fn cgroup_views(views: &[View], is_privileged: bool) -> Done {
     const AT: &str = "/sys/fs/cgroup";
     if views.iter().any(|v| !v.name.is_empty()) {
         put("tmpfs", AT, "tmpfs", PLAIN, "mode=755")?;
@@ -132,12 +133,13 @@ pub(crate) fn cgroup_views(views: &[View]) -> Done {
             at.push(&view.name);
             fs::create_dir(&at).map_err(|e| fail(format!("create {}", at.display()), &e))?;
         }
-        let flags = PLAIN | MsFlags::MS_RDONLY | MsFlags::MS_RELATIME;
+        let mut flags = PLAIN | MsFlags::MS_RELATIME;
+        flags.set(MsFlags::MS_RDONLY, !is_privileged);
         put("cgroup", &at.to_string_lossy(), &view.fstype, flags, &view.options)?;
         link_controllers(Path::new(AT), &view.name)
             .map_err(|e| fail(format!("link the controllers of {}", at.display()), &e))?;
     }
-    if views.iter().all(|v| v.name.is_empty()) {
+    if is_privileged || views.iter().all(|v| v.name.is_empty()) {
         return Ok(());
     }
     make_read_only(Path::new(AT)).map_err(|e| fail(format!("make {AT} read-only"), &e))

@@ -141,6 +141,7 @@ mod tests {
     fn a_group_gets_what_its_parent_may_use() {
         let dir = tempfile::tempdir().unwrap();
         let hierarchy = Hierarchy {
+            options: String::new(),
             mount: dir.path().to_owned(),
             version: Version::V1,
             controllers: ["cpuset".to_owned()].into(),

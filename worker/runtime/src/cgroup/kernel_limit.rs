@@ -183,7 +183,14 @@ mod tests {
         fs::create_dir_all(&below).unwrap();
         files.iter().for_each(|file| fs::write(below.join(file), "").unwrap());
         let controllers = controllers.iter().map(|name| (*name).to_owned()).collect();
-        Controllers { hierarchies: vec![Hierarchy { mount: dir.to_owned(), version, controllers }] }
+        Controllers {
+            hierarchies: vec![Hierarchy {
+                mount: dir.to_owned(),
+                version,
+                controllers,
+                options: String::new(),
+            }],
+        }
     }
 
     #[test]

@@ -76,7 +76,7 @@ mod tests {
 
     fn hierarchy(version: Version, controllers: &[&str]) -> Hierarchy {
         let controllers = controllers.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
-        Hierarchy { mount: "/m".into(), version, controllers }
+        Hierarchy { mount: "/m".into(), version, controllers, options: String::new() }
     }
 
     #[test]

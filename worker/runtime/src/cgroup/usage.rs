@@ -214,7 +214,14 @@ mod tests {
             std::fs::write(group.join(name), text).unwrap();
         }
         let controllers = controllers.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
-        Controllers { hierarchies: vec![Hierarchy { mount: dir.to_owned(), version, controllers }] }
+        Controllers {
+            hierarchies: vec![Hierarchy {
+                mount: dir.to_owned(),
+                version,
+                controllers,
+                options: String::new(),
+            }],
+        }
     }
 
     #[test]
