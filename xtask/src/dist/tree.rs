@@ -101,8 +101,13 @@ impl Tree {
         let text = fs::read_to_string(self.folder.join("swarmd.service")).context("read the unit")?;
         let text = text.replace("/usr/local/bin/", "/usr/bin/");
         write(&root.join(unit).join("swarmd.service"), text.as_bytes(), 0o644)?;
-        let settings = repository().join("deploy/package/swarmd.default");
-        copy(&settings, &root.join("etc/default/swarmd"), 0o644)?;
+        for (name, place) in [
+            ("swarmd.default", "etc/default/swarmd"),
+            ("swarmd.network", "usr/lib/systemd/network/00-swarmd.network"),
+            ("swarmd.networkmanager", "usr/lib/NetworkManager/conf.d/00-swarmd.conf"),
+        ] {
+            copy(&repository().join("deploy/package").join(name), &root.join(place), 0o644)?;
+        }
         let share = root.join("usr/share");
         fs::create_dir_all(&share).context("make usr/share")?;
         program::show(Command::new("cp").arg("-r").arg(self.folder.join("share/.")).arg(share))

@@ -493,6 +493,13 @@ async fn in_the_hosts_namespace_only_what_is_ours_is_touched() {
     world.at(Place::Host, "nft add table ip other; nft delete table ip other");
     assert_eq!(kernel.check(None).await.unwrap(), []);
     assert_eq!(*repairs.borrow(), 0);
+    // what systemd-networkd does to routes that it has not configured, and to a device that one of its files matches
+    let state = || world.at(Place::Host, "ip -4 route; ip -4 -o addr show dev sw-ing");
+    let wanted = state();
+    for change in ["route flush proto 83", "-4 addr flush dev sw-ing", "addr add 169.254.1.1/16 dev sw-ing"] {
+        world.at(Place::Host, &format!("ip {change}"));
+        wait_for(change, || state() == wanted);
+    }
     kernel.apply(Plan::default()).await.unwrap();
     assert_eq!(world.at(Place::Host, "ip -o addr show dev eth9; ip route; ip rule; nft list tables"), before);
 }

@@ -140,7 +140,7 @@ impl Engine {
     ) -> Self {
         let tasks = Arc::clone(&tasks_out.borrow());
         let mut engine = Self {
-            tunnel: Keeper::new(keys, settings.tunnel_port, settings.tunnel()),
+            tunnel: Keeper::new(keys, settings),
             data_addr: None,
             resets: ConnectionResets::new(Arc::clone(&kernel)),
             kernel,

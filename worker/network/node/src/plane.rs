@@ -58,6 +58,8 @@ pub struct Settings {
     pub shim: PathBuf,
     /// UDP port of the encrypted tunnel; `None`: the port after the cluster's data path port.
     pub tunnel_port: Option<u16>,
+    /// False to run the tunnel in user space even if the kernel has WireGuard, so that tests reach both on any host.
+    pub kernel_wireguard: bool,
     /// Path of the file that lists the host's resolvers.
     pub resolv_conf: PathBuf,
     /// Source of random octets for keys.
@@ -81,6 +83,7 @@ impl Settings {
             state_dir: state_dir.into(),
             shim: shim.into(),
             tunnel_port: None,
+            kernel_wireguard: true,
             resolv_conf: "/etc/resolv.conf".into(),
             random,
             docker_user: false,

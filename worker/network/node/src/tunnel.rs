@@ -16,7 +16,6 @@ use swarm_types::id::NodeId;
 use swarm_types::network_set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_worker_network_plan::address::TUNNEL;
 use swarm_worker_network_plan::underlay::{Facts, common_mtu, tunnel_mtu};
-use swarm_worker_network_wireguard::helper::Place;
 use swarm_worker_network_wireguard::{Encryption, Peer, PublicKey, is_of_process};
 use tracing::warn;
 
@@ -24,6 +23,8 @@ use self::carrier::Carrier;
 use self::in_kernel::InKernel;
 use self::process::Process;
 use crate::keys::Keys;
+use crate::plane::Settings;
+use crate::sys;
 
 /// Interval of checks for peers that do not answer.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -58,12 +59,12 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub(crate) fn new(keys: Keys, given: Option<u16>, place: Place) -> Self {
-        let encryption = encryption();
+    pub(crate) fn new(keys: Keys, settings: &Settings) -> Self {
+        let (given, encryption) = (settings.tunnel_port, encryption(settings.kernel_wireguard));
         let port = given.unwrap_or(defaults::TUNNEL_PORT);
         let carrier = match encryption {
             KERNEL => Carrier::Kernel(Box::new(InKernel::new(port))),
-            _ => Carrier::Process(Box::new(Process::new(place, port))),
+            _ => Carrier::Process(Box::new(Process::new(settings.tunnel(), port))),
         };
         Self {
             keys,
@@ -122,12 +123,16 @@ impl Keeper {
 
     /// Returns changes by other programs to the tunnel's device that are not repaired yet.
     pub(crate) fn differences(&self) -> impl Iterator<Item = NetworkDifference> {
-        let wrong = self.carrier.index().is_some_and(|index| !is_as_wanted(index));
+        let wrong = self
+            .carrier
+            .index()
+            .zip(self.carrier.mtu())
+            .is_some_and(|(index, mtu)| !is_as_wanted(index, mtu));
         wrong
             .then(|| NetworkDifference {
                 place: "host".into(),
                 what: format!("device {TUNNEL}"),
-                how: "down, without its address, or without its route".into(),
+                how: "down, with another MTU, or without its address or one of its routes".into(),
             })
             .into_iter()
     }
@@ -243,9 +248,9 @@ const KERNEL: &str = "kernel";
 
 /// Returns the WireGuard implementation to use. A tunnel that already runs in a process stays there, until no
 /// network needs it and the daemon restarts.
-fn encryption() -> &'static str {
+fn encryption(may_use_kernel: bool) -> &'static str {
     match (Encryption::detect(), is_of_process(TUNNEL)) {
-        (Ok(Encryption::Kernel), Ok(false)) => KERNEL,
+        (Ok(Encryption::Kernel), Ok(false)) if may_use_kernel => KERNEL,
         _ if std::path::Path::new("/dev/net/tun").exists() => "user space",
         _ => "",
     }
@@ -268,25 +273,28 @@ fn not_started(failed: &mut Option<String>, text: String) {
     *failed = Some(text);
 }
 
-/// True if the device is up, and has its address and its route.
-fn is_as_wanted(index: u16) -> bool {
+/// True if the device is up, and has its MTU, its address and its routes.
+fn is_as_wanted(index: u16, mtu: u16) -> bool {
     let Ok(interfaces) = nix::ifaddrs::getifaddrs() else { return true };
     let wanted = defaults::tunnel_addr(index);
-    interfaces.filter(|interface| interface.interface_name == TUNNEL).any(|interface| {
+    let is_up = interfaces.filter(|interface| interface.interface_name == TUNNEL).any(|interface| {
         let addr = interface.address.as_ref().and_then(|a| a.as_sockaddr_in().map(|a| IpAddr::V4(a.ip())));
         interface.flags.contains(nix::net::if_::InterfaceFlags::IFF_UP) && addr == Some(wanted)
-    }) && is_led_to()
+    });
+    is_up && sys::mtu(TUNNEL).into_iter().all(|has| has == u32::from(mtu)) && has_routes()
 }
 
-/// True if the route to the other nodes' tunnel addresses exists. The kernel adds it together with the address,
-/// but does not restore it.
-fn is_led_to() -> bool {
+/// True if both routes to the other nodes' tunnel addresses exist: that by the device, and the `unreachable` one
+/// that takes over when the device is down. systemd-networkd removes the second when it starts.
+fn has_routes() -> bool {
+    /// Device of a route that has none.
+    const UNREACHABLE: &str = "*";
     let Ok(routes) = std::fs::read_to_string("/proc/thread-self/net/route") else { return true };
-    let network = u32::from_ne_bytes(defaults::tunnel_net().addr().octets());
     // Columns: device, destination, … The destination is the hexadecimal number that its octets form in memory.
-    routes.lines().map(|line| line.split_whitespace().take(2).collect::<Vec<_>>()).any(
-        |words| matches!(words[..], [device, to] if device == TUNNEL && u32::from_str_radix(to, 16) == Ok(network)),
-    )
+    let network = format!("{:08X}", u32::from_ne_bytes(defaults::tunnel_net().addr().octets()));
+    let has =
+        |device| routes.lines().any(|line| line.split_whitespace().take(2).eq([device, network.as_str()]));
+    has(TUNNEL) && has(UNREACHABLE)
 }
 
 /// Returns the wildcard address with this port: IPv6, which includes IPv4, or IPv4 if the host has no IPv6.

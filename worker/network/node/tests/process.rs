@@ -37,11 +37,15 @@ fn octets(octets: &mut [u8; 32]) -> io::Result<()> {
     Ok(())
 }
 
-fn open(dir: &Path, shim: &Path) -> DataPlane {
+fn settings(dir: &Path, shim: &Path) -> Settings {
     std::fs::write(dir.join("resolv.conf"), "").unwrap();
     let resolv_conf = dir.join("resolv.conf");
     let new = Settings::new(dir.join("run"), dir.join("state"), shim, octets);
-    DataPlane::open(Settings { resolv_conf, ..new }).unwrap()
+    Settings { resolv_conf, ..new }
+}
+
+fn open(dir: &Path, shim: &Path) -> DataPlane {
+    DataPlane::open(Settings { kernel_wireguard: false, ..settings(dir, shim) }).unwrap()
 }
 
 /// This node alone, on one network.
@@ -86,6 +90,12 @@ fn device() -> bool {
     Command::new("ip").args(["link", "show", "sw-wg0"]).output().unwrap().status.success()
 }
 
+fn sh(command: &str) -> String {
+    let output = Command::new("sh").args(["-c", command]).output().unwrap();
+    assert!(output.status.success(), "{command}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 async fn until(what: &str, mut is: impl FnMut() -> bool) {
     let waited = async {
         while !is() {
@@ -97,6 +107,39 @@ async fn until(what: &str, mut is: impl FnMut() -> bool) {
 
 #[test]
 fn one_process_outlives_daemons_is_replaced_and_ends_with_its_network() {
+    on_a_new_host(life);
+}
+
+/// With the kernel's WireGuard where there is one.
+#[test]
+fn what_a_network_manager_does_to_the_device_is_repaired() {
+    on_a_new_host(repairs);
+}
+
+async fn repairs(shim: &Path) {
+    let dir = tempfile::tempdir().unwrap();
+    let plane = DataPlane::open(settings(dir.path(), shim)).unwrap();
+    plane.apply(set(true)).await;
+    // What systemd-networkd does when it starts, and to a device that one of its files matches.
+    let state =
+        || sh("ip -4 route; ip -4 -o addr show dev sw-wg0; ip -o link show sw-wg0 | grep -o 'mtu [0-9]*'");
+    let before = state();
+    assert!(before.contains("unreachable 240.83.0.0/16"), "{before}");
+    for change in [
+        "ip route del unreachable 240.83.0.0/16",
+        "ip route flush dev sw-wg0",
+        "ip addr flush dev sw-wg0",
+        "ip link set sw-wg0 mtu 1300",
+        "ip link set sw-wg0 down",
+    ] {
+        sh(change);
+        until(change, || state() == before).await;
+    }
+    plane.apply(Arc::default()).await;
+}
+
+/// Runs a test in network and mount namespaces of its own. It gets the path of the shim.
+fn on_a_new_host(test: impl AsyncFnOnce(&Path) + Send + 'static) {
     let shim = shim();
     let body = move || {
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_FS | CloneFlags::CLONE_NEWNS).unwrap();
@@ -107,7 +150,7 @@ fn one_process_outlives_daemons_is_replaced_and_ends_with_its_network() {
                      ip addr add 192.0.2.1/24 dev under0; ip link set under0 up";
         assert!(Command::new("sh").args(["-c", lines]).status().unwrap().success());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(life(&shim));
+        runtime.block_on(test(&shim));
     };
     if let Err(panic) = std::thread::spawn(body).join() {
         std::panic::resume_unwind(panic);

@@ -40,7 +40,7 @@ impl InKernel {
     pub(super) fn keep(&mut self, index: u16, mtu: u16, own: &[KeyPair]) -> bool {
         let wanted = settings(self.port, index, mtu);
         if let Some(device) = self.device.as_mut().filter(|device| device.index == index) {
-            let changed = !is_as_wanted(index);
+            let changed = !is_as_wanted(index, device.mtu);
             if !changed && device.mtu == mtu {
                 return false;
             }
@@ -87,7 +87,7 @@ impl InKernel {
     }
 
     pub(super) fn is_well(&self) -> bool {
-        self.device.as_ref().is_none_or(|device| is_as_wanted(device.index))
+        self.device.as_ref().is_none_or(|device| is_as_wanted(device.index, device.mtu))
     }
 
     pub(super) fn index(&self) -> Option<u16> {

@@ -57,7 +57,7 @@ impl Process {
             && running.index == index
             && running.helper.is_alive()
         {
-            let changed = !is_as_wanted(index);
+            let changed = !is_as_wanted(index, running.mtu);
             if changed {
                 warn!("the device {TUNNEL} was changed by another program and is being repaired");
             }
@@ -113,7 +113,7 @@ impl Process {
 
     /// True if the process runs and the device is configured correctly, or if there is no tunnel.
     pub(super) fn is_well(&self) -> bool {
-        self.running.as_ref().is_none_or(|r| r.helper.is_alive() && is_as_wanted(r.index))
+        self.running.as_ref().is_none_or(|r| r.helper.is_alive() && is_as_wanted(r.index, r.mtu))
     }
 
     pub(super) fn index(&self) -> Option<u16> {
