@@ -219,11 +219,13 @@ fn delete(socket: &mut Socket, entries: &[Entry]) -> std::io::Result<u64> {
 pub(crate) struct Load {
     pub(crate) entries: u64,
     pub(crate) most: u64,
-    /// Packets dropped because the table was full, since the namespace was created.
-    pub(crate) dropped: u64,
+    /// Packets dropped since the namespace was created, less the failed insertions: two packets that race to create
+    /// the same entry count as both. Only an increase has a meaning.
+    pub(crate) dropped: i64,
 }
 
 pub(crate) fn load(socket: &mut Socket) -> Result<Load, Refusal> {
+    const INSERT_FAILED: u16 = 9;
     const DROP: u16 = 10;
     let mut load = Load::default();
     socket.ask(
@@ -244,7 +246,11 @@ pub(crate) fn load(socket: &mut Socket) -> Result<Load, Refusal> {
         GET_STATS_CPU,
         |w| w.fixed(&[0; 4]),
         |body| {
-            attributes_after(body, 4).find(|(kind, _)| *kind == DROP).map(|(_, value)| u64::from(be32(value)))
+            let counter = |wanted| {
+                let (_, value) = attributes_after(body, 4).find(|(kind, _)| *kind == wanted)?;
+                Some(i64::from(be32(value)))
+            };
+            Some(counter(DROP)? - counter(INSERT_FAILED)?)
         },
     )?;
     load.dropped = drops.iter().sum();
@@ -252,10 +258,12 @@ pub(crate) fn load(socket: &mut Socket) -> Result<Load, Refusal> {
 }
 
 impl Load {
-    /// True if the table is full or packets were dropped; `before`: value of `dropped` at the previous check.
-    pub(crate) fn is_full(&self, before: Option<u64>) -> bool {
-        let is_dropping = before.is_some_and(|before| self.dropped > before);
-        is_dropping || (self.most > 0 && self.entries >= self.most)
+    /// True if the table is full, or was so since the previous check; `before`: value of `dropped` at that check.
+    pub(crate) fn is_full(&self, before: Option<i64>) -> bool {
+        // The kernel counts drops for other reasons too. Entries outlast the time between two checks, so a table that
+        // is half empty was not full.
+        let is_dropping = before.is_some_and(|before| self.dropped > before) && self.entries * 2 >= self.most;
+        self.most > 0 && (is_dropping || self.entries >= self.most)
     }
 
     /// Returns a problem if the table is full or nearly full; `full`: there was no room for a connection recently.
@@ -341,8 +349,13 @@ mod tests {
     }
 
     #[test]
+    fn a_drop_in_a_table_with_room_has_another_reason() {
+        assert!(!Load { entries: 10, most: 65536, dropped: 1 }.is_full(Some(0)));
+    }
+
+    #[test]
     fn a_full_table_is_a_complaint() {
-        let load = Load { entries: 10, most: 100, dropped: 5 };
+        let load = Load { entries: 80, most: 100, dropped: 5 };
         assert!(!load.is_full(None) && !load.is_full(Some(5)) && load.is_full(Some(3)));
         assert_eq!(load.complaint(false), None);
         assert!(load.complaint(true).is_some_and(|text| text.contains("is full")));

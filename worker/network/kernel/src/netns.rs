@@ -47,7 +47,7 @@ pub(crate) struct Netns {
     /// Changes that failed.
     pub(crate) problems: Vec<NetworkProblem>,
     /// Packets dropped because the table of connections was full, as of the last check.
-    pub(crate) dropped: Option<u64>,
+    pub(crate) dropped: Option<i64>,
     /// Time at which the table of connections was last full.
     pub(crate) full_at: Option<Instant>,
 }
