@@ -152,10 +152,12 @@ fn by_package(kind: Kind, path: &str, folder: &str) -> String {
     match kind {
         Kind::Deb => format!(
             // A package that is only unpacked has the new programs and the old daemon. Without the options, dpkg would wait for an
-            // answer about edited settings.
+            // answer about edited settings. apt adds what the new version depends on.
             "if dpkg-query -W -f '${{Status}}' swarmd 2>/dev/null | grep -q ' installed' &&\n\
              dpkg-deb --fsys-tarfile {path} | tar -xO ./usr/bin/swarmd 2>/dev/null | cmp -s - /usr/bin/swarmd; then\n\
-             echo same; exit 0; fi\nDEBIAN_FRONTEND=noninteractive dpkg --force-confdef --force-confold -i {path}\n"
+             echo same; exit 0; fi\nexport DEBIAN_FRONTEND=noninteractive\n\
+             put() {{ dpkg --force-confdef --force-confold -i {path}; }}\n\
+             put || {{ apt-get install -y --fix-broken --no-remove; put; }}\n"
         ),
         Kind::Rpm => format!("rpm -U --oldpackage --replacepkgs {path}\n"),
         Kind::Script => format!(
@@ -222,6 +224,16 @@ mod tests {
         };
         assert_eq!(run("installed"), (true, "same\n".into()));
         assert_eq!(run("unpacked"), (true, "--force-confdef --force-confold -i p.deb\n".into()));
+    }
+
+    #[test]
+    fn apt_adds_missing_dependencies_and_hides_no_other_failure() {
+        let run = |dpkg| {
+            let programs = [("dpkg-query", "exit 1"), ("dpkg", dpkg), ("apt-get", "touch dependency")];
+            run_with(|folder| by_package(Kind::Deb, "p.deb", folder), &programs).0
+        };
+        assert!(run("test -e dependency"));
+        assert!(!run("exit 1"));
     }
 
     #[test]

@@ -47,13 +47,13 @@ guest=$(realpath "$guest")
 root=$guest/debian
 exec 9> "$guest/debian.lock"
 flock 9
-if [ ! -e "$root/complete" ]; then
+packages=ca-certificates,systemd,systemd-sysv,dbus,iproute2,procps,curl,xz-utils,openssh-server
+if ! grep -qsxF $packages "$root/complete"; then
     echo "installing Debian in $root"
     rm -rf "$root"
-    packages=systemd,systemd-sysv,dbus,iproute2,procps,curl,xz-utils,openssh-server
     mmdebstrap --variant=apt --include=$packages --dpkgopt=force-unsafe-io bookworm "$root" http://deb.debian.org/debian \
         2> "$guest/debian.log" || { tail "$guest/debian.log" >&2; exit 1; }
-    touch "$root/complete"
+    echo $packages > "$root/complete"
 fi
 exec 9>&-
 [ $# = 1 ] || exit 0

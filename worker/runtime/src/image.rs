@@ -67,6 +67,7 @@ pub use pull::{Looked, Progress, PullProgress, Pulled};
 pub(crate) use receive::{ReceiveError, Receiver};
 pub use reference::{Reference, ReferenceError};
 pub use registry::RegistrySettings;
+pub(crate) use registry::missing_roots;
 pub use remove::Removed;
 pub use search::Hit;
 pub use store::{Image, ImageStore, Settings};

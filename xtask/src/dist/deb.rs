@@ -62,7 +62,11 @@ impl Pack {
         let architecture = architecture();
         let control = root.join("DEBIAN");
         write(&control.join("control"), self.control(&root, architecture)?.as_bytes(), 0o644)?;
-        write(&control.join("conffiles"), b"/etc/default/swarmd\n", 0o644)?;
+        write(
+            &control.join("conffiles"),
+            b"/etc/default/swarmd\n",
+            0o644,
+        )?;
         let sums = "cd \"$0\" && find usr lib -type f | LC_ALL=C sort | xargs md5sum > DEBIAN/md5sums";
         program::show(Command::new("sh").args(["-c", sums]).arg(&root))?;
         let scripts = [
@@ -90,7 +94,7 @@ impl Pack {
         let size = size.split_whitespace().next().context("the size of the files")?;
         Ok(format!(
             "Package: swarmd\nVersion: {}\nArchitecture: {architecture}\nMaintainer: swarmd <root@localhost>\n\
-             Installed-Size: {size}\nDepends: passwd\nRecommends: apparmor, xfsprogs\nSuggests: ca-certificates\nSection: admin\nPriority: optional\n\
+             Installed-Size: {size}\nDepends: ca-certificates, passwd\nRecommends: apparmor, iproute2, xfsprogs\nSection: admin\nPriority: optional\n\
              Description: container orchestrator with Docker Swarm's commands\n \
              Runs services on a cluster of hosts: replicas, rolling updates, jobs, stack files,\n \
              secrets, volumes, encrypted networks, published ports. Does not need Docker.\n",

@@ -16,6 +16,7 @@ Summary: Container orchestrator with Docker Swarm's commands
 License: Apache-2.0
 # The programs are static.
 AutoReqProv: no
+Requires: ca-certificates
 Requires(pre): coreutils grep
 Requires(post): coreutils grep sed shadow-utils
 Recommends: (apparmor-parser if apparmor-abstractions)

@@ -93,7 +93,7 @@ pub(super) async fn download(url: &str, checksum: &str, dir: &Path) -> Result<Pa
         .connect_timeout(STALL)
         .read_timeout(STALL)
         .build()
-        .map_err(|e| fail(&e))?;
+        .map_err(|e| crate::image::missing_roots(&e).map_or_else(|| fail(&e), |why| fail(&why)))?;
     let answer = client.get(parsed).send().await.and_then(reqwest::Response::error_for_status);
     let answer = answer.map_err(|e| fail(&e))?;
     let modified = modified(&answer);

@@ -72,7 +72,12 @@ impl<'a> Registry<'a> {
         drop(rustls::crypto::ring::default_provider().install_default());
         let is_insecure = trust::is_insecure(settings, reference.domain()).await;
         let http = Http::new(settings, reference, auth, (is_insecure, true));
-        let http = http.map_err(|e| wrap(reference, "set up TLS", e.into()))?;
+        let http = http.map_err(|e| match missing_roots(&e) {
+            Some(why) => {
+                PullError::Unreached { registry: reference.domain().to_owned(), why: why.to_owned() }
+            }
+            None => wrap(reference, "set up TLS", e.into()),
+        })?;
         let http = Mutex::new(Arc::new(http));
         Ok(Registry { settings, pauses, reference, auth, is_insecure, http })
     }
@@ -281,6 +286,13 @@ impl<'a> Registry<'a> {
         };
         PullError::Unreached { registry, why }
     }
+}
+
+/// Returns the reason and the remedy if an HTTP client cannot be created because the host trusts no CA. The TLS library
+/// reports that only as text.
+pub(crate) fn missing_roots(error: &reqwest::Error) -> Option<&'static str> {
+    let why = "this node has no CA certificates: install the package ca-certificates";
+    chain(error).contains("No CA certificates").then_some(why)
 }
 
 /// Receiver of a blob.

@@ -560,3 +560,23 @@ async fn a_mirror_gives_images_under_their_own_names() {
     let other = registry.reference("library/nginx:1");
     assert!(store.inner.settings.registry.mirrors_of(&other).is_empty(), "only Docker Hub has mirrors");
 }
+
+/// Variables name the certificates of the system, so the test runs again in a process of its own.
+#[tokio::test]
+async fn a_host_without_ca_certificates_gets_the_name_of_their_package() {
+    const NOTHING: &str = "/dev/null";
+    if std::env::var_os("SSL_CERT_FILE").is_none_or(|file| file != NOTHING) {
+        let mut again = Command::new(std::env::current_exe().unwrap());
+        again.arg("a_host_without_ca_certificates").env("SSL_CERT_FILE", NOTHING).env_remove("SSL_CERT_DIR");
+        let output = String::from_utf8(again.output().unwrap().stdout).unwrap();
+        assert!(output.contains("ok. 1 passed"), "{output}");
+        return;
+    }
+    let registry = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // An address of this machine that is not trusted as loopback.
+    let image = Reference::parse(&format!("0.0.0.0:{}/a:1", registry.local_addr().unwrap().port())).unwrap();
+    let (_dir, store) = store_with(settings());
+    let error = store.pull(&image, None, &quiet).await.unwrap_err();
+    assert!(error.to_string().ends_with("install the package ca-certificates"), "{error}");
+    assert_eq!(error.class(), ErrorClass::Temporary);
+}
