@@ -50,7 +50,7 @@ async fn files(
     found: &Found,
     request: v1::ReadFilesRequest,
 ) -> Outcome<(v1::FileInfo, BoxStream<'static, Result<Bytes, Broken>>)> {
-    let mut pieces = daemon.node(found.task.node.as_str())?.read_files(request).await?.into_inner();
+    let mut pieces = daemon.node(found.route.as_str())?.read_files(request).await?.into_inner();
     let info = match sent(pieces.message().await?)?.message {
         Some(Output::Info(info)) => info,
         Some(Output::Data(_)) | None => v1::FileInfo::default(),
@@ -116,14 +116,14 @@ pub(crate) async fn write(daemon: &Daemon, call: &mut Call, id: &str) -> Outcome
     };
     let messages = stream::iter([Input::Start(start)]).chain(body(call).map(Input::Data));
     let messages = messages.map(|message| v1::WriteFilesRequest { message: Some(message) });
-    daemon.node(found.task.node.as_str())?.write_files(messages).await?;
+    daemon.node(found.route.as_str())?.write_files(messages).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
 pub(crate) async fn changes(daemon: &Daemon, id: &str) -> Outcome<Reply> {
     let found = find(daemon, id).await?;
     let request = v1::ListChangedFilesRequest { task_id: found.task.id.to_string() };
-    let mut batches = daemon.node(found.task.node.as_str())?.list_changed_files(request).await?.into_inner();
+    let mut batches = daemon.node(found.route.as_str())?.list_changed_files(request).await?.into_inner();
     let mut all = Vec::new();
     while let Some(batch) = batches.message().await? {
         // Docker uses the same numbers: changed, added, deleted.

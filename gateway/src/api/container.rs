@@ -33,13 +33,15 @@ use crate::reply::{self, Reply};
 /// Time limit for the node's answer about a container's image. Without an answer, `inspect` lacks the image's settings.
 const IMAGE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// A container. Its task has a node id, unless the container is a standalone one of this node.
+/// A container of a task, or a standalone one of this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Found {
     pub(crate) task: Task,
     pub(crate) container: ContainerStatus,
     /// Fields of a standalone container, `None` for a task's.
     pub(crate) standalone: Option<Standalone>,
+    /// Node to which managers forward calls for the container. Empty if this node answers them itself, as a worker must.
+    pub(crate) route: NodeId,
 }
 
 impl Found {
@@ -59,7 +61,7 @@ impl Found {
         }
         let status = task.status.container.clone().unwrap_or_default();
         let container = ContainerStatus { container_id, ..status };
-        Ok(Found { task, container, standalone: Some(standalone) })
+        Ok(Found { task, container, standalone: Some(standalone), route: NodeId::default() })
     }
 
     /// True if `docker ps` lists the container without `--all`.
@@ -67,11 +69,12 @@ impl Found {
         self.is_running() || self.standalone.as_ref().is_some_and(|own| own.state == "restarting")
     }
 
-    fn of_task(mut task: Task) -> Option<Found> {
+    fn of_task(mut task: Task, is_manager: bool) -> Option<Found> {
         let container =
             task.status.container.take().filter(|container| !container.container_id.is_empty())?;
         task.status.container = Some(container.clone());
-        Some(Found { task, container, standalone: None })
+        let route = if is_manager { task.node } else { NodeId::default() };
+        Some(Found { task, container, standalone: None, route })
     }
 }
 
@@ -92,12 +95,7 @@ pub(super) async fn all(daemon: &Daemon, is_manager: bool) -> Outcome<Vec<Found>
         true => of_cluster,
         false => read(own.tasks)?,
     };
-    found.extend(tasks.into_iter().filter_map(Found::of_task).map(|mut found| {
-        if !is_manager {
-            found.task.node = NodeId::default();
-        }
-        found
-    }));
+    found.extend(tasks.into_iter().filter_map(|task| Found::of_task(task, is_manager)));
     found.sort_by_key(|found| std::cmp::Reverse((found.task.meta.created_at, found.task.id)));
     Ok(found)
 }
@@ -344,7 +342,7 @@ pub(super) async fn shown(daemon: &Daemon, found: &Found) -> Outcome<Value> {
         add_to_container(&mut shown, &id, &image.config);
         shown["Mounts"] = mounts(&found.task, &volumes(&parsed(&image.config)));
     }
-    if found.task.node.is_empty() || found.task.node.as_str() == info.node_id {
+    if found.route.is_empty() || found.route.as_str() == info.node_id {
         locate_volumes(&mut shown["Mounts"], &info.state_dir);
         node_path::locate(&mut shown, found.task.id, found.standalone.is_some(), &info.state_dir);
     }
@@ -355,7 +353,7 @@ pub(super) async fn shown(daemon: &Daemon, found: &Found) -> Outcome<Value> {
 pub(super) async fn image_of(daemon: &Daemon, found: &Found) -> Option<v1::GetImageResponse> {
     let request = v1::GetImageRequest { image: found.task.spec.container.image.clone() };
     let answer = async {
-        match found.task.node.as_str() {
+        match found.route.as_str() {
             "" => daemon.own_node().get_image(request).await.ok(),
             node => daemon.node(node).ok()?.get_image(request).await.ok(),
         }

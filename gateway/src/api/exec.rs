@@ -82,7 +82,7 @@ pub(crate) async fn create(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
         ..v1::ExecStart::default()
     };
     let exec = Exec {
-        node: found.task.node.to_string(),
+        node: found.route.to_string(),
         container: found.container.container_id,
         start,
         stdin: create.attach_stdin,
@@ -194,7 +194,7 @@ pub(crate) async fn attach(daemon: &Arc<Daemon>, call: Call, id: &str) -> Outcom
         return Ok((reply, Some(replay(client))));
     }
     let exec = Exec {
-        node: found.task.node.to_string(),
+        node: found.route.to_string(),
         container: found.container.container_id.clone(),
         start: v1::ExecStart {
             task_id: found.task.id.to_string(),

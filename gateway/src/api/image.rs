@@ -135,7 +135,7 @@ pub(crate) async fn commit(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
         changes: call.all("changes").map(str::to_owned).collect(),
         no_pause: !call.text("pause").is_empty() && !call.is_on("pause"),
     };
-    let image = daemon.node(found.task.node.as_str())?.commit_container(request).await?.into_inner().image_id;
+    let image = daemon.node(found.route.as_str())?.commit_container(request).await?.into_inner().image_id;
     Ok(reply::created(&json!({ "Id": image })))
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn of_container(daemon: &Daemon, call: &Call, id: &str) -> Outc
     if found.task.spec.container.log.name == "none" {
         return Err(Problem::unsupported("configured logging driver does not support reading"));
     }
-    if found.task.node.is_empty() {
+    if found.route.is_empty() {
         return of_own(daemon, call, &found.task).await;
     }
     of_task(daemon, call, found.task.id.as_str()).await
@@ -67,7 +67,7 @@ pub(super) async fn so_far(
     let style = Style { framed, timestamps: false, details: false };
     let options = v1::LogOptions { tail: -1, stdout, stderr, ..v1::LogOptions::default() };
     let request = v1::ReadLogRequest { task_id: found.task.id.to_string(), options: Some(options) };
-    let lines = daemon.node(found.task.node.as_str())?.read_log(request).await?.into_inner();
+    let lines = daemon.node(found.route.as_str())?.read_log(request).await?.into_inner();
     // The stream ends at the first error.
     let lines = lines.take_while(|line| std::future::ready(line.is_ok()));
     let lines =

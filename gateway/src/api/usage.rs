@@ -35,7 +35,7 @@ pub(crate) async fn processes(daemon: &Daemon, call: &Call, id: &str) -> Outcome
     let ps_args = Some(call.text("ps_args")).filter(|args| *args != PS_ARGS).unwrap_or_default();
     let ps_args = ps_args.split_whitespace().map(str::to_owned).collect();
     let request = v1::ListProcessesRequest { task_id: found.task.id.to_string(), ps_args };
-    let answer = daemon.node(found.task.node.as_str())?.list_processes(request).await?.into_inner();
+    let answer = daemon.node(found.route.as_str())?.list_processes(request).await?.into_inner();
     if !answer.titles.is_empty() {
         let rows: Vec<Vec<String>> = answer.rows.into_iter().map(|row| row.values).collect();
         return Ok(reply::json(&json!({"Titles": answer.titles, "Processes": rows})));
@@ -63,8 +63,7 @@ struct Sample {
 }
 
 async fn sample(daemon: &Daemon, found: &Found) -> Outcome<Sample> {
-    let mut node =
-        daemon.node(found.task.node.as_str())?.get_usage(v1::GetUsageRequest {}).await?.into_inner();
+    let mut node = daemon.node(found.route.as_str())?.get_usage(v1::GetUsageRequest {}).await?.into_inner();
     let is_it = |task: &v1::TaskUsage| task.task_id == found.task.id.as_str();
     let place = node.tasks.iter().position(is_it);
     let Some(place) = place else {
@@ -103,10 +102,10 @@ pub(crate) async fn stats(daemon: &std::sync::Arc<Daemon>, call: &Call, id: &str
 }
 
 async fn cpus(daemon: &Daemon, found: &Found) -> Outcome<u64> {
-    if found.task.node.is_empty() {
+    if found.route.is_empty() {
         return Ok(daemon.info().await?.cpus.max(1));
     }
-    let request = v1::GetNodeRequest { reference: found.task.node.to_string() };
+    let request = v1::GetNodeRequest { reference: found.route.to_string() };
     let node = daemon.control().get_node(request).await?.into_inner().entry.and_then(|entry| entry.node);
     let resources = node.and_then(|node| node.description).and_then(|about| about.resources);
     Ok(resources.map_or(1, |resources| (resources.nano_cpus / swarm_types::resources::NANO_CPU).max(1)))

@@ -344,6 +344,22 @@ async fn the_restart_of_a_task_names_the_command_for_its_service() {
     }
 }
 
+#[tokio::test]
+async fn a_worker_names_the_task_of_a_global_service_as_managers_do() {
+    let mut task = Task { id: "t1".into(), service: "s1".into(), node: "n1".into(), ..Task::default() };
+    std::sync::Arc::make_mut(&mut task.service_annotations).name = "web".into();
+    task.status.container = Some(ContainerStatus { container_id: "f".repeat(64), ..Default::default() });
+    let containers = v1::ListContainersResponse { containers: vec![], tasks: vec![(&task).into()] };
+    let worker = Services::default()
+        .answer("LocalNode/Info", info("active", false))
+        .answer("Standalone/ListNetworks", v1::ListNetworksResponse::default());
+    let world = World::new(worker.answer("Standalone/ListContainers", containers));
+    let listed = world.get("/v1.50/containers/json?all=1").await.json();
+    assert_eq!(listed[0]["Names"], json!(["/web.n1.t1"]), "{listed}");
+    assert_eq!(listed[0]["Labels"]["com.docker.swarm.node.id"], "n1");
+    assert_eq!(world.get("/v1.50/containers/web.n1.t1/json").await.json()["Name"], "/web.n1.t1");
+}
+
 /// A user interrupts `docker restart` while the container stops.
 #[tokio::test]
 async fn a_restart_goes_on_without_its_client() {

@@ -33,8 +33,8 @@ async fn known(daemon: &Daemon, reference: &str) -> Outcome<Found> {
 pub(super) async fn neighbour(daemon: &Daemon, reference: &str) -> Outcome<Found> {
     let found = known(daemon, reference).await?;
     let is_here = found.standalone.is_some()
-        || found.task.node.is_empty()
-        || found.task.node.as_str() == daemon.info().await?.node_id;
+        || found.route.is_empty()
+        || found.route.as_str() == daemon.info().await?.node_id;
     match is_here {
         true => Ok(found),
         false => Err(Problem::invalid(format!(
