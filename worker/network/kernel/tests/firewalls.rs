@@ -7,10 +7,12 @@ mod support;
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
-use support::{World, plan, sandbox, veth, wait_for};
+use support::{World, plan, sandbox, table, veth, wait_for};
 use swarm_worker_network_kernel::{Kernel, Settings};
+use swarm_worker_network_plan::firewall::Family;
 use swarm_worker_network_plan::kernel::{Namespace, Place, Plan};
 
 /// Returns the plan of a host with a device of the ingress network, to which packets of services are forwarded.
@@ -92,6 +94,34 @@ async fn accept_rules_come_into_the_old_iptables_too() {
     wait_for("the rules", || count() == 2);
     assert_eq!(kernel.apply(Plan::default()).await.unwrap().problems, []);
     assert_eq!(count(), 0);
+}
+
+/// The daemon leaves its networks in the kernel when it ends, and the package's files are gone before it is purged.
+#[tokio::test]
+async fn purging_the_package_leaves_nothing_in_the_kernel() {
+    let world = World::new();
+    world.at(Place::Host, WAY_OUT);
+    world.at(
+        Place::Host,
+        "ip link add sw-lan type bridge; iptables-nft -P FORWARD DROP; iptables-legacy -P FORWARD DROP
+         nft 'table inet fw { chain i { type filter hook input priority 0; policy drop; }; }'",
+    );
+    let show = "ip -br link | cut -d ' ' -f 1; ip -4 route; nft -s list ruleset; iptables-legacy -S";
+    let before = world.at(Place::Host, show);
+    world.at(Place::Host, "ip tuntap add sw-wg0 mode tun; ip route add unreachable 240.83.0.0/16 proto 84");
+    let mut plan = forwarding();
+    let host = Arc::make_mut(plan.namespaces.get_mut(&Place::Host).unwrap());
+    host.tables =
+        vec![table(Family::Ip, "sw_host"), table(Family::Ip6, "sw_host"), table(Family::Inet, "sw_b")];
+    assert_eq!(world.kernel().apply(plan).await.unwrap().problems, []);
+    assert_eq!(accepted(&world), "from to tunnel");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/package/removed.sh");
+    // A function hides the program.
+    world.at(Place::Host, &format!("set -e; . {script}; nft() {{ return 127; }}; remove_networks"));
+    let left = world.at(Place::Host, show);
+    assert!(!left.contains("sw_") && accepted(&world) == "tunnel", "without nft: {left}");
+    world.at(Place::Host, &format!("set -e; . {script}; remove_networks"));
+    assert_eq!(world.at(Place::Host, show), before);
 }
 
 /// firewalld may be the only program that can change its table.
