@@ -64,7 +64,7 @@ impl Pack {
         write(&control.join("control"), self.control(&root, architecture)?.as_bytes(), 0o644)?;
         write(
             &control.join("conffiles"),
-            b"/etc/default/swarmd\n",
+            b"/etc/default/swarmd\n/etc/needrestart/conf.d/swarmd.conf\n",
             0o644,
         )?;
         let sums = "cd \"$0\" && find usr lib -type f | LC_ALL=C sort | xargs md5sum > DEBIAN/md5sums";

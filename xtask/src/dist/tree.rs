@@ -103,6 +103,7 @@ impl Tree {
         write(&root.join(unit).join("swarmd.service"), text.as_bytes(), 0o644)?;
         for (name, place) in [
             ("swarmd.default", "etc/default/swarmd"),
+            ("swarmd.needrestart", "etc/needrestart/conf.d/swarmd.conf"),
             ("swarmd.network", "usr/lib/systemd/network/00-swarmd.network"),
             ("swarmd.networkmanager", "usr/lib/NetworkManager/conf.d/00-swarmd.conf"),
         ] {
