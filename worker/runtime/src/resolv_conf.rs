@@ -73,6 +73,10 @@ pub(crate) fn host_resolv_conf() -> String {
 /// Returns the host's file with DNS servers that a container can reach. Those on loopback belong to systemd-resolved,
 /// which lists its own servers in another file. Without any server, names do not resolve.
 pub(crate) fn without_loopback(text: &str) -> String {
+    reachable(text, || fs::read_to_string("/run/systemd/resolve/resolv.conf").ok())
+}
+
+fn reachable(text: &str, behind_stub: impl FnOnce() -> Option<String>) -> String {
     let is_loopback = |line: &&str| {
         let mut words = line.split_whitespace();
         words.next() == Some("nameserver")
@@ -82,7 +86,7 @@ pub(crate) fn without_loopback(text: &str) -> String {
                 .is_some_and(|addr| addr.is_loopback())
     };
     if text.lines().any(|line| is_loopback(&line))
-        && let Ok(behind) = fs::read_to_string("/run/systemd/resolve/resolv.conf")
+        && let Some(behind) = behind_stub()
     {
         return behind;
     }
@@ -147,7 +151,11 @@ mod tests {
 
     #[test]
     fn a_stub_on_loopback_is_no_help_to_a_container() {
-        assert_eq!(without_loopback("nameserver 9.9.9.9\nsearch a\n"), "nameserver 9.9.9.9\nsearch a\n");
+        let resolved = || Some("nameserver 192.0.2.53\n".to_owned());
+        assert_eq!(reachable("nameserver 9.9.9.9\nsearch a\n", resolved), "nameserver 9.9.9.9\nsearch a\n");
+        let ubuntu = "nameserver 127.0.0.53\noptions edns0 trust-ad\nsearch .\n";
+        assert_eq!(reachable(ubuntu, resolved), "nameserver 192.0.2.53\n");
+        assert_eq!(reachable("nameserver ::1\nnameserver 9.9.9.9\n", || None), "nameserver 9.9.9.9\n");
     }
 
     #[test]
