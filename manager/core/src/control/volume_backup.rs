@@ -5,6 +5,8 @@
 //! Never:   decides when a volume is saved: see `volume_schedule`.
 //! Start:   [`set_target`], [`set_policy`], [`hold`], [`begin_restore`].
 
+mod target;
+
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, VolumeId};
@@ -14,13 +16,14 @@ use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_types::valid;
 use swarm_types::volume::{LOCAL, MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
-use swarm_types::volume_backup::{BackupPolicy, BackupTarget, PolicyChange, VolumeBackups};
+use swarm_types::volume_backup::{BackupPolicy, PolicyChange, VolumeBackups};
 
 use super::standby::failover::has_failed_over;
 use super::volume::{id_of, on_nodes, users};
 use super::volume_move::{choose, free_node, services_allow};
-use super::{Denied, all_managers_know, cluster};
+use super::{Denied, all_managers_know};
 use crate::store::{Draft, View};
+pub use target::{ensure_password, set_target};
 
 /// Level of the first managers that keep the place and the policies. An older one would lose them.
 const LEVEL: u32 = 2;
@@ -31,45 +34,6 @@ pub(super) fn level(policy: &BackupPolicy) -> u32 {
 }
 /// Most copies of a volume that are recorded.
 const MOST_COPIES: usize = 2000;
-
-/// Stores the place for backups. An empty password keeps the present one.
-///
-/// # Errors
-/// Fails if there is no cluster, or a manager is too old.
-pub fn set_target(draft: &mut Draft, target: &BackupTarget) -> Result<(), Denied> {
-    let mut cluster = cluster::get(draft)?;
-    all_managers_know(draft, LEVEL)?;
-    let before = std::mem::replace(&mut cluster.backup_target, target.clone());
-    if cluster.backup_target.password.is_empty() {
-        cluster.backup_target.password = before.password;
-    }
-    draft.put_cluster(cluster);
-    if before.url != target.url {
-        // The new place has no copies yet.
-        let since = draft.now();
-        let volumes: Vec<Arc<Volume>> = draft.volumes().cloned().collect();
-        for volume in volumes.into_iter().filter(|volume| volume.backups != VolumeBackups::default()) {
-            let backups = VolumeBackups { since, ..VolumeBackups::default() };
-            draft.put_volume(Volume { backups, ..Volume::clone(&volume) });
-        }
-    }
-    Ok(())
-}
-
-/// Returns the cluster's password for repositories. If it has none yet, stores `new`.
-///
-/// # Errors
-/// Fails if there is no cluster, or a manager is too old.
-pub fn ensure_password(draft: &mut Draft, new: &str) -> Result<String, Denied> {
-    let mut cluster = cluster::get(draft)?;
-    if !cluster.backup_target.password.is_empty() {
-        return Ok(cluster.backup_target.password);
-    }
-    all_managers_know(draft, LEVEL)?;
-    new.clone_into(&mut cluster.backup_target.password);
-    draft.put_cluster(cluster);
-    Ok(new.to_owned())
-}
 
 /// Returns a volume whose data is on a node and belongs to the cluster.
 fn own(draft: &Draft, id: &VolumeId) -> Result<Volume, Denied> {

@@ -49,8 +49,7 @@ const SET_PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Folder for state that does not survive a reboot: network namespaces (`netns`), and the sockets of the
-    /// processes that run the tunnel (`tunnel`), hold the DNS sockets (`names`) and serve HTTPS (`https`). Each
-    /// daemon needs its own folder.
+    /// processes for the tunnel (`tunnel`), DNS (`names`) and HTTPS (`https`). Each daemon needs its own folder.
     pub run_dir: PathBuf,
     /// Folder for keys and for the records of tasks.
     pub state_dir: PathBuf,

@@ -3,6 +3,7 @@ use std::time::Duration;
 use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::id::ServiceId;
 use swarm_types::testing::service;
+use swarm_types::volume_backup::BackupTarget;
 
 use super::*;
 use crate::testbed::{Testbed, runs};
