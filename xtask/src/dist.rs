@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use crate::architecture::Architecture;
 use crate::{package, program};
 use tree::Tree;
 
@@ -21,6 +22,8 @@ cargo xtask dist [--url URL] [--profile NAME]
                        makes a .deb, an .rpm, a .tar.xz, install.sh and SHA256SUMS in target/packages
   --url URL            where these files will be served: install.sh downloads from there
   --profile NAME       build profile [default: dist, which takes 25 minutes on two cores]
+  --arch NAME          amd64 or arm64 [default: that of this machine]; another one needs Rust's standard library for it
+  --deb                makes only the .deb
   --programs DIR       packs the programs in DIR instead of building them
   --out DIR            folder for the files; packages in it are removed [default: target/packages]
   --quick              compresses fast instead of well";
@@ -37,16 +40,28 @@ struct Options {
     profile: String,
     programs: Option<PathBuf>,
     out: PathBuf,
+    architecture: Architecture,
     is_quick: bool,
+    is_deb_only: bool,
 }
 
 impl Options {
+    fn new(out: PathBuf) -> Options {
+        Options {
+            url: String::new(),
+            profile: "dist".into(),
+            programs: None,
+            out,
+            architecture: Architecture::HOST,
+            is_quick: false,
+            is_deb_only: false,
+        }
+    }
+
     /// Returns `None` for `--help`.
     fn parse(words: &[&str]) -> Result<Option<Options>> {
         // Cargo has a folder `dist` of its own there, for the profile.
-        let out = program::built("packages")?;
-        let mut options =
-            Options { url: String::new(), profile: "dist".into(), programs: None, out, is_quick: false };
+        let mut options = Options::new(program::built("packages")?);
         let mut words = words.iter().copied();
         while let Some(word) = words.next() {
             let mut value = || words.next().with_context(|| format!("{word} needs a value\n\n{HELP}"));
@@ -57,6 +72,8 @@ impl Options {
                     options.programs = Some(fs::canonicalize(value()?).context("find --programs")?)
                 }
                 "--out" => options.out = std::path::absolute(value()?)?,
+                "--arch" => options.architecture = Architecture::parse(value()?)?,
+                "--deb" => options.is_deb_only = true,
                 "--quick" => options.is_quick = true,
                 "--help" | "-h" => return Ok(None),
                 _ => bail!("unknown argument {word}\n\n{HELP}"),
@@ -79,23 +96,47 @@ pub fn run(words: &[&str]) -> Result<()> {
         println!("{HELP}");
         return Ok(());
     };
+    make(&options)?;
+    sums(&options.out)
+}
+
+/// Makes the `.deb` of the programs in a directory, with fast compression, and returns its path.
+pub fn quick_deb(programs: &Path, architecture: Architecture, out: &Path) -> Result<PathBuf> {
+    let found = fs::canonicalize(programs).with_context(|| format!("find {}", programs.display()))?;
+    // Cargo's output directory has the daemon and the client as one program too, which is what packages contain.
+    let programs = Some(if found.join("swarm-multicall").exists() { named(&found)? } else { found });
+    make(&Options {
+        programs,
+        architecture,
+        is_quick: true,
+        is_deb_only: true,
+        ..Options::new(out.to_owned())
+    })
+}
+
+/// Makes the packages, and returns the path of the `.deb`.
+fn make(options: &Options) -> Result<PathBuf> {
+    let architecture = options.architecture;
     check_folder(&options.out)?;
     package::install(package::DIST)?;
+    package::install(architecture.pack_tools())?;
     let programs = match &options.programs {
         Some(folder) => folder.clone(),
-        None => build(&options.profile)?,
+        None => build(&options.profile, architecture)?,
     };
     let work = make_folder(&options.out)?;
-    let tree = Tree::new(&work, &programs, &options.url)?;
+    let tree = Tree::new(&work, &programs, architecture, &options.url)?;
     let pack =
         Pack { tree, work: work.clone(), out: options.out.clone(), is_quick: options.is_quick, date: date() };
-    pack.archive()?;
-    pack.deb()?;
-    pack.rpm()?;
-    fs::copy(pack.tree.folder.join("install.sh"), options.out.join("install.sh"))
-        .context("copy install.sh")?;
+    let deb = pack.deb()?;
+    if !options.is_deb_only {
+        pack.archive()?;
+        pack.rpm()?;
+        fs::copy(pack.tree.folder.join("install.sh"), options.out.join("install.sh"))
+            .context("copy install.sh")?;
+    }
     fs::remove_dir_all(&work).context("remove the work folder")?;
-    sums(&options.out)
+    Ok(deb)
 }
 
 /// Fails if the folder has other files than packages, which would be removed.
@@ -116,10 +157,17 @@ fn make_folder(out: &Path) -> Result<PathBuf> {
     Ok(work)
 }
 
+/// True if Rust has the standard library for an architecture.
+pub fn can_build(architecture: Architecture) -> bool {
+    let mut rustc = Command::new("rustc");
+    rustc.args(["--print", "target-libdir", "--target", &architecture.target()]);
+    program::output(&mut rustc, SHORT).is_ok_and(|directory| Path::new(directory.trim()).exists())
+}
+
 /// Builds static programs, which run with any C library, and returns their folder.
-fn build(profile: &str) -> Result<PathBuf> {
+pub fn build(profile: &str, architecture: Architecture) -> Result<PathBuf> {
     package::install(package::BUILD)?;
-    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+    let target = architecture.target();
     let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".cargo"));
     let cargo_home = std::env::var_os("CARGO_HOME").map(PathBuf::from).or_else(home).unwrap_or_default();
     // Panic messages contain paths of the sources, which would make each build different.
@@ -131,8 +179,12 @@ fn build(profile: &str) -> Result<PathBuf> {
     ];
     // Functions with the same code are stored once. Rust links with LLD on this architecture alone, and GNU's linker does
     // not have this option.
-    if cfg!(target_arch = "x86_64") {
+    if architecture == Architecture::Amd64 {
         flags.push("-Clink-arg=-Wl,--icf=all".to_owned());
+    }
+    if architecture != Architecture::HOST {
+        package::install(architecture.cross_compiler())?;
+        flags.push(format!("-Clinker={}", architecture.tool("gcc")));
     }
     let mut command = program::cargo_command();
     command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));

@@ -1,13 +1,17 @@
 //! `cargo xtask WORD`: runs the frequent tasks of developers. Has few dependencies, because a new developer compiles it
 //! first.
 
+mod architecture;
 mod bench;
 mod check;
 mod demo;
 mod dist;
 mod guest;
+mod machine;
 mod package;
+mod page;
 mod program;
+mod prove;
 mod rings;
 
 use std::process::ExitCode;
@@ -18,13 +22,15 @@ const HELP: &str = "\
 cargo xtask WORD
 
   demo [--keep]          a cluster of five hosts runs, scales and heals a service; --keep leaves it up
-  test [RING...]         runs the tests: units, kernel, sim, cluster, hosts (default: all), installs what they need
+  test [RING...]         runs the tests: units, kernel, sim, machines, cluster, hosts (default: all), installs what they need
   test --lints           runs all tests, and `check` beside the last ones
+  prove [NAME...]        runs the long forms of tests; `cargo xtask prove --help` lists them
   check                  format, lints, documentation, licences of dependencies; writes nothing
   fix                    formats, and applies what the lints suggest
   sim [SEED] [--seeds N] runs the simulator: one seed, or N fresh ones
   bench [...]            measures; `cargo xtask bench --help` says what
   dist [...]             makes the packages for users; `cargo xtask dist --help` lists its flags
+  machine [...]          boots Debian machines in qemu; `cargo xtask machine --help` lists its commands
   gen                    writes generated code and expected outputs anew";
 
 fn main() -> ExitCode {
@@ -53,6 +59,8 @@ fn run() -> Result<()> {
         ["sim", rest @ ..] => passed_on("sim", rest),
         ["bench", rest @ ..] => bench::run(rest),
         ["dist", rest @ ..] => dist::run(rest),
+        ["prove", rest @ ..] => prove::run(rest),
+        ["machine", rest @ ..] => machine::command::run(rest),
         ["gen"] => check::generate(),
         [] | ["help" | "--help" | "-h"] => {
             println!("{HELP}");

@@ -84,6 +84,42 @@ pub const GUEST: &[Need] = &[
     need("libc-bin", "ldd", "lists the libraries of a program"),
 ];
 
+pub const MACHINES: &[Need] = &[
+    need("qemu-system-x86", "qemu-system-x86_64", "emulates test machines, and the network between them"),
+    need("mmdebstrap", "mmdebstrap", "installs Debian for test machines"),
+    need("kmod", "depmod", "indexes the modules of their kernel"),
+    need("busybox-static", "busybox", "packs their initrd"),
+    need("xz-utils", "xz", "unpacks kernel modules"),
+    need("e2fsprogs", "mkfs.ext4", "formats their disks"),
+    need("xfsprogs", "mkfs.xfs", "formats their disks"),
+    need("btrfs-progs", "mkfs.btrfs", "formats their disks"),
+    need("openssh-client", "ssh", "runs commands on them"),
+    need("util-linux", "setpriv", "ends them together with the test"),
+];
+
+pub const ARM64_MACHINES: &[Need] =
+    &[need("qemu-system-arm", "qemu-system-aarch64", "emulates arm64 test machines")];
+
+pub const FOREIGN_SYSTEM: &[Need] = &[
+    need("qemu-user-static", "qemu-aarch64-static", "runs programs of another architecture"),
+    need("arch-test", "arch-test", "checks whether the kernel can run them"),
+];
+
+pub const PACK_AMD64: &[Need] = &[
+    need("qemu-user-static", "qemu-x86_64-static", "runs x86-64 programs, which write their manual pages"),
+    need("binutils-x86-64-linux-gnu", "x86_64-linux-gnu-strip", "removes symbols from x86-64 programs"),
+];
+
+pub const PACK_ARM64: &[Need] = &[
+    need("qemu-user-static", "qemu-aarch64-static", "runs arm64 programs, which write their manual pages"),
+    need("binutils-aarch64-linux-gnu", "aarch64-linux-gnu-strip", "removes symbols from arm64 programs"),
+];
+
+pub const AMD64: &[Need] = &[
+    need("gcc-x86-64-linux-gnu", "x86_64-linux-gnu-gcc", "C compiler and linker for x86-64"),
+    need("libc6-dev-amd64-cross", "/usr/x86_64-linux-gnu/include/stdlib.h", "C library for x86-64"),
+];
+
 /// Installs the missing packages and prints their names and reasons.
 pub fn install(needs: &[Need]) -> Result<()> {
     let missing: Vec<&Need> = needs.iter().filter(|need| !is_there(need)).collect();

@@ -2,7 +2,8 @@
 //! each.
 //!
 //! In `tests/tests/`, a file `cluster*.rs` belongs to the ring `cluster`, `hosts*.rs` to `hosts` and all others to
-//! `sim`. Tests of all other crates are `units`, except for those of `kernel` (`guest.rs`).
+//! `sim`. Tests of all other crates are `units`, except for those of `kernel` (`guest.rs`). The ring `machines`
+//! is `prove/quick_start.rs`.
 //!
 //! Each command selects the whole workspace, and a filter selects the tests. With other packages selected, cargo would
 //! choose other features for common dependencies and compile them again.
@@ -19,10 +20,11 @@ use crate::check;
 use crate::guest;
 use crate::package;
 use crate::program;
+use crate::prove;
 
 struct Ring {
     name: &'static str,
-    /// Time limit in seconds, enough for a slow machine. 0 for `kernel`, because the guest has its own limits.
+    /// Time limit in seconds, enough for a slow machine. 0 for the rings in emulated machines, which have their own limits.
     limit_s: u32,
 }
 
@@ -30,6 +32,7 @@ const RINGS: &[Ring] = &[
     Ring { name: "units", limit_s: 1200 },
     Ring { name: "kernel", limit_s: 0 },
     Ring { name: "sim", limit_s: 900 },
+    Ring { name: "machines", limit_s: 0 },
     Ring { name: "cluster", limit_s: 900 },
     Ring { name: "hosts", limit_s: 2400 },
 ];
@@ -65,12 +68,15 @@ pub fn run(names: &[&str], with_lints: bool) -> Result<()> {
     package::install(package::BUILD)?;
     package::install(package::TEST)?;
     package::install(package::DIST)?;
-    let with_hosts = names.is_empty() || names.contains(&"hosts");
-    let debian = with_hosts.then(|| std::thread::spawn(package::install_debian));
+    let [with_hosts, with_machines] =
+        ["hosts", "machines"].map(|ring| names.is_empty() || names.contains(&ring));
+    let systems = std::thread::spawn(move || {
+        with_hosts.then(package::install_debian).transpose()?;
+        with_machines.then(prove::prepare_ring).transpose()
+    });
     let mut outcomes = vec![timed("compile", |_| compile())];
-    if let Some(installed) = debian.and_then(|thread| thread.join().ok()) {
-        installed.context("install the system on which packages are tested")?;
-    }
+    let installed = systems.join().expect("the installation returns its errors");
+    installed.context("install the systems on which packages are tested")?;
     if outcomes[0].result.is_ok() {
         let rings = RINGS.iter().filter(|ring| names.is_empty() || names.contains(&ring.name));
         outcomes.extend(run_rings(rings.collect(), with_lints));
@@ -78,11 +84,12 @@ pub fn run(names: &[&str], with_lints: bool) -> Result<()> {
     summary(&outcomes)
 }
 
-/// Runs `kernel` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits. Beside `hosts`, some
-/// of whose tests measure times, run only the lints, with a priority that takes no time from them.
+/// Runs `kernel` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits. `machines` uses one
+/// CPU beside `cluster`. Beside `hosts`, some of whose tests measure times, run only the lints, with a priority that takes no
+/// time from them.
 fn run_rings(rings: Vec<&'static Ring>, with_lints: bool) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
-    let mut beside: Option<JoinHandle<Outcome>> = None;
+    let mut beside: Vec<JoinHandle<Outcome>> = Vec::new();
     let (started, start) = channel();
     let lints = with_lints.then(|| {
         std::thread::spawn(move || {
@@ -94,17 +101,20 @@ fn run_rings(rings: Vec<&'static Ring>, with_lints: bool) -> Vec<Outcome> {
     for ring in rings {
         if ring.name == "kernel" {
             println!("== kernel: runs beside the next ones, and prints its output at its end");
-            beside = Some(std::thread::spawn(|| timed("kernel", run_kernel)));
+            beside.push(std::thread::spawn(|| timed("kernel", run_kernel)));
+        } else if ring.name == "machines" {
+            println!("== machines: runs beside the next one");
+            beside.push(std::thread::spawn(|| timed("machines", run_machines)));
         } else {
             if ring.name == "hosts" {
-                outcomes.extend(beside.take().map(joined));
+                outcomes.extend(beside.drain(..).map(joined));
             }
             println!("== {}", ring.name);
             outcomes.push(timed(ring.name, |count| run_ring(ring, count, &started)));
         }
     }
     drop(started);
-    outcomes.extend(beside.map(joined));
+    outcomes.extend(beside.into_iter().map(joined));
     outcomes.extend(lints.map(joined));
     outcomes
 }
@@ -164,6 +174,18 @@ fn run_kernel(count: &mut Count) -> Result<()> {
         count.failed += failed;
     }
     found_tests(count)
+}
+
+fn run_machines(count: &mut Count) -> Result<()> {
+    let result = prove::run_ring();
+    match &result {
+        Ok(()) => count.passed += 1,
+        Err(error) => {
+            count.failed += 1;
+            count.reasons.push(format!("machines: {error:#}"));
+        }
+    }
+    result
 }
 
 fn run_ring(ring: &Ring, count: &mut Count, started: &Sender<()>) -> Result<()> {

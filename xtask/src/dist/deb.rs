@@ -1,7 +1,7 @@
 //! The `.deb`, for Debian and Ubuntu.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -42,24 +42,16 @@ if [ \"$1\" = purge ]; then
 fi
 ";
 
-/// Returns this machine's architecture as Debian names it.
-pub(super) fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 impl Pack {
-    pub(super) fn deb(&self) -> Result<()> {
+    /// Makes the package, and returns its path.
+    pub(super) fn deb(&self) -> Result<PathBuf> {
         let root = self.work.join("deb");
         self.tree.install(&root, "lib/systemd/system")?;
         let share = root.join("usr/share");
         fs::rename(share.join("zsh/site-functions"), share.join("zsh/vendor-completions"))
             .context("move zsh's completion")?;
         write(&share.join("doc/swarmd/copyright"), &license()?, 0o644)?;
-        let architecture = architecture();
+        let architecture = self.tree.architecture.debian();
         let control = root.join("DEBIAN");
         write(&control.join("control"), self.control(&root, architecture)?.as_bytes(), 0o644)?;
         write(
@@ -84,8 +76,9 @@ impl Pack {
         let mut command = Command::new("dpkg-deb");
         let pack = if self.is_quick { ["-Zgzip", "-z1"] } else { ["-Zxz", "-z9"] };
         command.arg("--root-owner-group").args(pack);
-        command.arg("-b").arg(root).arg(package).env("SOURCE_DATE_EPOCH", &self.date);
-        program::show(command.stdout(std::process::Stdio::null()))
+        command.arg("-b").arg(root).arg(&package).env("SOURCE_DATE_EPOCH", &self.date);
+        program::show(command.stdout(std::process::Stdio::null()))?;
+        Ok(package)
     }
 
     fn control(&self, root: &Path, architecture: &str) -> Result<String> {

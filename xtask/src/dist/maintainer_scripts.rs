@@ -7,6 +7,7 @@ use std::process::Command;
 
 use super::Pack;
 use super::tree::{Tree, link_client, write};
+use crate::architecture::Architecture;
 use crate::program::{SWARM, repository};
 
 /// Calls of `systemctl` in each step, and what exists after it.
@@ -87,7 +88,8 @@ fn scripts_of_the_package_keep_data_and_settings() {
 /// `swarmd`.
 fn pack(out: &Path, version: &str, name: &str, is_one: bool) -> PathBuf {
     let work = out.join(version);
-    let tree = Tree { folder: work.join("tree"), version: version.to_owned() };
+    let tree =
+        Tree { folder: work.join("tree"), version: version.to_owned(), architecture: Architecture::HOST };
     for program in SWARM.iter().filter(|program| !is_one || **program != "swarmctl") {
         let text = format!("#!/bin/sh\necho {program} {version}\n");
         write(&tree.folder.join(program), text.as_bytes(), 0o755).unwrap();
@@ -102,8 +104,6 @@ fn pack(out: &Path, version: &str, name: &str, is_one: bool) -> PathBuf {
     write(&tree.folder.join("share/zsh/site-functions/_swarmctl"), b"", 0o644).unwrap();
     let folder = tree.folder.clone();
     let pack = Pack { tree, work, out: out.to_owned(), is_quick: true, date: "0".to_owned() };
-    pack.deb().unwrap();
-    fs::rename(out.join(format!("swarmd_{version}_{}.deb", super::deb::architecture())), out.join(name))
-        .unwrap();
+    fs::rename(pack.deb().unwrap(), out.join(name)).unwrap();
     folder
 }

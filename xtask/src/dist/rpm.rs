@@ -99,7 +99,7 @@ impl Pack {
         ] {
             command.args(["--define", &format!("{name} {value}")]);
         }
-        command.args(["-bb", "--quiet", "--target", std::env::consts::ARCH]).arg(path);
+        command.args(["-bb", "--quiet", "--target", self.tree.architecture.name()]).arg(path);
         let built = command.env("SOURCE_DATE_EPOCH", &self.date).stdin(Stdio::null()).output();
         let built = built.context("run rpmbuild")?;
         anyhow::ensure!(built.status.success(), "rpmbuild: {}", String::from_utf8_lossy(&built.stderr));

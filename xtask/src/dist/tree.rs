@@ -9,6 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::SHORT;
+use crate::architecture::Architecture;
 use crate::program::{self, SWARM, repository};
 
 /// Folder of each shell's completion scripts below `share`, and the name of the script.
@@ -18,10 +19,11 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "fish/vendor_completions.d/swarmctl.fish"),
 ];
 
-/// The folder, and the version of its programs.
+/// The folder, and the version and architecture of its programs.
 pub(super) struct Tree {
     pub(super) folder: PathBuf,
     pub(super) version: String,
+    pub(super) architecture: Architecture,
 }
 
 /// Reads `swarmctl 0.2.0 (ff0f34091 2026-12-24T04:31Z)`. The time stands before the commit, so that newer packages of one
@@ -35,18 +37,18 @@ fn package_version(printed: &str) -> Option<String> {
 }
 
 impl Tree {
-    pub(super) fn new(work: &Path, programs: &Path, url: &str) -> Result<Tree> {
+    pub(super) fn new(work: &Path, programs: &Path, architecture: Architecture, url: &str) -> Result<Tree> {
         let swarmctl = programs.join("swarmctl");
-        let printed = program::output(Command::new(&swarmctl).arg("--version"), SHORT)?;
+        let printed = program::output(architecture.command(&swarmctl).arg("--version"), SHORT)?;
         let version = package_version(&printed).context("the version of swarmctl")?;
-        let folder = work.join(format!("swarmd-{version}-{}-linux", std::env::consts::ARCH));
-        let tree = Tree { folder, version };
+        let folder = work.join(format!("swarmd-{version}-{}-linux", architecture.name()));
+        let tree = Tree { folder, version, architecture };
         fs::create_dir(&tree.folder).context("make the folder of the archive")?;
         for name in SWARM {
             let to = tree.folder.join(name);
             copy_program(&programs.join(name), &to)?;
             if !to.is_symlink() {
-                program::show(Command::new("strip").arg(&to))?;
+                program::show(Command::new(architecture.tool("strip")).arg(&to))?;
             }
         }
         tree.scripts(url)?;
@@ -67,8 +69,12 @@ impl Tree {
     fn completions(&self, swarmctl: &Path) -> Result<()> {
         for (shell, place) in COMPLETIONS {
             // Longer than a pipe's buffer, so the program must not wait for its reader.
-            let script =
-                Command::new(swarmctl).args(["completion", shell]).output().context("run swarmctl")?;
+            let script = self
+                .architecture
+                .command(swarmctl)
+                .args(["completion", shell])
+                .output()
+                .context("run swarmctl")?;
             anyhow::ensure!(script.status.success(), "swarmctl completion {shell} failed");
             write(&self.folder.join("share").join(place), &script.stdout, 0o644)?;
         }
@@ -78,8 +84,13 @@ impl Tree {
     fn manual(&self, programs: &Path) -> Result<()> {
         let (user, admin) = (self.folder.join("share/man/man1"), self.folder.join("share/man/man8"));
         fs::create_dir_all(&user).context("make the folder of the manual")?;
-        program::show(Command::new(programs.join("swarmctl")).arg("man").arg(&user))?;
-        let page = Command::new(programs.join("swarmd")).arg("--man-page").output().context("run swarmd")?;
+        program::show(self.architecture.command(&programs.join("swarmctl")).arg("man").arg(&user))?;
+        let page = self
+            .architecture
+            .command(&programs.join("swarmd"))
+            .arg("--man-page")
+            .output()
+            .context("run swarmd")?;
         anyhow::ensure!(page.status.success(), "swarmd --man-page failed");
         write(&admin.join("swarmd.8"), &page.stdout, 0o644)?;
         let shim =

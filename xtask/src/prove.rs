@@ -1,0 +1,226 @@
+//! `prove`: runs the long forms of tests, which take too long for the gate, and prints a table of their results.
+//!
+//! To add one, add a row to [`PROOFS`].
+
+mod quick_start;
+mod reader;
+mod shutdown;
+mod testbed;
+mod tutorial;
+mod upgrade;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::architecture::Architecture;
+use crate::machine::system::System;
+use crate::{dist, program};
+use testbed::Testbed;
+
+const HELP: &str = "\
+cargo xtask prove [NAME...] [FLAG...]
+                       runs the long forms with these names, or all; `machines` stands for every `machines/…`
+  --programs DIR       uses the programs in DIR instead of building them with the profile `release`
+  --arm64-programs DIR the same for arm64; the programs must be static
+  --keep               leaves the machines of a failed run on";
+
+struct Proof {
+    /// `GROUP/PART`.
+    name: &'static str,
+    about: &'static str,
+    run: fn(&Options, &'static str) -> Result<Verdict>,
+}
+
+const PROOFS: &[Proof] = &[
+    Proof {
+        name: "machines/readme",
+        about: "what the ring `machines` does, with these programs",
+        run: |options, name| options.on_machines(name, quick_start::run),
+    },
+    Proof {
+        name: "machines/debian12",
+        about: "the tutorial on ext4, XFS and Btrfs; a reboot and a power cut of each machine",
+        run: |options, name| {
+            options.on_machines(name, |bed| tutorial::run_with_restarts(bed, System::DEBIAN_12))
+        },
+    },
+    Proof {
+        name: "machines/debian13",
+        about: "the tutorial on Debian 13, on the same file systems",
+        run: |options, name| options.on_machines(name, |bed| tutorial::run(bed, System::DEBIAN_13)),
+    },
+    Proof {
+        name: "machines/shutdown",
+        about: "no request to one node fails while another one shuts down",
+        run: |options, name| options.on_machines(name, shutdown::run),
+    },
+    Proof {
+        name: "machines/upgrade",
+        about: "an upgrade by package from the releases in SWARM_OLD_RELEASE, under requests",
+        run: upgrade::run,
+    },
+    Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
+];
+
+/// The result of a long form that did not fail.
+enum Verdict {
+    Passed,
+    /// Why it cannot run here, and what would let it run.
+    Skipped(String),
+}
+
+#[derive(Default)]
+struct Options {
+    programs: Option<PathBuf>,
+    arm64_programs: Option<PathBuf>,
+    keeps_failed: bool,
+}
+
+impl Options {
+    /// Returns the directory of the programs for this machine's architecture.
+    fn programs(&self) -> Result<PathBuf> {
+        self.programs.clone().map_or_else(|| dist::build("release", Architecture::HOST), Ok)
+    }
+
+    fn on_machines(&self, name: &str, steps: impl FnOnce(&Testbed) -> Result<()>) -> Result<Verdict> {
+        Testbed::new(name, &self.programs()?, Architecture::HOST, self.keeps_failed)?.run(steps)?;
+        Ok(Verdict::Passed)
+    }
+}
+
+/// Creates what the ring `machines` needs and later runs reuse.
+pub fn prepare_ring() -> Result<()> {
+    System::DEBIAN_12.prepare()?;
+    testbed::images("readme").map(drop)
+}
+
+/// Runs the ring `machines`, with the programs of the tests.
+pub fn run_ring() -> Result<()> {
+    Testbed::new("machines", &program::built("debug")?, Architecture::HOST, false)?.run(quick_start::run)
+}
+
+pub fn run(words: &[&str]) -> Result<()> {
+    let (mut names, mut options) = (Vec::new(), Options::default());
+    let mut words = words.iter().copied();
+    while let Some(word) = words.next() {
+        let mut value = || words.next().with_context(|| format!("{word} needs a value\n\n{}", help()));
+        match word {
+            "--programs" => options.programs = Some(value()?.into()),
+            "--arm64-programs" => options.arm64_programs = Some(value()?.into()),
+            "--keep" => options.keeps_failed = true,
+            "--help" | "-h" => {
+                println!("{}", help());
+                return Ok(());
+            }
+            _ => names.push(word),
+        }
+    }
+    let rows: Vec<Row> = select(&names)?.into_iter().map(|proof| Row::of(proof, &options)).collect();
+    print!("\n{}", table(&rows));
+    let failed: Vec<_> = rows.iter().filter(|row| row.result.is_err()).map(|row| row.name).collect();
+    ensure!(failed.is_empty(), "failed: {}", failed.join(" "));
+    Ok(())
+}
+
+fn help() -> String {
+    let proofs = PROOFS.iter().map(|proof| format!("\n  {:<20} {}", proof.name, proof.about));
+    format!("{HELP}\n{}", proofs.collect::<String>())
+}
+
+/// Returns the long forms with these names or in these groups, or all if there is no name.
+fn select(names: &[&str]) -> Result<Vec<&'static Proof>> {
+    let is_named =
+        |proof: &Proof, name: &str| proof.name == name || proof.name.split('/').next() == Some(name);
+    if let Some(name) = names.iter().find(|name| !PROOFS.iter().any(|proof| is_named(proof, name))) {
+        bail!("unknown argument {name}\n\n{}", help());
+    }
+    Ok(PROOFS
+        .iter()
+        .filter(|proof| names.is_empty() || names.iter().any(|name| is_named(proof, name)))
+        .collect())
+}
+
+struct Row {
+    name: &'static str,
+    took: Duration,
+    result: Result<Verdict>,
+}
+
+impl Row {
+    fn of(proof: &Proof, options: &Options) -> Row {
+        println!("== {}: {}", proof.name, proof.about);
+        let began = Instant::now();
+        let result = (proof.run)(options, proof.name);
+        if let Err(error) = &result {
+            println!("== {}: FAILED: {error:#}", proof.name);
+        }
+        Row { name: proof.name, took: began.elapsed(), result }
+    }
+}
+
+fn table(rows: &[Row]) -> String {
+    let line = |row: &Row| {
+        let result = match &row.result {
+            Ok(Verdict::Passed) => "passed".to_owned(),
+            Ok(Verdict::Skipped(reason)) => format!("skipped: {reason}"),
+            Err(error) => format!("FAILED: {}", error.to_string().lines().next().unwrap_or_default()),
+        };
+        format!("{:<20}{:>6} s  {result}\n", row.name, row.took.as_secs())
+    };
+    format!("{:<20}{:>8}  result\n{}", "name", "time", rows.iter().map(line).collect::<String>())
+}
+
+fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {
+    let architecture = Architecture::Arm64;
+    let programs = match &options.arm64_programs {
+        Some(programs) => programs.clone(),
+        None if Architecture::HOST == architecture => options.programs()?,
+        None if dist::can_build(architecture) => dist::build("release", architecture)?,
+        None => {
+            let remedy = "run `rustup target add aarch64-unknown-linux-gnu`, or use --arm64-programs";
+            return Ok(Verdict::Skipped(format!("Rust has no standard library for arm64 here: {remedy}")));
+        }
+    };
+    Testbed::new(name, &programs, architecture, options.keeps_failed)?.run(|bed| {
+        let [machine] = bed.boot([System { architecture, ..System::DEBIAN_12 }])?;
+        bed.install(&machine)?;
+        bed.self_test(&machine)
+    })?;
+    Ok(Verdict::Passed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_selects_a_long_form_or_its_group() {
+        let selected =
+            |names: &[&str]| select(names).map(|all| all.iter().map(|one| one.name).collect::<Vec<_>>());
+        assert_eq!(selected(&["machines/arm64"]).unwrap(), ["machines/arm64"]);
+        assert!(selected(&["machines"]).unwrap().contains(&"machines/debian13"));
+        assert_eq!(selected(&[]).unwrap().len(), PROOFS.len());
+        for unknown in ["machine", "arm64", "machines/debian", "--fast"] {
+            assert!(selected(&["machines", unknown]).is_err(), "{unknown}");
+        }
+    }
+
+    #[test]
+    fn the_table_has_the_reason_for_each_skip_and_failure() {
+        let row = |name, result| Row { name, took: Duration::from_secs(61), result };
+        let rows = [
+            row("a/a", Ok(Verdict::Passed)),
+            row("a/b", Ok(Verdict::Skipped("no release".into()))),
+            row("a/c", Err(anyhow::anyhow!("m1# false\noutput"))),
+        ];
+        let expected = "\
+name                    time  result
+a/a                     61 s  passed
+a/b                     61 s  skipped: no release
+a/c                     61 s  FAILED: m1# false
+";
+        assert_eq!(table(&rows), expected);
+    }
+}

@@ -1,0 +1,136 @@
+#!/bin/sh
+# Makes DIR/images.tar, in the format of `docker save`, from Debian packages: `image.sh DIR readme|tutorial`. The images have
+# the names that these pages use. They contain only the files that their servers need, because emulated machines unpack slowly.
+set -eu
+cd "$1"
+architecture=$(dpkg --print-architecture)
+mkdir archive
+
+# extract SUITE PACKAGES: unpacks the packages and their dependencies to root/.
+extract() {
+    mmdebstrap --variant=extract --include="busybox-static,$2" --aptopt='APT::Sandbox::User "root"' "$1" root http://deb.debian.org/debian
+    cp "$(find root -type f -path '*bin/busybox')" root/busybox
+    loader=$(cd root && find . -type f -name 'ld-linux*' | head -n 1)
+}
+
+# Starts the files of an image in root/image, with a shell and its commands.
+begin() {
+    image=root/image
+    rm -rf $image
+    mkdir -p $image/bin $image/etc $image/dev
+    mkdir -m 1777 $image/tmp
+    cp root/busybox $image/bin/
+    chroot $image /bin/busybox --install -s /bin
+    printf 'root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n' > $image/etc/passwd
+    printf 'root:x:0:\npostgres:x:999:\nnogroup:x:65534:\n' > $image/etc/group
+}
+
+copy() { chroot root /busybox cp -fRL --parents "$@" /image; }
+
+# Copies programs or modules, with their libraries.
+copy_linked() {
+    for file; do
+        libraries=$(chroot root "$loader" --list "$file")
+        # shellcheck disable=SC2046 # one word for each library
+        copy "$file" $(echo "$libraries" | grep -o '[[:space:]]/[^ ]*')
+    done
+}
+
+# finish SETTINGS NAME...: adds root/image to the archive, as a different image for each name.
+finish() {
+    settings=$1
+    shift
+    tar -cf layer --numeric-owner -C $image .
+    layer=$(sha256sum layer | cut -c-64)
+    mv layer "archive/$layer.tar"
+    for name; do
+        config=$(echo "$name" | tr /: --).json
+        cat > "archive/$config" <<END
+{"architecture": "$architecture", "os": "linux", "config": {$settings, "Labels": {"name": "$name"}},
+ "rootfs": {"type": "layers", "diff_ids": ["sha256:$layer"]}}
+END
+        echo "{\"Config\": \"$config\", \"RepoTags\": [\"$name\"], \"Layers\": [\"$layer.tar\"]}" >> entries
+    done
+}
+
+nginx() {
+    begin
+    copy_linked /usr/sbin/nginx
+    mkdir -p $image/etc/nginx $image/var/lib/nginx $image/run
+    cat > $image/etc/nginx/nginx.conf <<'END'
+daemon off;
+error_log stderr;
+events {}
+http {
+    access_log off;
+    server { listen 80; return 200 "nginx on $hostname\n"; }
+}
+END
+    finish '"Cmd": ["/usr/sbin/nginx"], "ExposedPorts": {"80/tcp": {}}, "StopSignal": "SIGQUIT"' nginx:1
+}
+
+postgres() {
+    begin
+    bin=/usr/lib/postgresql/17/bin
+    copy_linked $bin/postgres $bin/initdb $bin/psql $bin/pg_isready $bin/../lib/plpgsql.so $bin/../lib/dict_snowball.so
+    copy /usr/share/postgresql/17 /usr/share/zoneinfo/UTC
+    install -d -o 999 -g 999 $image/template $image/var/run/postgresql $image/var/lib/postgresql/data
+    # Runs here, because under emulation it can take longer than the start period of the tutorial's health check.
+    mount --rbind /dev $image/dev
+    mount --make-rslave $image/dev
+    env -i TZ=UTC "$(command -v chroot)" --userspec=999:999 $image $bin/initdb --no-sync --no-locale -E UTF8 --wal-segsize=1 -A trust /template
+    umount -l $image/dev
+    printf 'local all all trust\nhost all all all scram-sha-256\n' > $image/template/pg_hba.conf
+    echo "listen_addresses = '*'" >> $image/template/postgresql.conf
+    cat > $image/bin/entrypoint <<'END'
+#!/bin/sh
+# Reads the same settings as the entrypoint of Docker's official image.
+set -eu
+if [ ! -e "$PGDATA/initialized" ]; then
+    password=$(cat "$POSTGRES_PASSWORD_FILE")
+    cp -a /template/. "$PGDATA"
+    chown postgres: "$PGDATA"
+    chmod 700 "$PGDATA"
+    { echo "alter role postgres password '$password';"; cat /docker-entrypoint-initdb.d/*.sql; } > /tmp/init.sql
+    su -m postgres -c "$PGBIN/postgres --single -j -c exit_on_error=on postgres" < /tmp/init.sql
+    touch "$PGDATA/initialized"
+    sync
+fi
+exec su -m postgres -c "exec $PGBIN/postgres"
+END
+    chmod +x $image/bin/entrypoint
+    finish '"Cmd": ["entrypoint"], "Env": ["PATH=/bin:'$bin'", "PGBIN='$bin'", "PGDATA=/var/lib/postgresql/data"],
+        "Volumes": {"/var/lib/postgresql/data": {}}, "ExposedPorts": {"5432/tcp": {}}, "StopSignal": "SIGINT"' postgres:17
+}
+
+# Debian has no PostgREST. PHP's web server takes its place, with the same settings, port and response.
+postgrest() {
+    begin
+    php=$(cd root && echo usr/bin/php?.*) driver=$(cd root && echo usr/lib/php/*/pgsql.so)
+    copy_linked "/$php" "/$driver"
+    copy /usr/share/zoneinfo/UTC
+    cat > $image/api.php <<'END'
+<?php
+$uri = trim(file_get_contents(ltrim(getenv('PGRST_DB_URI'), '@')));
+$db = pg_connect("$uri?connect_timeout=20");
+$role = $db ? pg_escape_identifier($db, getenv('PGRST_DB_ANON_ROLE')) : null;
+$table = $db ? pg_escape_identifier($db, basename($_SERVER['REQUEST_URI'])) : null;
+$rows = $db ? pg_query($db, "set role $role; select coalesce(json_agg(t), '[]') from $table t") : null;
+http_response_code($rows ? 200 : 503);
+echo $rows ? pg_fetch_result($rows, 0, 0) : '';
+END
+    finish '"Cmd": ["/'"$php"'", "-n", "-d", "extension=/'"$driver"'", "-S", "0.0.0.0:3000", "/api.php"], "User": "1000",
+        "ExposedPorts": {"3000/tcp": {}}, "StopSignal": "SIGINT"' postgrest/postgrest:v12.2.8 postgrest/postgrest:v12.2.12
+}
+
+if [ "$2" = readme ]; then
+    extract bookworm nginx
+    nginx
+else
+    extract trixie base-files,postgresql-17,php-cli,php-pgsql
+    postgres
+    postgrest
+fi
+echo "[$(paste -sd , entries)]" > archive/manifest.json
+(cd archive && tar -cf ../images.tar -- *)
+rm -rf --one-file-system root archive entries

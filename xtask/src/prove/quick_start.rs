@@ -1,0 +1,53 @@
+//! The ring `machines`: the README's quick start on a fresh Debian 12, the self-test, `exec`, a health check and a reboot.
+
+use anyhow::{Result, ensure};
+
+use super::reader::{self, Reader};
+use super::testbed::{SLOW_HEARTBEAT, Testbed};
+use crate::machine::system::System;
+
+/// A task gets requests only after its health check has succeeded. The first task fails, which uses up the only restart
+/// attempt: the service survives the reboot only if that uses none.
+const CHECKED_SERVICE: &str = "mkdir -m 777 /srv/checked
+    swarmctl service create -d --no-resolve-image --name checked -p 8080:80 \
+    --health-cmd 'wget -qO /tmp/checked http://127.0.0.1' --health-start-period 15m --health-start-interval 2s \
+    --health-interval 5m --health-timeout 5m --restart-condition on-failure --restart-max-attempts 1 --restart-delay 1s \
+    --mount type=bind,src=/srv/checked,dst=/state nginx:1 sh -c 'mkdir /state/failed && exit 1; exec /usr/sbin/nginx'";
+const CHECKED_RESPONDS: &str =
+    "curl -fsS -m 20 http://10.0.0.1:8080; swarmctl exec checked grep nginx /tmp/checked";
+
+pub fn run(bed: &Testbed) -> Result<()> {
+    let steps = reader::steps("README.md")?;
+    let install = reader::position(&steps, "apt install")?;
+    let init = reader::position(&steps, "swarmctl init")?;
+    let request = reader::position(&steps, "curl")?;
+    let [machine] = bed.boot([System::DEBIAN_12])?;
+    bed.step("set the README's address, and copy the package");
+    machine.ok("sed -i s/192.0.2/10.0.0/ /etc/systemd/network/10-m1.network; networkctl reload")?;
+    machine.until_ok("ip route get 10.1.0.1 | grep 'via 10.0.0.254 .* src 10.0.0.1 '")?;
+    machine.put(&bed.deb)?;
+    let mut reader = Reader::new(bed);
+    for (index, step) in steps.iter().enumerate() {
+        reader.follow(&machine, step)?;
+        if index == install {
+            machine.until_ok("systemctl is-active swarmd")?;
+            bed.self_test(&machine)?;
+            bed.load_images(&machine, "readme")?;
+        } else if index == init {
+            machine.ok(SLOW_HEARTBEAT)?;
+        }
+    }
+
+    bed.step("exec");
+    let cgroup = machine.ok("swarmctl exec web cat /proc/self/cgroup")?;
+    ensure!(cgroup == "0::/\n", "the process is not in the container's cgroup and its namespace: {cgroup}");
+    bed.step("a health check and a restart");
+    machine.ok(CHECKED_SERVICE)?;
+    machine.until_ok(CHECKED_RESPONDS)?;
+
+    bed.step("reboot");
+    machine.reboot()?;
+    reader.follow(&machine, &steps[request])?;
+    bed.step("the service without restart attempts runs again");
+    machine.until_ok(CHECKED_RESPONDS).map(drop)
+}
