@@ -25,6 +25,7 @@ const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/releases")
 const DIFFER: &[(&str, &str)] = &[
     // its own version
     ("version", ".Client.Version"),
+    ("version", ".Client.Build"),
 ];
 
 /// Length of the header before the message of a request.

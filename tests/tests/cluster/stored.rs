@@ -132,7 +132,9 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         spec.node_down_grace_ms.get_or_insert(grace);
         spec.slow_follower_entries.get_or_insert(defaults::SLOW_FOLLOWER_ENTRIES);
         spec.autolock.get_or_insert(false);
-        spec.published_ports = "open".into();
+        if spec.published_ports.is_empty() {
+            spec.published_ports = "open".into();
+        }
         assert_eq!(v1::Cluster::public(cluster), then);
         let then: v1::GetJoinTokensResponse = recorded.answer("GetJoinTokens");
         let tokens = &cluster.join_tokens;
@@ -157,20 +159,14 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         let as_then = |service: &Service| {
             let mut service: v1::Service = service.into();
             let then = then.iter().find(|then| then.id == service.id).unwrap();
-            service
-                .spec
-                .iter_mut()
-                .chain(&mut service.previous_spec)
-                .for_each(|s| s.knows_pre_deploy = false);
-            // Marks messages of programs that send domains.
-            let knew_domains = then.spec.as_ref().is_some_and(|spec| spec.knows_domains);
-            service
-                .spec
-                .iter_mut()
-                .chain(&mut service.previous_spec)
-                .for_each(|spec| spec.knows_schedule = false);
-            let specs = service.spec.iter_mut().chain(&mut service.previous_spec);
-            specs.for_each(|spec| (spec.knows_domains, spec.knows_node_bridge) = (knew_domains, false));
+            // These fields describe the sender of a spec, not the service.
+            let sender = then.spec.as_ref().unwrap();
+            for spec in service.spec.iter_mut().chain(&mut service.previous_spec) {
+                (spec.knows_domains, spec.knows_node_bridge) =
+                    (sender.knows_domains, sender.knows_node_bridge);
+                (spec.knows_schedule, spec.knows_pre_deploy) =
+                    (sender.knows_schedule, sender.knows_pre_deploy);
+            }
             v1::Service { spec_at: if then.spec_at == 0 { 0 } else { service.spec_at }, ..service }
         };
         assert_same(view.services().map(|s| as_then(s)), then.clone().into_iter());
@@ -246,6 +242,8 @@ async fn a_cluster_goes_on_where_it_was() {
         })
         .await;
         let mut cluster = Cluster::found(recorded.0.path(), &[("m1", M1), ("w1", W1)], recorded.clock());
+        // The recorded cluster has a backup target, and the executors of this test have no volumes to write to it.
+        cluster.expect_log(&["backup of the cluster cannot be copied"]);
         for host in &cluster.hosts {
             have_containers(host, &recorded.running(&host.name)).await;
         }

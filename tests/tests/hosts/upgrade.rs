@@ -33,6 +33,10 @@ fn a_release_is_upgraded_node_by_node() {
 fn a_manager_of_a_release_refuses_a_certificate_with_a_role() {
     with_each_release(|release| {
         let programs = Programs::unpack(release);
+        if !programs.is_0_1() {
+            println!("left out: {} has roles", release.display());
+            return;
+        }
         let mut hosts = programs.released_hosts();
         hosts.expect_log(&["client certificate cannot be read"]);
         NODES[..3].iter().for_each(|host| programs.upgrade(&hosts, host));
@@ -84,12 +88,16 @@ fn upgrade_from(release: &Path) {
     let programs = Programs::unpack(release);
     let mut hosts = programs.released_hosts();
     let (web, traffic) = serve(&hosts);
-    // The requests to this port go on during the whole upgrade.
-    let deny =
-        "nft 'table inet own { chain i { type filter hook input priority 0; tcp dport 8080 drop; }; }'";
-    assert_eq!(hosts.sh("w1", deny).code, 0);
-    // A released leader logs each report of a node about its networks as a warning.
-    hosts.expect_log(&["8080/tcp would close"]);
+    // Clusters that 0.2.0 has created apply the rules of their hosts, and have user namespaces and roles.
+    let is_0_1 = programs.is_0_1();
+    if is_0_1 {
+        // The requests to this port go on during the whole upgrade.
+        let deny =
+            "nft 'table inet own { chain i { type filter hook input priority 0; tcp dport 8080 drop; }; }'";
+        assert_eq!(hosts.sh("w1", deny).code, 0);
+        // A released leader logs each report of a node about its networks as a warning.
+        hosts.expect_log(&["8080/tcp would close"]);
+    }
     let upgrade = |hosts: &Hosts, host: &str| {
         programs.upgrade(hosts, host);
         assert_eq!(ids(&hosts.until_running("m1", "web", web.len())), ids(&web), "after {host}");
@@ -103,18 +111,21 @@ fn upgrade_from(release: &Path) {
     restart(&hosts, "m1");
     assert_ne!(hosts.until_leader("m1", ""), "m1");
     everyday_commands(&hosts, "m1", "new-by-old");
-    hosts.refused("m2", "update --user-namespaces=on", "upgrade all managers first");
-    let file = hosts.scratch().join("early.pem");
-    hosts.refused(
-        "m1",
-        &format!("admin-cert bob --role viewer -o {}", file.display()),
-        "upgrade all managers first",
-    );
+    let viewer = format!("admin-cert bob --role viewer -o {}", hosts.scratch().join("early.pem").display());
+    for (via, line) in [("m2", "update --user-namespaces=on"), ("m1", &viewer)] {
+        if is_0_1 {
+            hosts.refused(via, line, "upgrade all managers first");
+        } else {
+            hosts.ok(via, line);
+        }
+    }
     hosts.use_swarmctl(programs.old().join("swarmctl"));
     everyday_commands(&hosts, "m2", "old-to-new");
     upgrade(&hosts, "m1");
     containers_of_the_release_are_replaced(&hosts, &web);
-    a_denied_port_is_named(&mut hosts, &programs);
+    if is_0_1 {
+        a_denied_port_is_named(&mut hosts, &programs);
+    }
     for traffic in traffic {
         let report = traffic.stop();
         let lost = [report.failures, report.refused].concat();
@@ -122,7 +133,12 @@ fn upgrade_from(release: &Path) {
         assert!(lost.is_empty(), "{} of {} were lost:\n{}", lost.len(), report.answered, head(&lost));
     }
     hosts.use_swarmctl(programs.new.join("swarmctl"));
-    user_namespaces_wait_for_the_setting_and_an_update(&hosts);
+    if is_0_1 {
+        user_namespaces_wait_for_the_setting_and_an_update(&hosts);
+    } else {
+        assert_eq!(hosts.info("m1")["Cluster"]["UserNamespaces"], true);
+        assert!(hosts.ok("m1", "info").contains("Published Ports: firewall"));
+    }
     hosts.end();
     println!("{}: upgraded within {:?}", release.display(), began.elapsed());
 }
@@ -143,6 +159,12 @@ impl Programs {
 
     fn old(&self) -> PathBuf {
         self.folder.path().join("old")
+    }
+
+    /// True for the releases before 0.2.0, which all have this version.
+    fn is_0_1(&self) -> bool {
+        let version = Command::new(self.old().join("swarmd")).arg("--version").output().unwrap();
+        version.stdout.starts_with(b"swarmd 0.1.")
     }
 
     fn of(&self, host: &str) -> PathBuf {
