@@ -82,6 +82,12 @@ pub(crate) struct Args {
     /// Check the requirements on this machine, print those that are not met, and exit.
     #[arg(long)]
     pub(crate) check_host: bool,
+    /// Test containers, networks, builds and volumes on this machine in a temporary cluster, print the results, and exit.
+    #[arg(long, conflicts_with = "check_host")]
+    pub(crate) self_test: bool,
+    /// Output format of --self-test.
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, requires = "self_test")]
+    pub(crate) format: LogFormat,
     /// Print the manual page and exit.
     #[arg(long, hide = true)]
     pub(crate) man_page: bool,
@@ -93,7 +99,7 @@ pub(crate) struct Args {
     pub(crate) log: String,
 }
 
-/// Format of log lines.
+/// Format of log lines, and of the results of the self-test.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum LogFormat {
     /// Text for people.
@@ -202,6 +208,12 @@ mod tests {
         let refused = settings(&["--metrics-addr", ":9323"]).unwrap_err().to_string();
         assert!(refused.contains("--metrics-token-file"), "{refused}");
         assert_eq!(settings(&["--metrics-addr", ":9323", "--metrics-token-file", "/t"]).unwrap(), Some(9323));
+    }
+
+    #[test]
+    fn the_format_belongs_to_the_self_test() {
+        assert!(Args::try_parse_from(["swarmd", "--self-test", "--format", "json"]).is_ok());
+        assert!(Args::try_parse_from(["swarmd", "--format", "json"]).is_err());
     }
 
     #[test]

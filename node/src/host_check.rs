@@ -6,6 +6,7 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Context;
 use nix::mount::{MsFlags, mount};
@@ -18,9 +19,15 @@ use swarm_worker_runtime::volume::missing_for_pool;
 /// Folder that exists everywhere, and is covered by an empty file system during the check.
 const SCRATCH: &str = "/tmp";
 const TUN: &str = "/dev/net/tun";
+const NEXT: &str =
+    "this check starts no container: to test everything that swarmd needs, run `swarmd --self-test`";
 
 /// Runs the check, and prints the result. The exit code is 1 if something is missing.
 pub(crate) fn main() -> ExitCode {
+    // Before the check covers a directory that may contain them.
+    if let Some(warning) = ca_certificates() {
+        eprintln!("warning: {warning}");
+    }
     let missing = match missing() {
         Ok(missing) => missing,
         Err(e) => {
@@ -29,8 +36,8 @@ pub(crate) fn main() -> ExitCode {
         }
     };
     if missing.is_empty() {
-        let _closed = writeln!(std::io::stdout(), "this machine has everything that swarmd needs");
-        for line in crate::security_module::describe().into_iter().chain(pool()) {
+        let _closed = writeln!(std::io::stdout(), "no required kernel feature is missing");
+        for line in crate::security_module::describe().into_iter().chain(pool()).chain([NEXT.to_owned()]) {
             let _closed = writeln!(std::io::stdout(), "{line}");
         }
         return ExitCode::SUCCESS;
@@ -43,6 +50,16 @@ pub(crate) fn main() -> ExitCode {
         "A newer kernel of the distribution usually has it; so does Linux 5.16 or later with the usual modules."
     );
     ExitCode::FAILURE
+}
+
+/// Loads the CA certificates as a pull does. The daemon runs without them, with images that are loaded or built.
+fn ca_certificates() -> Option<String> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    rustls_platform_verifier::Verifier::new(provider).err().map(|_| {
+        "no CA certificates were found, so pulls from registries and other HTTPS requests will fail: install the package \
+         ca-certificates"
+            .to_owned()
+    })
 }
 
 /// Describes what the pool lacks. The daemon runs without one.

@@ -27,6 +27,7 @@ mod revocation;
 pub mod run;
 mod sd_notify;
 mod security_module;
+mod self_test;
 mod settings;
 mod shutdown;
 mod standalone_api;
@@ -65,11 +66,15 @@ pub fn main() -> ExitCode {
         Some(word) if word == build::ARGUMENT => return build::main(words),
         Some(word) if word == saved::ARGUMENT => return saved::main(words, SystemClock::default()),
         Some(word) if word == https::ARGUMENT => return https::main(words, SystemClock::default()),
+        Some(word) if word == self_test::ARGUMENT => return self_test::process_main(words),
         _ => {}
     }
     let args = args::Args::parse();
     if args.check_host {
         return host_check::main();
+    }
+    if args.self_test {
+        return self_test::main(&args);
     }
     if args.man_page {
         return man_page();

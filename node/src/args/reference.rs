@@ -21,6 +21,30 @@ SWARMD_DOCKER_SOCKET=/var/run/docker.sock
 SWARMD_OPTIONS=--label zone=a --registry-mirror https://mirror.example.com
 ```
 
+## Self-test
+
+`sudo swarmd --self-test` starts a temporary cluster of two nodes and uses it: containers, `exec`, a health check, limits, a user namespace, a freeze,
+a build, a published port, an encrypted overlay network, DNS, a snapshot and a backup. Its image is made of the `swarmd-shim` binary, so it needs no
+registry. The output begins with facts about the host; include all of it in a bug report.
+
+| Result | Meaning |
+|---|---|
+| `ok` | The feature worked. The line says what was observed |
+| `FAILED` | The line has the cause. The remedy and the last warnings of the test's daemons follow. The exit code is 1 |
+| `skipped` | A check that this one depends on did not pass |
+| `not run` | The host lacks something optional, such as `mkfs.xfs` for snapshots on ext4. This does not change the exit code |
+
+The test can run beside a daemon. It has its own cgroups and its own PID, mount and network namespaces, and no packet leaves them. It therefore
+does not test the host's firewall, its resolver, or connections to other machines.
+
+Its files are in `.swarmd-self-test.tmp` in the state directory, or in the nearest existing parent. They take up to 2.5 GB on a file system that needs a
+[pool](snapshots.md#the-pool) for snapshots. `--state-dir`, `--shim` and `--selinux-enabled` are taken from the command line, else from `/etc/default/swarmd`.
+
+Files and cgroups are removed at the end, also after Ctrl-C. After `kill -9` all processes end at once, and the next run removes the rest. Kernel modules and
+the default AppArmor profile stay loaded; a profile that was loaded before is not replaced. The kernel logs one out-of-memory kill, from the check of the memory limit.
+
+Each step may take 120 s. On a very slow machine, `SWARM_TEST_SLOWNESS=4` multiplies that by 4.
+
 ## Flags
 
 | Flag | Description | Default | Variable |

@@ -47,6 +47,7 @@ mod process;
 mod residents;
 mod scaling;
 mod secrets;
+mod self_test;
 mod shutdown;
 mod slow_link;
 mod ssh;

@@ -1,7 +1,10 @@
 //! `swarmd-shim BUNDLE`: the supervisor of one container. `swarmd-shim --tunnel`: the process of this node's
 //! encrypted tunnel. `swarmd-shim --look PATH`: checks if a path exists. `swarmd-shim --exec BUNDLE`: runs
 //! another program in a container. `swarmd-shim --thaw FILE…`: thaws containers if the daemon ends.
+//! `swarmd-shim --self-test-probe COMMAND`: the program in the containers of `swarmd --self-test`.
 //! `swarmd` starts all of them, users do not.
+
+mod self_test_probe;
 
 use std::process::ExitCode;
 
@@ -36,6 +39,9 @@ fn main() -> ExitCode {
     }
     if argument == thaw::ARGUMENT {
         return thaw::main();
+    }
+    if argument == self_test_probe::ARGUMENT {
+        return self_test_probe::main();
     }
     if argument == enter::ARGUMENT {
         let bundle = std::env::args_os().nth(2).unwrap_or_default();
