@@ -1,5 +1,8 @@
 //! Checks of snapshots and backups: each saves a volume that is in use, changes it, and restores the saved data.
 
+use std::fs;
+use std::path::Path;
+
 use swarm_worker_runtime::volume::missing_for_pool;
 
 use super::{Observation, Unavailable, ensure_equal};
@@ -33,12 +36,28 @@ fn ensure_pool_is_possible(cluster: &Cluster) -> anyhow::Result<()> {
 
 pub(super) fn backup(cluster: &Cluster) -> Observation {
     let target = cluster.dir.join("backups");
-    std::fs::create_dir(&target)?;
-    cluster.output(MANAGER, "backup target set", &[&target.to_string_lossy()])?.with_code(0)?;
+    create_repository(&target)?;
+    fs::write(cluster.dir.join("password"), "self-test")?;
+    let set = "backup target set --password-file password";
+    cluster.output(MANAGER, set, &[&target.to_string_lossy()])?.with_code(0)?;
     fill(cluster, "files", "")?;
     cluster.ctl("volume backup files")?;
     verify_restore(cluster, "files", "")?;
     Ok("backed up a volume in use to a directory, and restored it".to_owned())
+}
+
+/// Writes an empty repository in restic's format, with the password `self-test` and scrypt at N = 1024. It never holds
+/// data of the user. The check opens it many times, and with the key of a new repository that would take longer than all
+/// other checks together.
+fn create_repository(dir: &Path) -> std::io::Result<()> {
+    let key = include_bytes!("../repository/key.json");
+    let digest = ring::digest::digest(&ring::digest::SHA256, key);
+    let name: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    for part in ["data", "index", "keys", "locks", "snapshots"] {
+        fs::create_dir_all(dir.join(part))?;
+    }
+    fs::write(dir.join("keys").join(name), key)?;
+    fs::write(dir.join("config"), include_bytes!("../repository/config.bin"))
 }
 
 /// Creates a volume, and a service of the same name that writes a file to it and keeps running.
