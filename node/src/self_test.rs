@@ -155,7 +155,11 @@ fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<Option<T>
         if let Some(value) = attempt()? {
             return Ok(value);
         }
-        anyhow::ensure!(began.elapsed() < limit, "timed out after {} s waiting for {what}", limit.as_secs());
+        anyhow::ensure!(
+            began.elapsed() < limit,
+            "timed out after {} s waiting for {what} (on a very slow machine, raise the limit with {SLOWNESS}=4)",
+            limit.as_secs()
+        );
         // The pause grows, so that attempts do not take the CPU from a slow machine.
         std::thread::sleep((began.elapsed() / 8).clamp(Duration::from_millis(2), Duration::from_secs(1)));
     }
