@@ -5,8 +5,14 @@
 /// Stands for any text in a line of the page.
 const ANY: char = '…';
 /// Beginnings of commands that change nothing.
-const QUERIES: [&str; 5] =
-    ["curl", "swarmctl node ls", "swarmctl service ls", "swarmctl service ps", "swarmctl check"];
+const QUERIES: [&str; 6] = [
+    "curl",
+    "swarmctl node ls",
+    "swarmctl service ls",
+    "swarmctl service ps",
+    "swarmctl stack diff",
+    "swarmctl check",
+];
 
 /// A command of the page.
 #[derive(Debug, PartialEq, Eq)]

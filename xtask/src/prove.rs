@@ -184,7 +184,7 @@ fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {
         }
     };
     Testbed::new(name, &programs, architecture, options.keeps_failed)?.run(|bed| {
-        let [machine] = bed.boot([System { architecture, ..System::DEBIAN_12 }])?;
+        let [machine] = bed.boot([System { architecture, has_own_time: true, ..System::DEBIAN_12 }])?;
         bed.install(&machine)?;
         bed.self_test(&machine)
     })?;

@@ -24,6 +24,10 @@ const SSH_PORT: u16 = 22200;
 const MACHINE_PORT: u16 = 22210;
 const HUB_PORT: u16 = 22220;
 
+/// The first ones save CPU time. The others keep a boot from failing while the host is too busy to run the emulator.
+const KERNEL_OPTIONS: &str = "quiet mitigations=off cryptomgr.notests no_timer_check nosoftlockup \
+    systemd.default_timeout_start_sec=900 systemd.service_watchdogs=0";
+
 pub struct Network {
     directory: PathBuf,
     lifetime: Lifetime,
@@ -116,10 +120,11 @@ impl Network {
             self.loopback,
             SSH_PORT + number,
         ));
-        // The kernel's test of the timer fails if the host is too busy to run the emulator.
-        command.push(format!(
-            "console={console} quiet no_timer_check mitigations=off cryptomgr.notests fs={file_system} systemd.hostname=m{number}"
-        ));
+        command
+            .push(format!("{KERNEL_OPTIONS} console={console} fs={file_system} systemd.hostname=m{number}"));
+        if system.has_own_time {
+            command.extend(words("-icount shift=0 -rtc clock=vm"));
+        }
         command
     }
 

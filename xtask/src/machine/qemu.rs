@@ -4,7 +4,6 @@
 //! of its pid.
 
 use std::fs::{self, File};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -47,11 +46,11 @@ impl Qemu {
         let words = fs::read_to_string(self.file("command")).context("read the command line of qemu")?;
         let lock = File::create(self.file("running")).context("create a lock file")?;
         lock.lock().context("take the lock of qemu")?;
-        let mut command = Command::new("setpriv");
-        match self.lifetime {
-            Lifetime::Thread => command.args(["--pdeathsig", "KILL"]),
-            Lifetime::Detached => command.process_group(0),
-        };
+        // A session of its own outlives the terminal, and gets its own share of the CPUs (sched(7), autogroup).
+        let mut command = Command::new("setsid");
+        if self.lifetime == Lifetime::Thread {
+            command.args(["setpriv", "--pdeathsig", "KILL"]);
+        }
         command.args(words.lines()).args(["-nodefaults", "-display", "none"]).current_dir(&self.directory);
         let errors = File::create(self.file("errors")).context("create the log of qemu")?;
         let mut child =

@@ -19,6 +19,9 @@ pub struct System {
     pub release: u8,
     pub architecture: Architecture,
     pub file_system: FileSystem,
+    /// While the CPU works, the clock advances with its instructions instead of with real time. A busy host then causes no
+    /// timeouts in the machine. Not for clusters: the clocks of their machines would drift apart.
+    pub has_own_time: bool,
 }
 
 /// The root file system.
@@ -54,8 +57,12 @@ impl FileSystem {
 }
 
 impl System {
-    pub const DEBIAN_12: System =
-        System { release: 12, architecture: Architecture::HOST, file_system: FileSystem::Ext4 };
+    pub const DEBIAN_12: System = System {
+        release: 12,
+        architecture: Architecture::HOST,
+        file_system: FileSystem::Ext4,
+        has_own_time: false,
+    };
     pub const DEBIAN_13: System = System { release: 13, ..Self::DEBIAN_12 };
 
     /// Installs the system and formats its disk, unless that was done before. Returns the path of the disk. The files

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Makes DIR/images.tar, in the format of `docker save`, from Debian packages: `image.sh DIR readme|tutorial`. The images have
+# Makes DIR/images.tar, an OCI image layout, from Debian packages: `image.sh DIR readme|tutorial`. The images have
 # the names that these pages use. They contain only the files that their servers need, because emulated machines unpack slowly.
 set -eu
 cd "$1"
 architecture=$(dpkg --print-architecture)
-mkdir archive
+mkdir -p archive/blobs/sha256
 
 # extract SUITE PACKAGES: unpacks the packages and their dependencies to root/.
 extract() {
@@ -36,20 +36,33 @@ copy_linked() {
     done
 }
 
+# blob TYPE: stores its input in the archive, and prints the fields of its descriptor.
+blob() {
+    cat > blob
+    digest=$(sha256sum blob | cut -c-64)
+    printf '"mediaType": "application/vnd.oci.image.%s", "digest": "sha256:%s", "size": %s' "$1" "$digest" "$(wc -c < blob)"
+    mv blob "archive/blobs/sha256/$digest"
+}
+
 # finish SETTINGS NAME...: adds root/image to the archive, as a different image for each name.
 finish() {
     settings=$1
     shift
     tar -cf layer --numeric-owner -C $image .
-    layer=$(sha256sum layer | cut -c-64)
-    mv layer "archive/$layer.tar"
+    layer=$(blob layer.v1.tar < layer)
     for name; do
-        config=$(echo "$name" | tr /: --).json
-        cat > "archive/$config" <<END
+        config=$(blob config.v1+json <<END
 {"architecture": "$architecture", "os": "linux", "config": {$settings, "Labels": {"name": "$name"}},
- "rootfs": {"type": "layers", "diff_ids": ["sha256:$layer"]}}
+ "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum layer | cut -c-64)"]}}
 END
-        echo "{\"Config\": \"$config\", \"RepoTags\": [\"$name\"], \"Layers\": [\"$layer.tar\"]}" >> entries
+        )
+        manifest=$(blob manifest.v1+json <<END
+{"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": {$config}, "layers": [{$layer}]}
+END
+        )
+        # With its digest, as `swarmctl save` writes an image that came from a registry.
+        pinned=${name%:*}@$(echo "$manifest" | grep -o 'sha256:[0-9a-f]*')
+        echo "{$manifest, \"annotations\": {\"io.containerd.image.name\": \"$name\", \"swarmd.image.digests\": \"$pinned\"}}" >> entries
     done
 }
 
@@ -131,6 +144,7 @@ else
     postgres
     postgrest
 fi
-echo "[$(paste -sd , entries)]" > archive/manifest.json
+echo "{\"schemaVersion\": 2, \"manifests\": [$(paste -sd , entries)]}" > archive/index.json
+echo '{"imageLayoutVersion": "1.0.0"}' > archive/oci-layout
 (cd archive && tar -cf ../images.tar -- *)
-rm -rf --one-file-system root archive entries
+rm -rf --one-file-system root archive entries layer

@@ -21,7 +21,7 @@ pub fn run(bed: &Testbed) -> Result<()> {
     let install = reader::position(&steps, "apt install")?;
     let init = reader::position(&steps, "swarmctl init")?;
     let request = reader::position(&steps, "curl")?;
-    let [machine] = bed.boot([System::DEBIAN_12])?;
+    let [machine] = bed.boot([System { has_own_time: true, ..System::DEBIAN_12 }])?;
     bed.step("set the README's address, and copy the package");
     machine.ok("sed -i s/192.0.2/10.0.0/ /etc/systemd/network/10-m1.network; networkctl reload")?;
     machine.until_ok("ip route get 10.1.0.1 | grep 'via 10.0.0.254 .* src 10.0.0.1 '")?;

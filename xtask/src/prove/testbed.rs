@@ -111,7 +111,7 @@ impl Testbed {
 
     pub fn self_test(&self, machine: &Machine) -> Result<()> {
         self.step(&format!("run the self-test on {}", machine.name));
-        machine.ok("swarmd --self-test").map(drop)
+        machine.ok("SWARM_TEST_SLOWNESS=4 swarmd --self-test").map(drop)
     }
 
     /// Loads the images of a page, in place of a registry.
