@@ -248,7 +248,7 @@ impl Engine {
         let mut changed = BTreeMap::new();
         for (place, mut work) in works {
             let Some(netns) = self.rooms.get_mut(&place) else { continue };
-            sync::tables(netns, &mut work.outcome);
+            sync::tables(netns, &work.created, &mut work.outcome);
             sync::raise(netns, &work.have, &work.created, &mut work.outcome);
             settings(netns, &self.home, true, &mut work);
             if !work.has_paths {

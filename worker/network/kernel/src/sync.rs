@@ -226,9 +226,14 @@ fn key(table: &Table) -> (u8, String) {
     (lower::family(table.family), table.name.clone())
 }
 
-/// Applies all nftables tables of a namespace in one transaction.
-pub(crate) fn tables(netns: &mut Netns, outcome: &mut Outcome) {
+/// Applies all nftables tables of a namespace in one transaction. `created`: devices that are new.
+pub(crate) fn tables(netns: &mut Netns, created: &BTreeSet<String>, outcome: &mut Outcome) {
     let want = netns.want.clone();
+    // Linux 6.1 deletes a chain together with its device, without a notification or a new generation.
+    let chains = want.tables.iter().filter(|_| !created.is_empty()).flat_map(|table| table.chains.values());
+    if chains.filter_map(|chain| chain.hook.as_ref()?.device.as_ref()).any(|name| created.contains(name)) {
+        netns.doubt_tables();
+    }
     if let (Some(known), Some(generation)) = (netns.known_tables.clone(), netns.generation)
         && let Some(done) = step(netns, &known, &want, generation)
     {
