@@ -149,7 +149,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("proto", 24),
     ("stack", 11),
     ("sys", 20),
-    ("tests", 773),
+    ("tests", 772),
     ("types", 15),
     ("worker/agent", 67),
     ("worker/archive", 1),
