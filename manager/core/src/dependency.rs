@@ -48,7 +48,10 @@ fn is_met(view: &View, dependency: &Dependency) -> bool {
             completed() >= completions
         }
         (DependencyCondition::Completed, Mode::GlobalJob) => {
-            completed() > 0 && of_this_run().all(|task| is_complete(task))
+            // Earlier attempts on a node do not count once one has completed there.
+            let done: BTreeSet<_> =
+                of_this_run().filter(|task| is_complete(task)).map(|task| task.node).collect();
+            !done.is_empty() && of_this_run().all(|task| done.contains(&task.node))
         }
         (DependencyCondition::Completed, Mode::Replicated { .. } | Mode::Global) => {
             current().any(|task| is_complete(task))

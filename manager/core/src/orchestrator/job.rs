@@ -1,7 +1,7 @@
 //! Job: creates the tasks of a job. A job has runs: each update of its template begins the next one.
 //!
 //! Reads:   the job, its tasks, nodes.
-//! Writes:  new tasks in slots that this run has not begun; desired SHUTDOWN of tasks of older runs.
+//! Writes:  new tasks in slots that this run has not begun, or that their node interrupted; desired SHUTDOWN of tasks of older runs.
 //! Never:   handles the end of a task: the restart policy decides whether a failed one is tried again.
 //! Start:   [`replicate`], [`fill_node`].
 
@@ -18,6 +18,7 @@ use super::slot::numbered;
 use crate::context::Context;
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::rules::{Decision, decide};
 use crate::store::SlotKey;
 
 /// True if the task belongs to the current run, which is that of the service's current template.
@@ -77,8 +78,13 @@ pub(super) fn fill_node(plan: &mut Plan, ctx: &mut Context<'_>, service: &Servic
         tasks.iter().for_each(|task| set_desired(plan, task, TaskState::Remove, Reason::NodeGone));
         return;
     };
-    let has_begun = tasks.iter().any(|task| is_of_this_run(service, task));
-    if !has_begun && belongs_on(service, &node) {
+    let of_this_run: Vec<&Task> =
+        tasks.iter().map(Arc::as_ref).filter(|task| is_of_this_run(service, task)).collect();
+    // A task that a drain or a shutdown has stopped has no other node, so it is repeated when its own takes tasks again.
+    let is_due = of_this_run
+        .iter()
+        .all(|task| !task.is_wanted() && !task.is_live() && decide(task) != Decision::Never);
+    if is_due && belongs_on(service, &node) {
         let start = if tasks.iter().any(|task| task.is_live()) { Start::After(ctx.now) } else { Start::Now };
         create(plan, ctx, service, key, start, Reason::NodeFits);
     }

@@ -106,9 +106,21 @@ fn state(current: &[&Task], has_old: bool, since: Since) -> Option<State> {
     }
     if !newest.is_wanted() && !has_old {
         // In a numbered slot the condition `none` also forbids a second start after a stop, as by a drain.
-        let is_last = newest.slot != 0 && newest.spec.restart.condition == RestartCondition::None;
-        let what = " was stopped and will not be started again";
-        return is_last.then(|| State::Failed(failure(Cause::NotRestarted, newest, 1, what)));
+        if (newest.slot != 0 || newest.spec.job) && newest.spec.restart.condition == RestartCondition::None {
+            let what = " was stopped and will not be started again";
+            return Some(State::Failed(failure(Cause::NotRestarted, newest, 1, what)));
+        }
+        // A global service is complete without this node, a global job is not.
+        return (newest.slot == 0 && newest.spec.job).then(|| State::Waits {
+            failure: failure(
+                Cause::NoNode,
+                newest,
+                0,
+                " was stopped before it completed, and waits for its node",
+            ),
+            since: newest.status.applied_at,
+            is_beside: false,
+        });
     }
     let ended: Vec<&Task> =
         current.iter().copied().filter(|task| has_ended(task) && task.meta.version > since.version).collect();

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use swarm_types::policy::{RestartCondition, RestartPolicy};
+use swarm_types::rollout::Rollout;
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task_state::TaskState;
 use swarm_types::testing::service;
 
+use crate::rollout::{self, Since};
 use crate::testbed::Testbed;
 
 fn job(completions: u64, concurrent: u64) -> ServiceSpec {
@@ -81,6 +83,32 @@ fn an_update_begins_the_next_run() {
     world.service(again);
     world.settle_now();
     assert_eq!(counts(&world), (2, 2), "what ended before stays in the history");
+}
+
+#[test]
+fn a_global_job_that_a_shutdown_interrupts_is_repeated_on_that_node_unless_restarts_are_off() {
+    for (condition, repeated) in [(RestartCondition::OnFailure, 1), (RestartCondition::None, 0)] {
+        let mut world = Testbed::new(&["a", "b"]);
+        let mut spec = service("job").with(|spec, _| spec.mode = Mode::GlobalJob).build();
+        std::sync::Arc::make_mut(&mut spec.task).restart.condition = condition;
+        let id = world.service(spec);
+        let has_succeeded = |world: &Testbed| {
+            let view = world.view();
+            let job = view.service(&id).unwrap();
+            let later = world.now.plus(Duration::from_secs(60));
+            rollout::read(&view, job, Since::change_of(job), later).0 == Rollout::Succeeded
+        };
+        world.settle_now();
+        world.edit_node("b", |node| node.description.is_shutting_down = true);
+        world.settle_now();
+        end(&mut world, TaskState::Complete);
+        assert_eq!((counts(&world), has_succeeded(&world)), ((0, 1), false));
+        world.edit_node("b", |node| node.description.is_shutting_down = false);
+        world.settle_now();
+        assert_eq!(counts(&world), (repeated, 1));
+        end(&mut world, TaskState::Complete);
+        assert_eq!((counts(&world), has_succeeded(&world)), ((0, 1 + repeated), repeated == 1));
+    }
 }
 
 #[test]
