@@ -3,24 +3,34 @@
 //! The managers decide what happens to each task, as for a drain. This only waits for them, and never without a limit:
 //! whatever still runs afterwards is stopped by [`crate::shutdown`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::defaults::{SHUTDOWN_HANDOVER, STOP_GRACE_PERIOD, WITHDRAW_PATIENCE};
+use swarm_types::id::ServiceId;
 use swarm_types::task::Task;
+use swarm_types::task_state::TaskState;
 use swarm_worker_agent::Status;
 use tokio::time::{sleep, timeout};
 
+use super::lease::is_needed_for_quorum;
 use super::{Machine, Member};
+use crate::manager_role::ManagerRole;
 
 /// Time for the managers to confirm the announcement, or to record a status. It outlasts the election of a leader.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest time that a manager without which there is no quorum waits for the replacements of its tasks.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+const LEADER_DELAY: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Member {
     /// Announces the shutdown, and waits until the managers have taken the tasks out of the load balancers and stopped
     /// them. The agent and the manager must still run.
     pub(crate) async fn hand_over_tasks(&self, machine: &Machine) {
+        let services: BTreeSet<ServiceId> =
+            self.tasks_to_hand_over(machine).iter().map(|task| task.service).collect();
         self.agent.announce_shutdown();
         let mut status = self.agent.status();
         let is_confirmed =
@@ -45,6 +55,9 @@ impl Member {
         let longest = tasks().iter().map(grace).max().unwrap_or_default();
         wait_until(longest + MANAGER_TIMEOUT, || tasks().iter().all(|task| task.is_wanted())).await;
         wait_until(MANAGER_TIMEOUT, || status.borrow().owed == 0 || status.borrow().session.is_none()).await;
+        if let Some(role) = self.manager.as_ref().filter(|role| is_needed_for_quorum(role)) {
+            wait_for_replacements(role, &services, machine).await;
+        }
     }
 
     /// Returns the tasks that have not ended, except those with a lease, which the managers leave in place.
@@ -55,6 +68,23 @@ impl Member {
         tasks.retain(|task| task.is_live() && !leased.contains(&task.id));
         tasks
     }
+}
+
+/// Keeps the quorum until the new tasks of these services run: only a leader can add them to the load balancers.
+async fn wait_for_replacements(role: &ManagerRole, services: &BTreeSet<ServiceId>, machine: &Machine) {
+    let is_starting = |task: &Arc<Task>| {
+        let is_due = task.is_wanted() && task.start_after <= machine.clock.now();
+        is_due && (TaskState::Assigned..TaskState::Running).contains(&task.status.state)
+    };
+    // The leader needs a moment to act on a status: before this wait, to place a replacement, and after it, to send the
+    // new backends to the nodes.
+    sleep(LEADER_DELAY).await;
+    wait_until(REPLACEMENT_TIMEOUT, || {
+        let view = role.manager.state().view();
+        !services.iter().any(|service| view.tasks_of_service(service).any(is_starting))
+    })
+    .await;
+    sleep(LEADER_DELAY).await;
 }
 
 /// Waits until the condition holds or the time is over.

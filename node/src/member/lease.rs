@@ -92,7 +92,7 @@ fn has_standby(role: &ManagerRole) -> bool {
 
 /// True if the other managers have no majority. A follower has contact with the leader only, so the states of their nodes
 /// count too.
-fn is_needed_for_quorum(role: &ManagerRole) -> bool {
+pub(super) fn is_needed_for_quorum(role: &ManagerRole) -> bool {
     let (status, view) = (role.manager.raft().status(), role.manager.state().view());
     let is_ready = |id: &NodeId| view.node(id).is_some_and(|node| node.status.state == NodeState::Ready);
     let lost = status.members.iter().filter(|m| !m.reachable && !is_ready(&m.member.node_id)).count();

@@ -38,10 +38,7 @@ fn a_shutdown_loses_no_request_and_uses_no_restart_attempt() {
 
     let load = Steady::at_ports(&h, "client", &[entry]);
     for _ in 0..2 {
-        kill(Pid::from_raw(h.cluster.daemon_pid("w1").unwrap()), Signal::SIGTERM).unwrap();
-        until("the daemon has ended", || h.cluster.daemon_pid("w1").is_none());
-        assert_eq!(h.live_containers("w1"), [""; 0]);
-        h.cluster.kill("w1").unwrap();
+        shut_down(&h, "w1");
         h.until_node("m1", "w1", "Status", "Down");
         assert_eq!(h.inspect("m1", "node inspect w1")["Status"]["Message"], "node was shut down");
         h.cluster.start("w1").unwrap();
@@ -51,5 +48,26 @@ fn a_shutdown_loses_no_request_and_uses_no_restart_attempt() {
     load.all_answered("through m1");
     let why = h.ok("m1", "why once");
     assert!(why.contains("w1 was shut down"), "{why}");
+    the_only_manager_waits_for_replacements(&h);
     h.end();
+}
+
+fn shut_down(h: &Hosts, host: &str) {
+    kill(Pid::from_raw(h.cluster.daemon_pid(host).unwrap()), Signal::SIGTERM).unwrap();
+    until("the daemon has ended", || h.cluster.daemon_pid(host).is_none());
+    assert_eq!(h.live_containers(host), [""; 0]);
+    h.cluster.kill(host).unwrap();
+}
+
+/// The replacement listens only after the old task has stopped, and after the daemon could have exited.
+fn the_only_manager_waits_for_replacements(h: &Hosts) {
+    h.ok("m1", "node update --availability pause w1");
+    let late = WEB.replace("mkdir", "sleep 2 && mkdir");
+    h.ok("m1", &format!("service create --stop-signal SIGKILL -d --name one -p 8081:80 demo:1 {late}"));
+    assert_eq!(h.until_running("m1", "one", 1)[0].node, "m1");
+    h.ok("m1", "node update --availability active w1");
+    shut_down(h, "m1");
+    let port = format!("{}:8081", addr(h, "w1"));
+    until("the replacement answers without a manager", || page_from(h, "client", &port).is_some());
+    h.cluster.start("m1").unwrap();
 }
