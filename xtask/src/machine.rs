@@ -18,8 +18,10 @@ use anyhow::{Context, Result, ensure};
 
 use qemu::Qemu;
 
-/// Time limit of a boot, a command or a condition. It only ends what hangs: emulation on a busy host is very slow.
+/// Time limit of a boot or a condition. It only ends what hangs: emulation on a busy host is very slow.
 pub const PATIENCE: Duration = Duration::from_secs(900);
+/// Time limit of a command. The self-test of a debug build needs four minutes of CPU time.
+const COMMAND_LIMIT: Duration = Duration::from_secs(1800);
 
 /// What `booted.service` of `system.sh` prints on the console.
 const BOOTED: &str = "machine: booted";
@@ -119,7 +121,7 @@ impl Machine {
 
     fn ssh(&self, options: &[&str]) -> Command {
         let mut ssh = Command::new("timeout");
-        ssh.args(["--foreground", &PATIENCE.as_secs().to_string()]);
+        ssh.args(["--foreground", &COMMAND_LIMIT.as_secs().to_string()]);
         // The paths are relative, because that of a socket is limited to 107 bytes.
         ssh.current_dir(&self.qemu.directory).args(["ssh", "-F", "none", "-i", "key", "-S", "ssh"]);
         for option in [

@@ -22,7 +22,7 @@ const HELP: &str = "\
 cargo xtask WORD
 
   demo [--keep]          a cluster of five hosts runs, scales and heals a service; --keep leaves it up
-  test [RING...]         runs the tests: units, kernel, sim, machines, cluster, hosts (default: all), installs what they need
+  test [RING...]         runs the tests: units, kernel, machines, sim, cluster, hosts (default: all), installs what they need
   test --lints           runs all tests, and `check` beside the last ones
   prove [NAME...]        runs the long forms of tests; `cargo xtask prove --help` lists them
   check                  format, lints, documentation, licences of dependencies; writes nothing

@@ -31,8 +31,8 @@ struct Ring {
 const RINGS: &[Ring] = &[
     Ring { name: "units", limit_s: 1200 },
     Ring { name: "kernel", limit_s: 0 },
-    Ring { name: "sim", limit_s: 900 },
     Ring { name: "machines", limit_s: 0 },
+    Ring { name: "sim", limit_s: 900 },
     Ring { name: "cluster", limit_s: 900 },
     Ring { name: "hosts", limit_s: 2400 },
 ];
@@ -84,9 +84,8 @@ pub fn run(names: &[&str], with_lints: bool) -> Result<()> {
     summary(&outcomes)
 }
 
-/// Runs `kernel` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits. `machines` uses one
-/// CPU beside `cluster`. Beside `hosts`, some of whose tests measure times, run only the lints, with a priority that takes no
-/// time from them.
+/// Runs `kernel` and `machines` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits. Beside
+/// `hosts`, some of whose tests measure times, run only the lints, with a priority that takes no time from them.
 fn run_rings(rings: Vec<&'static Ring>, with_lints: bool) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     let mut beside: Vec<JoinHandle<Outcome>> = Vec::new();
@@ -103,7 +102,7 @@ fn run_rings(rings: Vec<&'static Ring>, with_lints: bool) -> Vec<Outcome> {
             println!("== kernel: runs beside the next ones, and prints its output at its end");
             beside.push(std::thread::spawn(|| timed("kernel", run_kernel)));
         } else if ring.name == "machines" {
-            println!("== machines: runs beside the next one");
+            println!("== machines: runs beside the next ones");
             beside.push(std::thread::spawn(|| timed("machines", run_machines)));
         } else {
             if ring.name == "hosts" {

@@ -24,8 +24,9 @@ const SSH_PORT: u16 = 22200;
 const MACHINE_PORT: u16 = 22210;
 const HUB_PORT: u16 = 22220;
 
-/// The first ones save CPU time. The others keep a boot from failing while the host is too busy to run the emulator.
-const KERNEL_OPTIONS: &str = "quiet mitigations=off cryptomgr.notests no_timer_check nosoftlockup \
+/// The first ones save CPU time: with `norandmaps`, qemu can reuse its translation of a program. The others keep a boot from
+/// failing while the host is too busy to run the emulator.
+const KERNEL_OPTIONS: &str = "quiet mitigations=off norandmaps cryptomgr.notests no_timer_check nosoftlockup \
     systemd.default_timeout_start_sec=900 systemd.service_watchdogs=0";
 
 pub struct Network {

@@ -26,7 +26,8 @@ fn run_with(bed: &Testbed, system: System, before_clean_up: impl Fn(&[Machine]) 
     let file_systems = [FileSystem::Ext4, FileSystem::Xfs, FileSystem::Btrfs];
     let machines = bed.boot(file_systems.map(|file_system| System { file_system, ..system }))?;
     on_each(machines.each_ref(), |machine| bed.install(machine))?;
-    on_each(machines.each_ref(), |machine| bed.self_test(machine))?;
+    // The ring `machines` runs it on ext4.
+    on_each([&machines[1], &machines[2]], |machine| bed.self_test(machine))?;
     on_each(machines.each_ref(), |machine| bed.load_images(machine, "tutorial"))?;
     let mut reader = Reader::new(bed);
     for (index, step) in steps.iter().enumerate() {
