@@ -16,16 +16,16 @@ const QUERIES: [&str; 6] = [
 
 /// A command of the page.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Step {
-    pub host: String,
+pub(crate) struct Step {
+    pub(crate) host: String,
     /// With its here-document, if it has one.
-    pub command: String,
+    pub(crate) command: String,
     /// Lines of the output that the page shows.
-    pub shown: Vec<String>,
+    pub(crate) shown: Vec<String>,
 }
 
 /// Returns the commands of all `console` blocks that have a prompt such as `m1# `.
-pub fn steps(page: &str) -> Vec<Step> {
+pub(crate) fn steps(page: &str) -> Vec<Step> {
     page.split("```console\n").skip(1).flat_map(steps_of_block).collect()
 }
 
@@ -51,12 +51,12 @@ fn steps_of_block(block: &str) -> Vec<Step> {
 
 impl Step {
     /// True if the command changes nothing. It is repeated until it prints what the page shows, as a reader would do.
-    pub fn is_query(&self) -> bool {
+    pub(crate) fn is_query(&self) -> bool {
         QUERIES.iter().any(|query| self.command.starts_with(query))
     }
 
     /// Returns the command. If the page abbreviates it, returns the matching line of the earlier output `printed`, if any.
-    pub fn complete<'a>(&'a self, printed: &'a str) -> Option<&'a str> {
+    pub(crate) fn complete<'a>(&'a self, printed: &'a str) -> Option<&'a str> {
         if !self.command.contains(ANY) {
             return Some(&self.command);
         }
@@ -64,7 +64,7 @@ impl Step {
     }
 
     /// True if the command has succeeded, and one of its streams has the lines of the page in their order.
-    pub fn is_as_shown(&self, code: i32, out: &str, err: &str) -> bool {
+    pub(crate) fn is_as_shown(&self, code: i32, out: &str, err: &str) -> bool {
         let has_all = |text: &str| {
             let mut lines = text.lines();
             // A line that is left out may be one of the other stream.
