@@ -50,13 +50,13 @@ impl Architecture {
         if self == Self::HOST { name.to_owned() } else { format!("{}-linux-gnu-{name}", self.name()) }
     }
 
-    /// Returns a command that runs a static program of this architecture.
+    /// Returns a command that runs a program of this architecture. Libraries are those of the cross compiler.
     pub fn command(self, program: &Path) -> Command {
         if self == Self::HOST {
             return Command::new(program);
         }
         let mut emulator = Command::new(format!("qemu-{}-static", self.name()));
-        emulator.arg(program);
+        emulator.arg("-L").arg(format!("/usr/{}-linux-gnu", self.name())).arg(program);
         emulator
     }
 

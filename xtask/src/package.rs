@@ -173,7 +173,7 @@ const ANSWER: Duration = Duration::from_secs(20);
 fn is_there(need: &Need) -> bool {
     let Some(found) = find(need.program) else { return false };
     // `ldd` fails for a program that needs no libraries.
-    !need.package.ends_with("-static") || program::output(Command::new("ldd").arg(found), ANSWER).is_err()
+    need.package != "busybox-static" || program::output(Command::new("ldd").arg(found), ANSWER).is_err()
 }
 
 pub fn find(program: &str) -> Option<PathBuf> {

@@ -23,7 +23,7 @@ const HELP: &str = "\
 cargo xtask prove [NAME...] [FLAG...]
                        runs the long forms with these names, or all; `machines` stands for every `machines/…`
   --programs DIR       uses the programs in DIR instead of building them with the profile `release`
-  --arm64-programs DIR the same for arm64; the programs must be static
+  --arm64-programs DIR the same for arm64
   --keep               leaves the machines of a failed run on";
 
 struct Proof {
