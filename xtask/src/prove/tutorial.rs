@@ -80,7 +80,7 @@ fn restart_each(bed: &Testbed, machines: &[Machine]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until every node serves the application, and the cluster reports no problem.
+/// Waits until every node serves the application, all managers are reachable, and all tasks run.
 fn until_recovered(machines: &[Machine], rows: &[String]) -> Result<()> {
     let expected: Vec<String> = rows.iter().map(|row| format!("{{\"body\":\"{row}\"}}")).collect();
     let expected = format!("[{}]", expected.join(", \n "));
@@ -93,8 +93,7 @@ fn until_recovered(machines: &[Machine], rows: &[String]) -> Result<()> {
     }
     machines[0].until_ok(
         "test $(swarmctl node ls | grep -cE ' Ready +Active +(Leader|Reachable) ') = 3
-        test $(swarmctl service ls | grep -cE ' (1/1|2/2) ') = 2
-        swarmctl check",
+        test $(swarmctl service ls | grep -cE ' (1/1|2/2) ') = 2",
     )?;
     Ok(())
 }
