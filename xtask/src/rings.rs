@@ -84,11 +84,12 @@ pub fn run(names: &[&str], with_lints: bool) -> Result<()> {
     summary(&outcomes)
 }
 
-/// Runs `kernel` and `machines` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits. Beside
-/// `hosts`, some of whose tests measure times, run only the lints, with a priority that takes no time from them.
+/// Runs `kernel` and then `machines` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits. One
+/// after the other, because beside a second emulator the nodes of `kernel` miss their heartbeats. Beside `hosts`, some of whose
+/// tests measure times, run only the lints, with a priority that takes no time from them.
 fn run_rings(rings: Vec<&'static Ring>, with_lints: bool) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
-    let mut beside: Vec<JoinHandle<Outcome>> = Vec::new();
+    let mut beside: Option<JoinHandle<Vec<Outcome>>> = None;
     let (started, start) = channel();
     let lints = with_lints.then(|| {
         std::thread::spawn(move || {
@@ -98,27 +99,30 @@ fn run_rings(rings: Vec<&'static Ring>, with_lints: bool) -> Vec<Outcome> {
         })
     });
     for ring in rings {
-        if ring.name == "kernel" {
-            println!("== kernel: runs beside the next ones, and prints its output at its end");
-            beside.push(std::thread::spawn(|| timed("kernel", run_kernel)));
-        } else if ring.name == "machines" {
-            println!("== machines: runs beside the next ones");
-            beside.push(std::thread::spawn(|| timed("machines", run_machines)));
+        if ["kernel", "machines"].contains(&ring.name) {
+            println!("== {}: runs beside the next ones", ring.name);
+            let run = if ring.name == "kernel" { run_kernel } else { run_machines };
+            let before = beside.take();
+            beside = Some(std::thread::spawn(move || {
+                let mut outcomes = before.map(joined).unwrap_or_default();
+                outcomes.push(timed(ring.name, run));
+                outcomes
+            }));
         } else {
             if ring.name == "hosts" {
-                outcomes.extend(beside.drain(..).map(joined));
+                outcomes.extend(beside.take().into_iter().flat_map(joined));
             }
             println!("== {}", ring.name);
             outcomes.push(timed(ring.name, |count| run_ring(ring, count, &started)));
         }
     }
     drop(started);
-    outcomes.extend(beside.into_iter().map(joined));
+    outcomes.extend(beside.into_iter().flat_map(joined));
     outcomes.extend(lints.map(joined));
     outcomes
 }
 
-fn joined(ring: JoinHandle<Outcome>) -> Outcome {
+fn joined<T>(ring: JoinHandle<T>) -> T {
     ring.join().expect("a ring returns its errors")
 }
 
