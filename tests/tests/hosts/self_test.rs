@@ -80,15 +80,14 @@ fn the_self_test_passes_beside_a_running_daemon_and_leaves_nothing() {
     h.ok("m1", "service create -d --name web -p 8000:80 demo:1");
     let task = h.until_running("m1", "web", 1).remove(0);
     let state_dir = h.cluster.state_dir("m1");
-    let host = || {
-        let lines = h.sh(
-            "m1",
-            "ip -o link | cut -d: -f2; ip -4 route show table all; cut -d' ' -f5 /proc/self/mountinfo",
-        );
+    let lines_of = |command: &str| {
+        let lines = h.sh("m1", command);
         assert_eq!(lines.code, 0, "{lines}");
         lines.out.lines().map(str::to_owned).collect::<BTreeSet<_>>()
     };
-    let before = host();
+    let network = || lines_of("ip -o link | cut -d: -f2; ip -4 route show table all");
+    let mounts = || lines_of("cut -d' ' -f5 /proc/self/mountinfo");
+    let (network_before, mounts_before) = (network(), mounts());
 
     let mut run = Run::start(h.cluster.command("m1", &[swarmd().into()]).unwrap(), &state_dir);
     let lines: Vec<Value> = run.lines.by_ref().collect();
@@ -103,7 +102,12 @@ fn the_self_test_passes_beside_a_running_daemon_and_leaves_nothing() {
     assert_eq!(run.child.wait().unwrap().code(), Some(0));
 
     run.assert_nothing_is_left();
-    assert_eq!(host(), before);
+    assert_eq!(network(), network_before);
+    let mounts_after = mounts();
+    assert_eq!(&mounts_after - &mounts_before, BTreeSet::new());
+    // The host has inherited the mounts of other tests, which vanish when those end.
+    let missing = &mounts_before - &mounts_after;
+    assert!(!missing.iter().any(|mount| mount.contains(h.cluster.name())), "{missing:?}");
     assert_eq!(h.running("m1", "web")[0].id, task.id);
     h.ok("m1", &format!("exec {} true", task.id));
     h.ok("m1", "network check");
