@@ -476,7 +476,8 @@ async fn macvlan_and_dummy_devices() {
 async fn in_the_hosts_namespace_only_what_is_ours_is_touched() {
     let world = World::new();
     world.at(Place::Host, "ip link add eth9 type veth peer name far9; ip link set far9 up; ip link set eth9 up; ip addr add 192.0.2.1/24 dev eth9; ip route add 198.51.100.0/24 via 192.0.2.2; ip rule add from 192.0.2.9 lookup 9; nft add table ip docker; ip link add sw-old type veth peer name sw-older");
-    let before = world.at(Place::Host, "ip -4 -o addr show dev eth9; ip route; ip rule; nft list tables");
+    let before = world
+        .at(Place::Host, "ip -o addr show dev eth9 | grep -v fe80::; ip route; ip rule; nft list tables");
     let kernel = world.kernel();
     let mut host = Namespace::default();
     host.links.insert("sw-ing".into(), veth(sandbox(), "up0", 1));
@@ -502,7 +503,8 @@ async fn in_the_hosts_namespace_only_what_is_ours_is_touched() {
     }
     kernel.apply(Plan::default()).await.unwrap();
     assert_eq!(
-        world.at(Place::Host, "ip -4 -o addr show dev eth9; ip route; ip rule; nft list tables"),
+        world
+            .at(Place::Host, "ip -o addr show dev eth9 | grep -v fe80::; ip route; ip rule; nft list tables"),
         before
     );
 }
