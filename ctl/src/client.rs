@@ -204,6 +204,9 @@ impl From<Status> for Failure {
                 "{text}. Nothing is known to have changed; try again, and see `swarmctl info` if the error persists."
             )),
             Code::DeadlineExceeded => Failure::Refused(format!("no answer in time: {text}")),
+            _ if Refusal::of(&status) == Some(Refusal::UnknownCall) => Failure::Refused(format!(
+                "a manager runs an earlier release without this command: upgrade all managers first ({text})"
+            )),
             Code::PermissionDenied | Code::Unauthenticated => Failure::Refused(format!("not allowed: {text}")),
             Code::Internal | Code::Unknown | Code::DataLoss => {
                 Failure::Refused(format!("the daemon failed: {text} (see its log for details)"))

@@ -12,6 +12,7 @@ mod error;
 mod flags;
 mod help;
 mod host;
+mod level;
 mod output;
 mod own_certificate;
 mod parse;

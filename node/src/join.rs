@@ -133,6 +133,7 @@ pub(crate) async fn join(
         csr: key.request()?.into(),
         availability: wish.availability.into(),
         hostname: wish.hostname.clone(),
+        level: swarm_proto::level::CURRENT,
     };
     let answer = CaClient::new(channel).join_cluster(request).await.map_err(JoinError::Refused)?.into_inner();
     let root = pin.root().ok_or(JoinError::NoRoot)?;

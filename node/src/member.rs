@@ -4,6 +4,7 @@ mod authority;
 mod data_key;
 mod handover;
 mod lease;
+mod level;
 mod successor;
 
 use std::sync::Arc;

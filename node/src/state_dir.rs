@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarm_proto::level::{CURRENT, LAST_UNREPORTED, release};
 use swarm_sys::file::{self, Durability};
 use swarm_types::id::{ClusterId, NodeId};
 
@@ -42,6 +43,10 @@ pub(crate) struct NodeRecord {
     /// Time of the restore, in milliseconds since 1970, if a restored cluster has called this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restored_at_ms: Option<u64>,
+    /// Feature level that the log of this manager needs, if it is above that of 0.2.0. Releases refuse a record with an
+    /// unknown key, and their error names it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    requires_newer_swarmd: Option<u32>,
     /// True while the node is leaving: a restarted daemon finishes that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) leaving: bool,
@@ -58,8 +63,20 @@ impl NodeRecord {
             data_path_addr: None,
             was_manager: false,
             restored_at_ms: None,
+            requires_newer_swarmd: None,
             leaving: false,
         }
+    }
+    /// Keeps daemons below a feature level from starting with this record. 0: all may.
+    pub(crate) fn require_level(&mut self, level: u32) {
+        self.requires_newer_swarmd = (level > LAST_UNREPORTED).then_some(level);
+        // The only key that 0.2.0 has and earlier releases refuse. A restore at time 0 has no effect.
+        let restored = self.restored_at_ms.filter(|at| *at > 0);
+        self.restored_at_ms = restored.or((level >= LAST_UNREPORTED).then_some(0));
+    }
+    /// Returns the feature level that [`Self::require_level`] has stored, if it excludes a release.
+    pub(crate) fn required_level(&self) -> u32 {
+        self.requires_newer_swarmd.unwrap_or(if self.restored_at_ms == Some(0) { LAST_UNREPORTED } else { 0 })
     }
     pub(crate) fn node(&self) -> NodeId {
         NodeId::new(&self.node_id)
@@ -76,6 +93,12 @@ pub(crate) enum StateDirError {
     Folder(PathBuf, #[source] io::Error),
     #[error("another swarmd uses the folder {0}")]
     Taken(PathBuf),
+    #[error(
+        "open {0}: a newer swarmd has written it: it needs feature level {1}, and this is {own}. Install the newer \
+         version again",
+        own = release(CURRENT)
+    )]
+    TooNew(PathBuf, u64),
     #[error("read {0}")]
     Read(PathBuf, #[source] io::Error),
     #[error("read {0}: it is damaged; restore it, or leave the swarm with --force and join again")]
@@ -87,6 +110,14 @@ pub(crate) enum StateDirError {
 impl StateDir {
     /// Opens the folder and locks it for this process; the returned file holds the lock.
     pub(crate) fn open(dir: &Path) -> Result<(StateDir, File), StateDirError> {
+        // Read loosely, because a newer record may have other keys. `load` reports one that is damaged.
+        let record = fs::read(dir.join("node.json")).unwrap_or_default();
+        let record: serde_json::Value = serde_json::from_slice(&record).unwrap_or_default();
+        if let Some(level) =
+            record["requires_newer_swarmd"].as_u64().filter(|level| *level > u64::from(CURRENT))
+        {
+            return Err(StateDirError::TooNew(dir.to_owned(), level));
+        }
         let make = |d: &Path| fs::DirBuilder::new().recursive(true).mode(0o700).create(d);
         make(dir).map_err(|e| StateDirError::Folder(dir.to_owned(), e))?;
         let path = dir.join("lock");
@@ -182,5 +213,20 @@ mod tests {
         fs::write(state.join("node.json"), "{").unwrap();
         assert!(state.load().unwrap_err().to_string().contains("damaged"));
         assert!(matches!(StateDir::open(dir.path()), Err(StateDirError::Taken(_))));
+    }
+
+    #[test]
+    fn a_directory_of_a_newer_level_is_refused_and_left_as_it_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut record = record();
+        for (level, opens) in [(CURRENT + 1, false), (CURRENT, true)] {
+            record.require_level(level);
+            fs::write(dir.path().join("node.json"), serde_json::to_vec(&record).unwrap()).unwrap();
+            let opened = StateDir::open(dir.path());
+            assert_eq!(matches!(opened, Err(StateDirError::TooNew(..))), !opens);
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count() > 1, opens);
+        }
+        record.require_level(0);
+        assert_eq!(record, self::record());
     }
 }

@@ -15,6 +15,7 @@ pub mod client;
 pub mod convert;
 pub mod docker_route;
 mod image_name;
+pub mod level;
 pub mod refusal;
 mod released_text;
 pub mod rights;

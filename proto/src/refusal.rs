@@ -21,11 +21,19 @@ pub enum Refusal {
     InUse,
     /// The node does not have the image. Other nodes may have it.
     NoSuchImage,
+    /// A manager does not have the call.
+    UnknownCall,
 }
 
 impl Refusal {
-    const ALL: [Refusal; 5] =
-        [Refusal::NoLeader, Refusal::NotAManager, Refusal::Locked, Refusal::InUse, Refusal::NoSuchImage];
+    const ALL: [Refusal; 6] = [
+        Refusal::NoLeader,
+        Refusal::NotAManager,
+        Refusal::Locked,
+        Refusal::InUse,
+        Refusal::NoSuchImage,
+        Refusal::UnknownCall,
+    ];
 
     fn as_str(self) -> &'static str {
         match self {
@@ -34,6 +42,7 @@ impl Refusal {
             Refusal::Locked => "locked",
             Refusal::InUse => "in-use",
             Refusal::NoSuchImage => "no-such-image",
+            Refusal::UnknownCall => "unknown-call",
         }
     }
 

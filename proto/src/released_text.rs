@@ -37,6 +37,13 @@ pub(crate) fn refusal(code: Code, message: &str) -> Option<Refusal> {
             Some(Refusal::NotAManager)
         }
         Code::FailedPrecondition if message.contains(" is in use by ") => Some(Refusal::InUse),
+        // Managers refuse a call that they do not have as they do one that is only for nodes.
+        Code::PermissionDenied
+            if message.starts_with("role manager is not allowed to call")
+                || message.ends_with(" is not for users") =>
+        {
+            Some(Refusal::UnknownCall)
+        }
         _ => image(message),
     }
 }
@@ -63,6 +70,12 @@ mod tests {
             ("", TaskReason::Other),
         ] {
             assert_eq!(task(err), reason, "{err}");
+        }
+        for text in [
+            "role manager is not allowed to call /swarm.v1.Control/A",
+            "/swarm.v1.Control/A is not for users",
+        ] {
+            assert_eq!(refusal(Code::PermissionDenied, text), Some(Refusal::UnknownCall));
         }
         assert_eq!(node("node said good-bye"), NodeReason::Left);
         assert_eq!(node("heartbeat failure"), NodeReason::Other);

@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+mod layout;
+
 #[test]
 fn generated_code_is_up_to_date() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -18,12 +20,14 @@ fn generated_code_is_up_to_date() {
         .compile_fds(descriptors)
         .expect("code is generated");
     let made = std::fs::read_to_string(out.path().join("swarm.v1.rs")).expect("generated file");
-    let kept = root.join("src/gen/swarm.v1.rs");
-    if std::env::var_os("UPDATE_GENERATED").is_some() {
-        std::fs::create_dir_all(root.join("src/gen")).expect("make src/gen");
-        std::fs::write(&kept, made).expect("write generated code");
-        return;
+    let layout = layout::stored(&layout::read(&root.join("proto")));
+    let layout: String = layout.iter().map(|field| format!("{field}\n")).collect();
+    for (name, made) in [("swarm.v1.rs", made), ("stored.txt", layout)] {
+        let kept = root.join("src/gen").join(name);
+        if std::env::var_os("UPDATE_GENERATED").is_some() {
+            std::fs::write(&kept, &made).expect("write generated code");
+        }
+        let committed = std::fs::read_to_string(&kept).unwrap_or_default();
+        assert!(made == committed, "src/gen/{name} is out of date: run `cargo xtask gen`");
     }
-    let committed = std::fs::read_to_string(&kept).unwrap_or_default();
-    assert!(made == committed, "src/gen/swarm.v1.rs is out of date: run `cargo xtask gen`");
 }

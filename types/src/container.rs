@@ -171,8 +171,8 @@ impl ContainerSpec {
 
 /// Level of nodes that put tasks on their default bridge.
 pub const NODE_BRIDGE_LEVEL: u32 = 3;
-/// Highest [`TaskSpec::level`](crate::task::TaskSpec::level).
-pub const CONTAINER_LEVEL: u32 = NODE_BRIDGE_LEVEL;
+/// Feature level of this version, which its nodes report. Every release has the next number.
+pub const CONTAINER_LEVEL: u32 = 4;
 
 /// Rights of a program that differ from Docker's default.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

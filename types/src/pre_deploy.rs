@@ -8,8 +8,6 @@ use crate::time::Timestamp;
 use crate::time_zone::TimeZone;
 use crate::valid::{Invalid, invalid};
 
-/// Level that all managers must support: older ones would drop the step, and a release that waits for it.
-pub const LEVEL: u32 = 3;
 /// Default time limit of a step, as in uncloud.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
 

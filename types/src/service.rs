@@ -142,23 +142,6 @@ impl ServiceSpec {
     pub fn rollback_policy(&self) -> &UpdatePolicy {
         self.rollback.as_ref().unwrap_or(&self.update)
     }
-    /// Returns the level of features that managers and nodes must support for this service: see
-    /// [`ContainerSpec::level`](crate::container::ContainerSpec::level).
-    pub fn level(&self) -> u32 {
-        let is_new = self.mode.is_job()
-            || self.rollback.is_some()
-            || !self.task.generic.is_empty()
-            || !self.task.placement.spread.is_empty()
-            || !self.depends_on.is_empty();
-        // Managers of released versions would store the service without its domains.
-        let newest = if self.domains.is_empty() { 0 } else { 2 };
-        let newest = if self.schedule.is_some() { crate::schedule::LEVEL } else { newest };
-        let newest = if self.pre_deploy.is_some() { crate::pre_deploy::LEVEL } else { newest };
-        // Those of ff0f340 would store these domains closed. Domains from labels are read again after the upgrade.
-        let needs_upgrade = self.domains.iter().any(|d| !d.is_from_label && d.rules.needs_upgrade());
-        let newest = if needs_upgrade { crate::domain::access::LEVEL } else { newest };
-        u32::from(is_new).max(newest).max(self.task.container.level())
-    }
 }
 
 /// Number of tasks of a service and their distribution over the nodes.

@@ -213,7 +213,8 @@ mod tests {
     fn a_typo_in_the_revoked_name_is_a_warning() {
         let alice = AdminCertificate { name: "alice".into(), ..Default::default() };
         let cluster = Cluster { admin_certificates: [("1".to_owned(), alice)].into(), ..Default::default() };
-        let mut answer = GetClusterResponse { cluster: Some(cluster), lists_admin_certificates: true };
+        let mut answer =
+            GetClusterResponse { cluster: Some(cluster), lists_admin_certificates: true, level: None };
         assert_eq!(unlisted("alice", &answer), None);
         assert!(unlisted("alcie", &answer).unwrap().starts_with("no certificate of alcie was listed"));
         answer.lists_admin_certificates = false;

@@ -2,6 +2,7 @@
 
 mod balancer;
 mod finding;
+mod level;
 mod open_port;
 
 use std::collections::BTreeMap;
@@ -55,7 +56,7 @@ const RESULT: usize = 1;
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     let findings = findings(&gather(&client).await?);
-    let findings = [findings, balancer::findings(&client).await].concat();
+    let findings = [findings, balancer::findings(&client).await, level::findings(&client).await].concat();
     let is_right = findings.iter().all(|finding| finding.is_right);
     let listing = Listing { columns: COLUMNS, rows: findings.iter().map(row).collect() };
     output::text(&listing.render(&Format { format: args.format, quiet: false })?);

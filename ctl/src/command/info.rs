@@ -76,7 +76,7 @@ fn object(info: &InfoResponse) -> Value {
             "NodeAddr": info.node_addr, "ControlAvailable": info.is_manager, "Leader": info.is_leader,
             "RemoteManagers": managers, "Nodes": info.node_count, "Managers": info.manager_count,
             "ClusterID": info.cluster_id, "CertExpiresAt": cert_ends,
-            "Cluster": cluster,
+            "Cluster": cluster, "FeatureLevel": info.level.as_ref().map(|level| level.level),
         },
         "Warnings": info.warnings, "SecurityModules": info.security_modules,
     })
@@ -105,6 +105,10 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
         line(1, "Managers", &info.manager_count);
         line(1, "Nodes", &info.node_count);
     }
+    if let Some(level) = &info.level {
+        line(1, "Feature Level", &level.level);
+        line(1, "Feature Level Held Back By", &crate::level::older_managers(level));
+    }
     if let Some(cluster) = &info.cluster {
         let time = |ms| human::go_duration(Duration::from_millis(ms));
         line(1, "Default Address Pool", &cluster.address_pools.join("  "));
@@ -132,9 +136,7 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
             false => line(1, "This Node's Certificate Expires In", &human::duration(ends.since(now))),
         }
     }
-    if !info.node_addr.is_empty() {
-        line(1, "Node Address", &info.node_addr);
-    }
+    line(1, "Node Address", &info.node_addr);
     if !info.managers.is_empty() {
         line(1, "Manager Addresses", &info.managers.join(" "));
     }

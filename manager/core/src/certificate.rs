@@ -20,14 +20,11 @@ use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::time::Timestamp;
 
 use crate::context::Context;
-use crate::control::{Denied, all_managers_know, cluster, data, registry_login};
+use crate::control::{Denied, cluster, data, registry_login};
 use crate::store::{Draft, Key, View};
 
 /// Label with the name that the certificate in a secret is for.
 pub const LABEL: &str = "swarm.certificate";
-/// Level of the first managers that keep account and orders. An older one would lose them with its next change of the
-/// cluster.
-const LEVEL: u32 = 2;
 /// Time after which a name is ordered although this cluster cannot reach itself by it: some routers prevent that.
 const PATIENCE: Duration = Duration::from_secs(600);
 
@@ -241,9 +238,8 @@ pub fn for_nodes(view: &View) -> DomainCertificates {
 /// certificates stays, and those that have failed are tried again. Another mail address needs no new certificates.
 ///
 /// # Errors
-/// Fails if there is no cluster, or a manager is too old to keep the account.
+/// Fails if there is no cluster.
 pub fn set_account(draft: &mut Draft, account: Option<AcmeAccount>) -> Result<(), Denied> {
-    all_managers_know(draft, LEVEL)?;
     let mut cluster = cluster::get(draft)?;
     let thumbprint = |account: &Option<AcmeAccount>| account.as_ref().map(|acme| acme.thumbprint.clone());
     let is_same = thumbprint(&cluster.acme) == thumbprint(&account);

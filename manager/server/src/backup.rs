@@ -110,7 +110,7 @@ pub(crate) fn write<W: Write>(
         authority: authority::digest(cluster),
     };
     let mut content = swarm_backup::create(out, &about, &key)?;
-    write_view(view, audit, &mut content)?;
+    write_view(view, audit, None, &mut content)?;
     content.finish()
 }
 

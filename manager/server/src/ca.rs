@@ -10,6 +10,7 @@ use swarm_identity::server_certificate::ServerCertificate;
 use swarm_identity::token::JoinToken;
 use swarm_manager_core::certificate;
 use swarm_manager_core::control::{self, cluster::Joining};
+use swarm_manager_core::role::set_role;
 use swarm_proto::v1;
 use swarm_types::cluster::Cluster;
 use swarm_types::domain::certificate_end;
@@ -19,6 +20,7 @@ use swarm_types::time::Timestamp;
 use tonic::{Request, Response, Status};
 
 use crate::authority;
+use crate::level::first_role;
 use crate::peer::Peer;
 use crate::shared::Shared;
 
@@ -209,7 +211,11 @@ impl v1::ca_server::Ca for CaApi {
         let remote = request.extensions().get::<Peer>().and_then(|peer| peer.remote);
         let request = request.into_inner();
         let cluster = self.cluster()?;
-        let role = role_of(&cluster, &request.token)?;
+        let wanted = role_of(&cluster, &request.token)?;
+        let role = match wanted {
+            Role::Manager => first_role(&self.shared.state.view(), self.shared.state.level(), request.level)?,
+            Role::Worker => Role::Worker,
+        };
         let availability = v1::Availability::try_from(request.availability)
             .map_err(|e| Status::invalid_argument(format!("availability: {e}")))?;
         // The id is derived from the key: a node that repeats its request because the answer was lost, here or at
@@ -221,8 +227,11 @@ impl v1::ca_server::Ca for CaApi {
         let (ttl, addr) = (cluster.spec.cert_expiry, remote.map(|addr| addr.ip()));
         let grant = Grant { node: id, role: cert_role(role), cluster: cluster.id, ttl, addr };
         let cert_pem = authority::issue(&cluster, &request.csr, &grant, now)?;
-        let joining = Joining { node: id, role, availability: availability.into(), addr: String::new() };
-        self.shared.write(|draft, _| control::cluster::join(draft, &joining)).await?;
+        let joining =
+            Joining { node: id, role: wanted, availability: availability.into(), addr: String::new() };
+        self.shared
+            .write(|draft, _| control::cluster::join(draft, &joining).map(|()| set_role(draft, &id, role)))
+            .await?;
         tracing::info!(node.id = %id, node.role = role.as_str(), "node joined the cluster");
         Ok(Response::new(v1::JoinClusterResponse {
             node_id: id.to_string(),

@@ -187,10 +187,11 @@ impl SnapshotWriter {
             bytes += object.encoded_len();
             objects.push(object);
         }
-        v1::SnapshotChunk { version, objects, newest_time_ms: newest_time.0, audit: None }.encode_to_vec()
+        v1::SnapshotChunk { version, objects, newest_time_ms: newest_time.0, audit: None, level: 0 }
+            .encode_to_vec()
     }
 
-    fn object(&mut self, object: &Object) -> v1::Object {
+    pub(crate) fn object(&mut self, object: &Object) -> v1::Object {
         use v1::object::Object as Wire;
         let object = match object {
             Object::Cluster(c) => Wire::Cluster(c.as_ref().into()),
@@ -223,6 +224,10 @@ pub struct SnapshotReader {
     specs: BTreeMap<(ServiceId, u64), Arc<TaskSpec>>,
     /// The audit log, if one of the chunks so far had it.
     pub(crate) audit: Option<v1::AuditChunk>,
+    /// Feature level that the chunks so far have stored.
+    pub(crate) level: u32,
+    /// Feature level that their settings need.
+    pub(crate) needed: u32,
 }
 
 impl SnapshotReader {
@@ -232,6 +237,8 @@ impl SnapshotReader {
     /// If the bytes are not a chunk.
     pub fn chunk(&mut self, bytes: &[u8]) -> Result<(u64, Timestamp, Vec<Object>), CodecError> {
         let chunk = v1::SnapshotChunk::decode(bytes)?;
+        self.level = self.level.max(chunk.level);
+        self.needed = self.needed.max(swarm_proto::level::needed::<v1::SnapshotChunk>(bytes));
         self.audit = chunk.audit.or(self.audit.take());
         let objects = chunk.objects.into_iter().map(|o| self.object(o));
         Ok((chunk.version, Timestamp(chunk.newest_time_ms), objects.collect::<Result<_, _>>()?))

@@ -150,7 +150,7 @@ impl v1::control_server::Control for ControlApi {
     type CheckNetworksStream = BoxStream<'static, Result<v1::NodeNetworkCheck, Status>>;
 
     async fn get_cluster(&self, r: Request<v1::GetClusterRequest>) -> Answer<v1::GetClusterResponse> {
-        answer(cluster::get(&self.read(&r).await?))
+        answer(cluster::get(&self.shared, &self.read(&r).await?))
     }
     async fn update_cluster(
         &self,

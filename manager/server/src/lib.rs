@@ -36,6 +36,7 @@ pub mod images;
 pub mod leader;
 pub mod leadership;
 mod lease;
+mod level;
 pub mod logs;
 pub mod manager;
 mod network_problems;

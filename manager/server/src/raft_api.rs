@@ -70,6 +70,7 @@ impl v1::raft_server::Raft for RaftApi {
                     batch.from
                 )));
             }
+            self.shared.check_level(&node, batch.level)?;
             self.shared.observe_clock(node, batch.from, batch.clock_ms);
             for message in batch.messages {
                 self.shared.raft.step(message);
@@ -91,6 +92,7 @@ impl v1::raft_server::Raft for RaftApi {
         if !self.is_member(&node, header.from) {
             return Err(Status::permission_denied(format!("node {node} is not manager {:x}", header.from)));
         }
+        self.shared.check_level(&node, header.level)?;
         self.shared.receive_snapshot(header, &mut chunks).await?;
         Ok(Response::new(v1::SnapshotResponse {}))
     }
@@ -109,6 +111,7 @@ impl v1::raft_server::Raft for RaftApi {
             return Err(Status::permission_denied("a node joins for itself"));
         }
         self.must_be_manager(&node)?;
+        self.shared.check_level(&node, request.level)?;
         let raft_id = self.shared.add_member(node, request.addr, request.raft_id).await?;
         // The node may have been demoted while the change was in progress. It must not start a manager then; the
         // leader's role loop removes it from the group again.

@@ -65,7 +65,8 @@ pub(crate) fn next(shared: &Shared, view: &View, all_here: bool) -> Option<Step>
             return Some(Step::Note(member.node_id, noted));
         }
     }
-    role::next_step(view, &members(shared), all_here).map(Step::Role)
+    let view = crate::level::without_early_promotions(view, shared.state.level());
+    role::next_step(&view, &members(shared), all_here).map(Step::Role)
 }
 
 /// Performs a step. If it fails, [`next`] returns it again.

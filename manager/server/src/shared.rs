@@ -132,6 +132,7 @@ impl Shared {
             if draft.is_empty() {
                 return Ok(answer);
             }
+            crate::level::check_changes(&draft).map_err(|e| status::denied(&e))?;
             match self.propose(author::entry(draft)).await {
                 Ok(Ok(())) => return Ok(answer),
                 Ok(Err(Rejected::Refused(why))) => {
@@ -175,6 +176,14 @@ impl Shared {
     /// Waits until the view contains everything that was committed before this call.
     pub(crate) async fn barrier(&self) -> Result<(), Status> {
         self.raft.read_barrier().await.map(|_| ()).map_err(|e| Status::unavailable(e.to_string()))
+    }
+
+    /// Refuses a manager below the feature level of the cluster. `reported` is the level in its request.
+    pub(crate) fn check_level(&self, node: &NodeId, reported: u32) -> Result<(), Status> {
+        match self.state.level() {
+            needed if reported >= needed => Ok(()),
+            needed => crate::level::check_peer(&self.state.view(), needed, node, reported),
+        }
     }
 
     /// Returns `host:port` of the leader, if there is one.

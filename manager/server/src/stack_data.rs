@@ -49,6 +49,7 @@ pub(crate) fn try_out<T>(
     let mut ids = IdSource::new(shared.new_seed());
     let mut context = Context { now: draft.now(), ids: &mut ids };
     let answer = decide(&mut draft, &mut context).map_err(|e| denied(&e))?;
+    crate::level::check_changes(&draft).map_err(|e| denied(&e))?;
     check_changes(&draft)?;
     Ok(answer)
 }

@@ -8,7 +8,7 @@ use prost::Message;
 use swarm_manager_core::store::{Event, Object, Refused, Store, View, records};
 use swarm_manager_raft::StateMachine;
 use swarm_manager_raft::node::{Response, RestoreError, SnapshotSource};
-use swarm_proto::{snapshot, v1};
+use swarm_proto::{level, snapshot, v1};
 use swarm_types::cluster::Cluster;
 use swarm_types::time::Timestamp;
 use tokio::sync::{broadcast, mpsc};
@@ -48,6 +48,7 @@ pub struct ClusterState {
     pub(crate) history: Arc<History>,
     /// The recorded changes with their authors.
     pub(crate) audit: AuditLog,
+    level: tokio::sync::watch::Sender<u32>,
 }
 
 /// The changes by one entry of the log.
@@ -75,14 +76,37 @@ impl ClusterState {
             leader: Mutex::new(None),
             history: Arc::default(),
             audit: AuditLog::default(),
+            level: tokio::sync::watch::Sender::new(0),
         });
-        let machine = Machine { store: Store::default(), state: state.clone(), applied: Vec::new() };
+        let machine =
+            Machine { store: Store::default(), state: state.clone(), applied: Vec::new(), needed: 0 };
         (state, machine)
     }
 
     /// Returns a view of everything that is committed and applied here.
     pub fn view(&self) -> View {
         self.view.load().as_ref().clone()
+    }
+
+    /// Returns the feature level of the cluster: the lowest that a manager must have. It never falls.
+    pub fn level(&self) -> u32 {
+        *self.level.borrow()
+    }
+
+    /// Returns the feature level, and its changes.
+    pub fn watch_level(&self) -> tokio::sync::watch::Receiver<u32> {
+        self.level.subscribe()
+    }
+
+    /// Returns the feature level, with the managers that keep it from rising.
+    pub fn describe_level(&self) -> v1::ClusterLevel {
+        crate::level::describe(&self.view(), self.level())
+    }
+
+    pub(crate) fn raise_level(&self, to: u32) {
+        if to > self.level() {
+            self.level.send_replace(to);
+        }
     }
 
     /// Returns a view, and all updates after it (the view may already contain the first of them).
@@ -150,9 +174,19 @@ pub struct Machine {
     store: Store,
     state: Arc<ClusterState>,
     applied: Vec<Applied>,
+    /// Highest feature level that a stored setting has needed.
+    needed: u32,
 }
 
 impl Machine {
+    /// Releases have stored some settings while an older manager was a member. Rejecting that manager could cost the
+    /// quorum, so the level follows when it is upgraded.
+    fn follow_level(&self) {
+        if self.needed > self.state.level() {
+            self.state.raise_level(self.needed.min(crate::level::supported(&self.store.view())));
+        }
+    }
+
     fn apply_bytes(&mut self, index: u64, data: &[u8]) -> Verdict {
         let (tx, accesses, author) = match codec::decode_entry(data) {
             Ok(entry) => entry,
@@ -164,6 +198,7 @@ impl Machine {
         };
         let at = tx.at;
         let events = self.store.apply_owned(index, tx)?;
+        self.needed = self.needed.max(level::needed::<v1::Transaction>(data));
         let applied = Applied { index, at, events, accesses };
         self.state.audit.add(&applied, &author, &self.store.view());
         self.applied.push(applied);
@@ -177,50 +212,72 @@ impl StateMachine for Machine {
     }
 
     fn applied(&mut self, _index: u64) {
+        self.follow_level();
         self.state.publish(self.store.view(), std::mem::take(&mut self.applied));
     }
 
     fn snapshot(&mut self) -> Box<dyn SnapshotSource> {
         let view = self.store.view();
         let audit = self.state.audit.until(&view);
-        Box::new(Captured(view, audit))
+        Box::new(Captured(view, audit, self.state.level()))
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), RestoreError> {
         let mut reader = SnapshotReader::default();
         let (version, newest_time, objects) = read_snapshot(&mut reader, from)?;
+        if reader.level > level::CURRENT {
+            let (needed, own) = (reader.level, level::release(level::CURRENT));
+            return Err(RestoreError(format!(
+                "the state needs feature level {needed}, and this is {own}: upgrade swarmd"
+            )));
+        }
         self.state.audit.restore(reader.audit, newest_time);
         self.store = Store::restore(version, newest_time, objects);
         self.applied.clear();
+        self.needed = self.needed.max(reader.needed);
+        self.state.raise_level(reader.level);
+        self.follow_level();
         self.state.history.restart(version);
         self.state.publish(self.store.view(), Vec::new());
         Ok(())
     }
 }
 
-/// A view and its audit log that are to be written to disk.
-struct Captured(View, Records);
+/// A view, its audit log and its feature level that are to be written to disk.
+struct Captured(View, Records, u32);
 
 impl SnapshotSource for Captured {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
-        write_view(&self.0, &self.1, out)
+        write_view(&self.0, &self.1, Some(self.2), out)
     }
 }
 
-/// Writes all objects of a view and the audit log, as snapshots and backups contain them.
-pub(crate) fn write_view(view: &View, audit: &Records, out: &mut dyn Write) -> io::Result<()> {
+/// Writes all objects of a view and the audit log, as snapshots and backups contain them. Without a feature
+/// `level`, it is the one that these objects need.
+pub(crate) fn write_view(
+    view: &View,
+    audit: &Records,
+    level: Option<u32>,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let mut needed = 0;
     let mut writer = SnapshotWriter::default();
     let mut objects = records(view).map(|r| r.object).peekable();
     // At least one chunk, because it contains the version.
     loop {
-        snapshot::write_chunk(&writer.chunk(view.version(), view.newest_time(), &mut objects), out)?;
+        let chunk = writer.chunk(view.version(), view.newest_time(), &mut objects);
+        if level.is_none() {
+            needed = needed.max(level::needed::<v1::SnapshotChunk>(&chunk));
+        }
+        snapshot::write_chunk(&chunk, out)?;
         if objects.peek().is_none() {
             break;
         }
     }
     // Readers take the version and the time from the last chunk, also those that skip the audit log.
     let (version, newest_time_ms) = (view.version(), view.newest_time().0);
-    let last = v1::SnapshotChunk { version, newest_time_ms, objects: Vec::new(), audit: Some(audit.chunk()) };
+    let (audit, level) = (Some(audit.chunk()), level.unwrap_or(needed));
+    let last = v1::SnapshotChunk { version, newest_time_ms, objects: Vec::new(), audit, level };
     snapshot::write_chunk(&last.encode_to_vec(), out)?;
     snapshot::write_end(out)
 }

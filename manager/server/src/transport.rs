@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use swarm_manager_raft::{Lane, Member, OutgoingSnapshot, RaftHandle, Transport, WeakRaftHandle};
+use swarm_proto::level::CURRENT;
 use swarm_proto::{CHUNK_BYTES, Traffic, v1};
 use swarm_types::id::NodeId;
 use swarm_types::time::Clock;
@@ -124,7 +125,8 @@ impl Transport for GrpcTransport {
         let _runtime = self.raft_runtime.enter();
         let clock_ms = self.clock.now().0;
         for messages in pieces(messages) {
-            let request = v1::StepRequest { from: self.own_id, to: to.raft_id, messages, clock_ms };
+            let request =
+                v1::StepRequest { from: self.own_id, to: to.raft_id, messages, clock_ms, level: CURRENT };
             if self.queue_to(to, lane).try_send(request).is_err()
                 && let Some(raft) = self.raft.get().and_then(WeakRaftHandle::upgrade)
             {
@@ -136,8 +138,12 @@ impl Transport for GrpcTransport {
     fn send_snapshot(&self, to: &Member, snapshot: OutgoingSnapshot) {
         let _runtime = self.runtime.enter();
         let channel = self.peers.channel(&to.address, Some(to.node_id), Traffic::Bulk);
-        let header =
-            v1::SnapshotHeader { from: self.own_id, to: to.raft_id, message: snapshot.message.clone() };
+        let header = v1::SnapshotHeader {
+            from: self.own_id,
+            to: to.raft_id,
+            message: snapshot.message.clone(),
+            level: CURRENT,
+        };
         let peer = to.raft_id;
         self.tasks.spawn_on(
             async move {

@@ -45,6 +45,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             trusted_proxy_sends: super::trusted_proxy::sends(&s.trusted_proxies),
             force_rotate: s.force_rotate,
             autolock: Some(s.autolock),
+            sender_level: crate::level::CURRENT,
         }
     }
 }

@@ -44,6 +44,7 @@ impl From<&ServiceSpec> for v1::ServiceSpec {
             certificates: s.certificates.clone(),
             knows_domains: true,
             knows_node_bridge: true,
+            sender_level: crate::level::CURRENT,
         }
     }
 }
@@ -80,7 +81,7 @@ impl TryFrom<v1::ServiceSpec> for ServiceSpec {
 
 impl From<&Domain> for v1::Domain {
     fn from(d: &Domain) -> Self {
-        let (all_rules, user_header) = match d.rules.needs_upgrade() {
+        let (all_rules, user_header) = match d.rules.has_newer_options() {
             true => (d.rules.to_string(), String::new()),
             false => (String::new(), d.rules.user_header.clone()),
         };

@@ -28,6 +28,7 @@ impl From<&BackupPolicy> for v1::VolumeBackupPolicy {
     fn from(p: &BackupPolicy) -> Self {
         v1::VolumeBackupPolicy {
             schedule: p.schedule.as_ref().map(ToString::to_string).unwrap_or_default(),
+            extended_schedule: String::new(),
             keep: p.keep.to_string(),
             method: match &p.method {
                 // Released versions read it as `freeze`.
@@ -45,7 +46,8 @@ impl From<&BackupPolicy> for v1::VolumeBackupPolicy {
 impl TryFrom<v1::VolumeBackupPolicy> for BackupPolicy {
     type Error = Malformed;
     fn try_from(p: v1::VolumeBackupPolicy) -> Result<Self, Malformed> {
-        let schedule = (!p.schedule.is_empty()).then(|| Schedule::parse(&p.schedule)).transpose();
+        let times = [&p.schedule, &p.extended_schedule].into_iter().find(|text| !text.is_empty());
+        let schedule = times.map(|text| Schedule::parse(text)).transpose();
         let keep = if p.keep.is_empty() { Ok(Keep::default()) } else { Keep::parse(&p.keep) };
         Ok(BackupPolicy {
             schedule: schedule.map_err(|e| Malformed::new("backup.schedule", e))?,

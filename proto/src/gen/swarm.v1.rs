@@ -53,6 +53,9 @@ pub struct ServiceSpec {
     /// The same for `task.node_bridge`.
     #[prost(bool, tag = "32")]
     pub knows_node_bridge: bool,
+    /// Feature level of the sender: an update keeps newer settings. 0: release 0.2.0 or earlier.
+    #[prost(uint32, tag = "420")]
+    pub sender_level: u32,
     #[prost(oneof = "service_spec::Mode", tags = "3, 4, 7, 8")]
     pub mode: ::core::option::Option<service_spec::Mode>,
 }
@@ -894,6 +897,9 @@ pub struct VolumeBackupPolicy {
     /// With `dump`: the command, for a shell of the container.
     #[prost(string, tag = "4")]
     pub dump: ::prost::alloc::string::String,
+    /// In lists of volumes: replaces `schedule` if release ff0f340 cannot parse it.
+    #[prost(string, tag = "420")]
+    pub extended_schedule: ::prost::alloc::string::String,
 }
 /// A line of /etc/hosts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1199,6 +1205,23 @@ pub struct NodeSpec {
     #[prost(enumeration = "Availability", tag = "3")]
     pub availability: i32,
 }
+/// The feature level of a cluster.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterLevel {
+    /// Lowest level that a manager must have.
+    #[prost(uint32, tag = "1")]
+    pub level: u32,
+    /// Managers of earlier releases than the one that answers: they keep the level from rising.
+    #[prost(message, repeated, tag = "2")]
+    pub older_managers: ::prost::alloc::vec::Vec<OlderManager>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OlderManager {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterSpec {
     #[prost(message, optional, tag = "1")]
@@ -1252,6 +1275,9 @@ pub struct ClusterSpec {
     /// All new volumes are on a file system with reflinks. Absent: off; in a change: as it is.
     #[prost(bool, optional, tag = "230")]
     pub volume_pool: ::core::option::Option<bool>,
+    /// Feature level of the sender: an update keeps newer settings. 0: release 0.2.0 or earlier.
+    #[prost(uint32, tag = "420")]
+    pub sender_level: u32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2908,6 +2934,9 @@ pub struct InfoResponse {
     /// Commit of the daemon's build; empty: unknown.
     #[prost(string, tag = "26")]
     pub build: ::prost::alloc::string::String,
+    /// Absent on workers, and before release 0.3.0.
+    #[prost(message, optional, tag = "420")]
+    pub level: ::core::option::Option<ClusterLevel>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InitRequest {
@@ -4603,6 +4632,9 @@ pub struct GetClusterResponse {
     /// The cluster has a list of its admins' certificates. False: the leader is of a former release.
     #[prost(bool, tag = "140")]
     pub lists_admin_certificates: bool,
+    /// Absent: the manager runs release 0.2.0 or earlier.
+    #[prost(message, optional, tag = "420")]
+    pub level: ::core::option::Option<ClusterLevel>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateClusterRequest {
@@ -20595,6 +20627,9 @@ pub struct JoinClusterRequest {
     pub availability: i32,
     #[prost(string, tag = "4")]
     pub hostname: ::prost::alloc::string::String,
+    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    #[prost(uint32, tag = "420")]
+    pub level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinClusterResponse {
@@ -21263,6 +21298,9 @@ pub struct StepRequest {
     /// most others goes by theirs.
     #[prost(uint64, tag = "4")]
     pub clock_ms: u64,
+    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    #[prost(uint32, tag = "420")]
+    pub level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StepResponse {}
@@ -21290,6 +21328,9 @@ pub struct SnapshotHeader {
     /// The consensus message that goes with the bytes.
     #[prost(bytes = "bytes", tag = "3")]
     pub message: ::prost::bytes::Bytes,
+    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    #[prost(uint32, tag = "420")]
+    pub level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotResponse {}
@@ -21303,6 +21344,9 @@ pub struct JoinGroupRequest {
     /// Not 0: it is a member already and its address may have changed.
     #[prost(uint64, tag = "3")]
     pub raft_id: u64,
+    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    #[prost(uint32, tag = "420")]
+    pub level: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinGroupResponse {
@@ -23687,6 +23731,9 @@ pub struct SnapshotChunk {
     /// In the last chunk; snapshots of released managers have none.
     #[prost(message, optional, tag = "195")]
     pub audit: ::core::option::Option<AuditChunk>,
+    /// In the last chunk: the feature level of the cluster. 0 from releases before 0.3.0.
+    #[prost(uint32, tag = "420")]
+    pub level: u32,
 }
 /// The audit log.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,6 +1,8 @@
 //! Upgrade of a cluster from each release to the current programs, node by node and under load: see
 //! `docs/compatibility.md`.
 
+mod level;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::net::SocketAddr;
@@ -27,46 +29,6 @@ const OWN_DAEMON: &str = "#!/bin/sh\nexec \"${0%/*}/$(cat /proc/sys/kernel/hostn
 #[test]
 fn a_release_is_upgraded_node_by_node() {
     with_each_release(upgrade_from);
-}
-
-#[test]
-fn a_manager_of_a_release_refuses_a_certificate_with_a_role() {
-    with_each_release(|release| {
-        let programs = Programs::unpack(release);
-        if !programs.is_0_1() {
-            println!("left out: {} has roles", release.display());
-            return;
-        }
-        let mut hosts = programs.released_hosts();
-        hosts.expect_log(&["client certificate cannot be read"]);
-        NODES[..3].iter().for_each(|host| programs.upgrade(&hosts, host));
-        let swarmctl = programs.new.join("swarmctl");
-        hosts.use_swarmctl(swarmctl.clone());
-        let file = |role: &str| hosts.scratch().join(format!("{role}.pem")).display().to_string();
-        for role in ["admin", "viewer"] {
-            hosts.ok("m1", &format!("admin-cert {role} --role {role} -o {}", file(role)));
-        }
-        hosts.ok("m1", "node promote w1");
-        hosts.until_node("m1", "w1", "ManagerStatus", "Reachable");
-        let list = |role: &str, at: &str| {
-            let (ctl, name) = (swarmctl.display(), format!("{role}-{at}"));
-            let text = fs::read_to_string(file(role)).unwrap();
-            let (_, keys) = text.split_once('\n').unwrap();
-            fs::write(file(&name), format!("# swarm-endpoint: tcp://{}\n{keys}", hosts.address(at))).unwrap();
-            let import = hosts.sh("m1", &format!("{ctl} context import {name} {}", file(&name)));
-            assert_eq!(import.code, 0, "{import}");
-            hosts.sh("m1", &format!("{ctl} --context {name} node ls -q"))
-        };
-        for (role, at, nodes) in [("admin", "w1", 4), ("viewer", "m2", 4), ("viewer", "w1", 0)] {
-            let listed = list(role, at);
-            assert_eq!(
-                (listed.code == 0, listed.out.lines().count()),
-                (nodes > 0, nodes),
-                "{role} at {at}: {listed}"
-            );
-        }
-        hosts.end();
-    });
 }
 
 fn with_each_release(test: fn(&Path)) {
@@ -167,6 +129,16 @@ impl Programs {
         version.stdout.starts_with(b"swarmd 0.1.")
     }
 
+    /// True for ff0f340 and later releases.
+    fn has_domains(&self) -> bool {
+        Command::new(self.old().join("swarmctl"))
+            .args(["domain", "--help"])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    }
+
     fn of(&self, host: &str) -> PathBuf {
         self.folder.path().join(host)
     }
@@ -174,11 +146,16 @@ impl Programs {
     /// Creates a cluster of the release, whose hosts have their own copies of the programs.
     fn released_hosts(&self) -> Hosts {
         NODES.iter().for_each(|host| install(&self.old(), &self.of(host)));
+        self.hosts(3, self.old().join("swarmctl"))
+    }
+
+    /// Creates a cluster with one worker, whose hosts run the programs that were installed for them.
+    fn hosts(&self, managers: usize, swarmctl: PathBuf) -> Hosts {
         let daemon = self.folder.path().join("swarmd");
         fs::write(&daemon, OWN_DAEMON).unwrap();
         fs::set_permissions(&daemon, Permissions::from_mode(0o755)).unwrap();
-        let hosts = Hosts::up_with(3, 1, |settings| {
-            (settings.programs.swarmd, settings.programs.swarmctl) = (daemon, self.old().join("swarmctl"));
+        let hosts = Hosts::up_with(managers, 1, |settings| {
+            (settings.programs.swarmd, settings.programs.swarmctl) = (daemon, swarmctl);
         });
         hosts.ok("m1", "update --dispatcher-heartbeat 5s");
         hosts
@@ -219,11 +196,15 @@ fn install(from: &Path, to: &Path) {
     }
 }
 
-/// Restarts the daemon like `systemctl restart`.
-fn restart(h: &Hosts, host: &str) {
+fn stop(h: &Hosts, host: &str) {
     let pid = h.cluster.daemon_pid(host).unwrap();
     kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
     until("the daemon has stopped", || h.cluster.daemon_pid(host).is_none());
+}
+
+/// Restarts the daemon like `systemctl restart`.
+fn restart(h: &Hosts, host: &str) {
+    stop(h, host);
     h.cluster.start(host).unwrap();
     let via = if host == "m1" { "m2" } else { "m1" };
     h.until_node(via, host, "Status", "Ready");

@@ -171,10 +171,15 @@ impl Rules {
         !self.sources.is_empty() || self.login.is_some() || self.task_tls.is_some()
     }
 
+    /// True if release ff0f340 cannot read these rules.
+    pub fn has_newer_options(&self) -> bool {
+        self.needs_upgrade() || !self.middlewares.is_empty()
+    }
+
     /// Returns rules that release ff0f340 can read, and by which it serves no more than by these.
     #[must_use]
     pub fn for_released(&self) -> Rules {
-        if self.needs_upgrade() {
+        if self.has_newer_options() {
             // Without the domain, its requests would get to one with a shorter path.
             return Rules { users: vec![CLOSED.to_owned()], ..Rules::default() };
         }

@@ -43,8 +43,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let nodes = nodes.into_iter().map(super::entry).collect::<Outcome<Vec<_>>>()?;
     let own = client.own_node().await;
     let mut warnings = shared_names(&nodes);
-    let cluster = client.control().get_cluster(GetClusterRequest {}).await?.into_inner().cluster;
-    let cluster = cluster.unwrap_or_default();
+    let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
+    warnings.extend(answer.level.as_ref().and_then(crate::level::held_back));
+    let cluster = answer.cluster.unwrap_or_default();
     if backup::is_key_unseen(&cluster, &nodes) {
         warnings.push(backup::UNSEEN_KEY.into());
     }

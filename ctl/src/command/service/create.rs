@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::command::{domain, dry_run, network};
 use crate::error::{Failure, Outcome};
 use crate::flags::create::CreateFlags;
+use crate::level;
 use crate::output;
 use crate::progress::{self, Wait};
 use crate::text_file;
@@ -61,10 +62,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let own = |name: &str| std::env::var(name).ok();
     let mut spec =
         args.flags.spec(&name, &files, &own, &|n| network::id(&known, n)).map_err(Failure::Refused)?;
-    if spec.schedule.is_some() {
-        Box::pin(crate::command::schedule::check_managers(client)).await?;
-    }
-    super::pre_deploy::check_managers(client, spec.pre_deploy.is_some()).await?;
+    level::check(client, level::added(None, &swarm_proto::v1::ServiceSpec::from(&spec))).await?;
     let looked = match args.no_resolve_image {
         true => Looked::default(),
         false => image::look(client, &spec.task.container.image).await,

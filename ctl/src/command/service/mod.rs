@@ -6,7 +6,7 @@ pub(crate) mod image;
 mod inspect;
 pub(crate) mod logs;
 pub(crate) mod ls;
-pub(super) mod pre_deploy;
+mod pre_deploy;
 mod ps;
 pub(super) mod registry_login;
 mod rm;
@@ -133,8 +133,8 @@ async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome
         let mut spec = before.spec.clone();
         if let Change::Edit(edit) = &change {
             edit(&mut spec).map_err(Failure::Refused)?;
-            let is_added = spec.pre_deploy.is_some() && before.spec.pre_deploy.is_none();
-            pre_deploy::check_managers(client, is_added).await?;
+            let (old, new) = (swarm_proto::v1::ServiceSpec::from(&before.spec), (&spec).into());
+            crate::level::check(client, crate::level::added(Some(&old), &new)).await?;
         }
         let request = UpdateServiceRequest {
             service_id: before.id.to_string(),

@@ -75,9 +75,6 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let Args { wait, dry_run, format, service, .. } = args;
         return rollback(RollbackArgs { wait, to: None, dry_run, format, service }, client).await;
     }
-    if args.flags.common.schedule.has_times() {
-        Box::pin(crate::command::schedule::check_managers(client)).await?;
-    }
     let known = network::resolve(client, args.flags.networks()).await?;
     let looked = match &args.flags.image {
         Some(image) if !args.no_resolve_image => image::look(client, image).await,

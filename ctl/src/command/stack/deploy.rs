@@ -13,7 +13,7 @@ use super::images::Resolve;
 use super::prepare::{Prepared, prepare};
 use super::{change, deferred, removal};
 use crate::client::{Client, UPDATE_TRIES};
-use crate::command::service::{pre_deploy, registry_login};
+use crate::command::service::registry_login;
 use crate::command::{domain, dry_run};
 use crate::error::{Failure, Outcome};
 use crate::output;
@@ -65,8 +65,6 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
         let images: Vec<&String> = stack.services.iter().map(|s| &s.spec.task.container.image).collect();
         registry_login::share(client, &images).await?;
     }
-    let has_step = stack.services.iter().any(|service| service.spec.pre_deploy.is_some());
-    pre_deploy::check_managers(client, has_step).await?;
     let mut tries = 0;
     loop {
         tries += 1;

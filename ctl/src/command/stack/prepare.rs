@@ -10,6 +10,7 @@ use super::images::{self, Resolve};
 use super::{change, cluster, record};
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
+use crate::level;
 
 /// A plan, with warnings about its images.
 pub(super) struct Prepared {
@@ -27,13 +28,8 @@ pub(super) async fn prepare(
     prune: bool,
     client: &Client,
 ) -> Outcome<Prepared> {
-    if stack.services.iter().any(|service| service.spec.schedule.is_some()) {
-        Box::pin(crate::command::schedule::check_managers(client)).await?;
-    }
-    if stack.volumes.iter().any(|volume| volume.needs_reflinks(false)) {
-        Box::pin(crate::command::volume::check_managers(client)).await?;
-    }
     let mut cluster = cluster::read(client).await?;
+    level::check(client, new_settings(stack, &cluster)).await?;
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();
     let warnings = images::pin(&mut stack, &cluster, resolve, client).await;
@@ -47,6 +43,18 @@ pub(super) async fn prepare(
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
     Ok(Prepared { plan, unchanged, record, warnings })
+}
+
+/// Returns the settings that the stack adds to its services and volumes.
+fn new_settings(stack: &StackSpec, cluster: &Cluster) -> Vec<&'static swarm_proto::level::Row> {
+    let of_services = stack.services.iter().flat_map(|service| {
+        let name = &service.spec.annotations.name;
+        let stored = cluster.services.iter().find(|stored| stored.spec.annotations.name == *name);
+        let stored = stored.map(|stored| swarm_proto::v1::ServiceSpec::from(&stored.spec));
+        level::added(stored.as_ref(), &(&service.spec).into())
+    });
+    let of_volumes = stack.volumes.iter().map(swarm_proto::v1::VolumeSpec::from);
+    of_services.chain(of_volumes.flat_map(|volume| level::added(None, &volume))).collect()
 }
 
 /// Returns the names of secrets whose content has changed. Only the managers can compare it, because they never return

@@ -77,10 +77,6 @@ impl Settings {
     pub(crate) fn is_empty(&self) -> bool {
         *self == Settings::default()
     }
-    /// True if rules of the hosts are to hold for published ports.
-    pub(super) fn closes_ports(&self) -> bool {
-        self.published_ports.is_some_and(|mode| mode != PublishedPorts::Open)
-    }
     /// True if autolock is to be turned on.
     pub(super) fn locks(&self) -> bool {
         self.autolock == Some(true)
@@ -134,7 +130,9 @@ pub(super) async fn update(
         let cluster =
             control.get_cluster(GetClusterRequest {}).await?.into_inner().cluster.unwrap_or_default();
         let version = cluster.meta.unwrap_or_default().version;
-        let request = UpdateClusterRequest { version, ..request(cluster.spec)? };
+        let request = UpdateClusterRequest { version, ..request(cluster.spec.clone())? };
+        let added = request.spec.iter().flat_map(|spec| crate::level::added(cluster.spec.as_ref(), spec));
+        crate::level::check(client, added.collect()).await?;
         match control.update_cluster(request).await.map_err(Failure::from) {
             Ok(_) => return Ok(()),
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}

@@ -51,7 +51,6 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     };
     swarm_types::valid::volume(&spec)?;
     if spec.needs_reflinks(false) {
-        Box::pin(super::check_managers(client)).await?;
         // Its tasks may be replaced, and its data may have to move: `volume update` shows that first.
         let is_lacking = |old: &VolumeSpec| (spec.snapshots && !old.snapshots) || spec.standby > old.standby;
         let mut existing = Box::pin(super::list(client)).await?.into_iter().map(|known| known.volume.spec);
@@ -61,6 +60,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             )));
         }
     }
+    crate::level::check(client, crate::level::added(None, &swarm_proto::v1::VolumeSpec::from(&spec))).await?;
     if spec.standby > 0 {
         output::warnings(&[swarm_stack::plan::standby_note(&name)]);
     }

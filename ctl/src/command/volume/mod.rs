@@ -21,13 +21,12 @@ use clap::Subcommand;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{ListNodesRequest, ListVolumesRequest, VolumeEntry};
 use swarm_types::id::NodeId;
-use swarm_types::node::{Node, Role};
+use swarm_types::node::Node;
 use swarm_types::volume::{Volume, VolumeCopy};
-use swarm_types::volume_snapshot::LEVEL;
 
 use crate::client::Client;
 use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
+use crate::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
@@ -131,28 +130,6 @@ async fn nodes(client: &Client) -> Outcome<Vec<Node>> {
     Ok(nodes.collect::<Result<Vec<_>, _>>()?)
 }
 
-/// Fails if a manager is of a release without snapshots and standby copies: it would drop their settings.
-pub(super) async fn check_managers(client: &Client) -> Outcome {
-    refuse_older(&nodes(client).await?)
-}
-
-fn refuse_older(nodes: &[Node]) -> Outcome {
-    // A manager that has not registered yet has no description.
-    let is_older = |node: &&Node| {
-        node.role == Role::Manager
-            && !node.description.engine_version.is_empty()
-            && node.description.container_level < LEVEL
-    };
-    match nodes.iter().find(is_older) {
-        None => Ok(()),
-        Some(node) => Err(Failure::Refused(format!(
-            "manager {} runs swarmd {}, which has no snapshots and standby copies of volumes: upgrade all managers first",
-            node.display_name(),
-            node.description.engine_version
-        ))),
-    }
-}
-
 async fn list(client: &Client) -> Outcome<Vec<Known>> {
     let entries = client.control().list_volumes(ListVolumesRequest {}).await?.into_inner().volumes;
     let mut all = entries.into_iter().map(Known::try_from).collect::<Result<Vec<_>, _>>()?;
@@ -166,23 +143,4 @@ pub(crate) async fn newest_on(client: &Client, node: &NodeId) -> Outcome<Vec<(St
     let volumes =
         list(client).await?.into_iter().filter(|known| is_there(known) && !known.services.is_empty());
     Ok(volumes.map(|known| (known.volume.spec.annotations.name, known.services)).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_older_manager_prevents_snapshots() {
-        let node = |role: Role, level: u32| {
-            let mut node = swarm_types::testing::node("a");
-            node.role = role;
-            node.description.engine_version = "0.2.0".into();
-            node.description.container_level = level;
-            node
-        };
-        assert!(refuse_older(&[node(Role::Manager, LEVEL), node(Role::Worker, LEVEL - 1)]).is_ok());
-        let refused = refuse_older(&[node(Role::Manager, LEVEL - 1)]).unwrap_err().to_string();
-        assert!(refused.starts_with("manager a runs swarmd 0.2.0"), "{refused}");
-    }
 }

@@ -65,9 +65,9 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
             "volume update needs --backup, --keep, --backup-method, --dump, --snapshots or --standby".into(),
         ));
     }
-    if args.turns_on() {
-        super::check_managers(client).await?;
-    }
+    let (snapshots, standby) = (args.snapshots.unwrap_or_default(), args.standby.unwrap_or_default());
+    let wanted = swarm_proto::v1::VolumeSpec { snapshots, standby, ..Default::default() };
+    crate::level::check(client, crate::level::added(None, &wanted)).await?;
     let mut several = Several::new();
     for reference in &args.volumes {
         if several.note(Box::pin(update(args, reference, client)).await).is_some() {

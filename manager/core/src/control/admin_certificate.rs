@@ -12,7 +12,7 @@ use swarm_types::admin_certificate::{AdminCertificate, Validity};
 use swarm_types::cluster::Cluster;
 use swarm_types::time::Timestamp;
 
-use super::{Denied, all_managers_know, cluster};
+use super::{Denied, cluster};
 use crate::store::Draft;
 
 /// Shortest time between two recorded uses of a certificate.
@@ -27,11 +27,8 @@ const ROUNDING: Duration = Duration::from_secs(2);
 /// Records a new certificate.
 ///
 /// # Errors
-/// Fails if there is no cluster, or its rights are limited and a manager would refuse it.
+/// Fails if there is no cluster.
 pub fn issue(draft: &mut Draft, serial: &str, certificate: AdminCertificate) -> Result<(), Denied> {
-    if !certificate.rights.is_empty() {
-        all_managers_know(draft, swarm_types::rights::LEVEL)?;
-    }
     let mut cluster = cluster::get(draft)?;
     put(&mut cluster.admin_certificates, serial, certificate, draft.now());
     draft.put_cluster(cluster);

@@ -18,7 +18,7 @@ use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::site::overlap;
 
 use super::encryption::{cannot_encrypt, encrypts};
-use super::{Denied, all_managers_know, domain, label_domain, port_of_domains, resolve, way_out};
+use super::{Denied, domain, label_domain, port_of_domains, resolve, way_out};
 use crate::allocator::{endpoint, port};
 use crate::certificate;
 use crate::store::{Draft, Key, View};
@@ -37,7 +37,6 @@ pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -
     super::cronjob::admit(draft, id, spec);
     super::port_source::admit(draft, id, spec)?;
     label_domain::read(draft, id, spec);
-    all_managers_know(draft, spec.level())?;
     refer(draft, spec)?;
     label_domain::admit_certificates(draft, id, spec)?;
     label_domain::middleware::admit(draft, id, spec)?;

@@ -14,14 +14,12 @@ use swarm_types::service::Service;
 use swarm_types::time::Timestamp;
 
 use super::mailto::Mailto;
-use super::{Denied, all_managers_know, cluster};
+use super::{Denied, cluster};
 use crate::alert::Changes;
 use crate::store::{Draft, View};
 
 /// Most receivers.
 const MOST_RECEIVERS: usize = 32;
-/// Level of the first managers that keep receivers. An older one would lose them with its next change of the cluster.
-const LEVEL: u32 = 2;
 /// Longest text of an alert in bytes.
 pub(crate) const MOST_TEXT: usize = 1000;
 
@@ -218,7 +216,6 @@ pub fn put_receiver(draft: &mut Draft, name: &str, receiver: Receiver) -> Result
         )));
     }
     check(&receiver).map_err(refused)?;
-    all_managers_know(draft, LEVEL)?;
     let mut cluster = cluster::get(draft)?;
     let receivers = &mut cluster.alerts.receivers;
     if receivers.len() >= MOST_RECEIVERS && !receivers.contains_key(name) {

@@ -133,21 +133,14 @@ pub(super) fn new_node(id: NodeId, role: Role, availability: Availability, addr:
 pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<(), Denied> {
     let mut cluster = get(draft)?;
     in_sequence(cluster.meta.version, 0, version)?;
-    super::user_namespace::change_setting(draft, &cluster.spec, &mut spec)?;
+    spec.user_namespaces = spec.user_namespaces.or(cluster.spec.user_namespaces);
     spec.volume_pool = spec.volume_pool.or(cluster.spec.volume_pool);
-    if spec.volume_pool == Some(true) && cluster.spec.volume_pool != Some(true) {
-        super::all_managers_know(draft, swarm_types::volume_snapshot::LEVEL)?;
-    }
     valid::cluster(&spec)?;
     if spec.annotations.name != cluster.spec.annotations.name {
         return Err(Denied::Unsupported("renaming the cluster is not supported"));
     }
     if ![PublishedPorts::Open, cluster.spec.published_ports].contains(&spec.published_ports) {
         all_nodes_apply_firewalls(draft)?;
-    }
-    let is_new = spec.trusted_proxies != cluster.spec.trusted_proxies;
-    if is_new && spec.trusted_proxies.iter().any(|proxy| proxy.sends.is_some()) {
-        super::all_managers_know(draft, swarm_types::domain::access::LEVEL)?;
     }
     if spec.cert_expiry < cluster.spec.cert_expiry {
         cluster.old_certs_until = cluster.old_certs_until.max(draft.now().plus(cluster.spec.cert_expiry));

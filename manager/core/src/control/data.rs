@@ -14,7 +14,7 @@ use swarm_types::service::Service;
 use swarm_types::valid;
 
 use super::service::replace_spec;
-use super::{Denied, all_managers_know, label_domain};
+use super::{Denied, label_domain};
 use crate::certificate::user_of;
 use crate::context::Context;
 use crate::store::{Draft, View};
@@ -30,7 +30,6 @@ pub fn create(
     ctx: &mut Context<'_>,
 ) -> Result<DataId, Denied> {
     valid::data(kind, &spec)?;
-    all_managers_know(draft, 1)?;
     if let Some(other) = draft.data_by_name(kind, &spec.annotations.name) {
         let name = other.spec.annotations.name.clone();
         return Err(Denied::AlreadyExists { kind: kind.as_str(), name });

@@ -138,8 +138,8 @@ fn in_sequence(stored: u64, spec_at: u64, given: u64) -> Result<(), Denied> {
     if (first..=stored).contains(&given) { Ok(()) } else { Err(Denied::OutOfSequence) }
 }
 
-/// Denies objects that an older manager could not decode, until all managers are upgraded. `level` is the level that
-/// they must support ([`ContainerSpec::level`](swarm_types::container::ContainerSpec::level)).
+/// Denies a default or an operation until all managers have the feature level `level`. Stored settings need no call: the
+/// server checks every write against the table of levels.
 pub(crate) fn all_managers_know(view: &View, level: u32) -> Result<(), Denied> {
     let is_older = |node: &&Arc<Node>| {
         // A manager that has not registered yet has no description.

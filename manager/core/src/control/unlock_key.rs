@@ -5,17 +5,14 @@
 //! Never:   generates a key: the caller passes it in.
 //! Start:   [`follow_settings`].
 
-use super::{Denied, all_managers_know, cluster};
+use super::{Denied, cluster};
 use crate::store::Draft;
-
-/// Level of the first managers that encrypt their keys. An older one would lose the key with its next change of the cluster.
-const LEVEL: u32 = 2;
 
 /// Stores `new` as the unlock key if autolock was turned on, or the key is to be replaced (`rotate`). Removes the key if
 /// autolock was turned off.
 ///
 /// # Errors
-/// Fails if there is no cluster, a manager is too old to keep the key, or there is none to be replaced.
+/// Fails if there is no cluster, or there is no key to be replaced.
 pub fn follow_settings(draft: &mut Draft, rotate: bool, new: &str) -> Result<(), Denied> {
     let mut cluster = cluster::get(draft)?;
     let text = match (cluster.spec.autolock, cluster.unlock_key.text.is_empty()) {
@@ -27,7 +24,6 @@ pub fn follow_settings(draft: &mut Draft, rotate: bool, new: &str) -> Result<(),
         (true, _) => new,
         (false, false) => "",
     };
-    all_managers_know(draft, LEVEL)?;
     cluster.unlock_key.text = text.to_owned();
     cluster.unlock_key.version += 1;
     draft.put_cluster(cluster);
@@ -37,7 +33,6 @@ pub fn follow_settings(draft: &mut Draft, rotate: bool, new: &str) -> Result<(),
 #[cfg(test)]
 mod tests {
     use swarm_types::cluster::Cluster;
-    use swarm_types::testing;
 
     use super::super::backup_key::tests::draft;
     use super::*;
@@ -60,18 +55,5 @@ mod tests {
         assert_eq!(key(true, true, "e"), Ok(("e".into(), 2)));
         assert_eq!(key(false, false, "f"), Ok((String::new(), 3)));
         assert_eq!(key(true, true, "g"), Ok(("g".into(), 4)));
-    }
-
-    #[test]
-    fn a_manager_that_would_lose_the_key_is_upgraded_first() {
-        let mut draft = draft();
-        let mut old = testing::manager("m2");
-        (old.description.container_level, old.description.engine_version) = (1, "0.1.0".into());
-        draft.put_node(old);
-        let mut cluster = Cluster::clone(draft.cluster().unwrap());
-        cluster.spec.autolock = true;
-        draft.put_cluster(cluster);
-        let refused = follow_settings(&mut draft, false, "a").unwrap_err().to_string();
-        assert!(refused.starts_with("manager m2 runs swarmd 0.1.0"), "{refused}");
     }
 }

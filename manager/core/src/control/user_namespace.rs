@@ -1,35 +1,18 @@
-//! User namespaces: the setting of the cluster, and the services that follow it.
+//! User namespaces: the services that follow the setting of the cluster.
 //!
-//! Reads:   the cluster, the levels of managers.
-//! Writes:  `userns` in the template of the given spec; `user_namespaces` of the given settings.
+//! Reads:   the cluster.
+//! Writes:  `userns` in the template of the given spec.
 //! Never:   is the only reason to replace a task, unless a user has changed `--userns`.
 //! Start:   [`choose`].
 
 use std::sync::Arc;
 
-use swarm_types::cluster::ClusterSpec;
 use swarm_types::service::ServiceSpec;
-use swarm_types::user_namespace::{USERNS_LABEL, USERNS_LEVEL, Userns, has_host_label};
+use swarm_types::user_namespace::{USERNS_LABEL, Userns, has_host_label};
 use swarm_types::valid::invalid;
 
-use super::{Denied, all_managers_know};
+use super::Denied;
 use crate::store::View;
-
-/// Keeps the stored setting if the new settings lack it, as those of older clients do.
-///
-/// # Errors
-/// Fails if it is turned on while a manager would drop it.
-pub(super) fn change_setting(
-    view: &View,
-    before: &ClusterSpec,
-    spec: &mut ClusterSpec,
-) -> Result<(), Denied> {
-    spec.user_namespaces = spec.user_namespaces.or(before.user_namespaces);
-    if spec.user_namespaces == Some(true) && before.user_namespaces != Some(true) {
-        all_managers_know(view, USERNS_LEVEL)?;
-    }
-    Ok(())
-}
 
 /// Sets the user namespace in an admitted spec: the host's if the user has chosen it, else that of the cluster's setting
 /// if the tasks are new or replaced anyway, else that of `before`.
@@ -165,16 +148,8 @@ mod tests {
     }
 
     #[test]
-    fn the_setting_needs_new_managers_and_outlasts_older_clients() {
+    fn the_setting_outlasts_older_clients() {
         let (mut draft, _) = with_service(None);
-        let mut manager = testing::manager("m1");
-        manager.description.engine_version = "0.1.0".into();
-        manager.description.container_level = USERNS_LEVEL - 1;
-        draft.put_node(manager.clone());
-        let denied = turn(&mut draft, Some(true)).unwrap_err().to_string();
-        assert!(denied.contains("upgrade all managers first"), "{denied}");
-        manager.description.container_level = USERNS_LEVEL;
-        draft.put_node(manager);
         turn(&mut draft, Some(true)).unwrap();
         turn(&mut draft, None).unwrap();
         assert!(draft.cluster().unwrap().has_user_namespaces());

@@ -28,7 +28,7 @@ use super::stack_data::failed;
 use super::standby::{self, Settings, failover};
 use super::volume_backup;
 use super::volume_left::drop_lost;
-use super::{Denied, all_managers_know, resolve};
+use super::{Denied, resolve};
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::store::{Draft, View};
@@ -37,10 +37,9 @@ use crate::store::{Draft, View};
 /// turned on if the spec has them, and never off.
 ///
 /// # Errors
-/// Fails if the spec is invalid, another volume has this name, or a manager is too old to store it.
+/// Fails if the spec is invalid, or another volume has this name.
 pub fn create(draft: &mut Draft, mut spec: VolumeSpec) -> Result<VolumeId, Denied> {
     valid::volume(&spec)?;
-    all_managers_know(draft, 1)?;
     if spec.driver.is_empty() {
         spec.driver = LOCAL.into();
     }
@@ -58,9 +57,6 @@ pub fn create(draft: &mut Draft, mut spec: VolumeSpec) -> Result<VolumeId, Denie
             volume_backup::set_policy(draft, &id, policy)?;
         }
         return standby::update(draft, &id, settings).map(|_| id);
-    }
-    if let Some(policy) = &spec.backup {
-        all_managers_know(draft, volume_backup::level(policy))?;
     }
     let (id, generation) = (id_of(name), draft.version() + 1);
     let backups = VolumeBackups { since: draft.now(), ..VolumeBackups::default() };

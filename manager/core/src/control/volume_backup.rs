@@ -25,13 +25,9 @@ use super::{Denied, all_managers_know};
 use crate::store::{Draft, View};
 pub use target::{ensure_password, set_target};
 
-/// Level of the first managers that keep the place and the policies. An older one would lose them.
+/// Level of the first managers that have backups of volumes.
 const LEVEL: u32 = 2;
 
-/// Returns the level of managers that can read a policy.
-pub(super) fn level(policy: &BackupPolicy) -> u32 {
-    policy.schedule.as_ref().map_or(LEVEL, |schedule| schedule.level().max(LEVEL))
-}
 /// Most copies of a volume that are recorded.
 const MOST_COPIES: usize = 2000;
 
@@ -56,7 +52,6 @@ pub fn set_policy(draft: &mut Draft, id: &VolumeId, policy: BackupPolicy) -> Res
     if volume.spec.backup.as_ref() == Some(&policy) {
         return Ok(());
     }
-    all_managers_know(draft, level(&policy))?;
     if policy.schedule.is_some() && !volume.spec.options.is_empty() {
         own(draft, id)?;
     }

@@ -110,7 +110,7 @@ pub(super) fn command(view: &View, change: v1::ClusterChange) -> Result<Command,
         Change::CreateService(c) => Command::CreateService(service(c.spec)?),
         Change::UpdateService(mut c) => {
             let id = c.service_id.parse().map_err(|_| Status::invalid_argument("service_id: malformed"))?;
-            keep_newer_fields(view, &id, c.spec.as_mut());
+            keep_newer_fields(view, &id, c.spec.as_mut().filter(|_| !c.rollback))?;
             match c.rollback {
                 true => Command::RollBackService { id, version: c.version },
                 false => Command::UpdateService { id, version: c.version, spec: service(c.spec)? },

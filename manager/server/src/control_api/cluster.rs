@@ -6,6 +6,7 @@ use swarm_identity::file_key::FileKey;
 use swarm_identity::token::JoinToken;
 use swarm_manager_core::control;
 use swarm_manager_core::store::View;
+use swarm_proto::level::released_clients::complete_cluster;
 use swarm_proto::v1;
 use swarm_types::cluster::{Cluster, ClusterSpec};
 use swarm_types::id::NodeId;
@@ -19,9 +20,13 @@ pub(super) fn current(view: &View) -> Result<&Cluster, Status> {
     view.cluster().map(AsRef::as_ref).ok_or_else(|| Status::unavailable("the cluster has no state yet"))
 }
 
-pub(super) fn get(view: &View) -> Result<v1::GetClusterResponse, Status> {
+pub(super) fn get(shared: &Shared, view: &View) -> Result<v1::GetClusterResponse, Status> {
     let cluster = Some(v1::Cluster::public(current(view)?));
-    Ok(v1::GetClusterResponse { cluster, lists_admin_certificates: true })
+    Ok(v1::GetClusterResponse {
+        cluster,
+        lists_admin_certificates: true,
+        level: Some(shared.state.describe_level()),
+    })
 }
 
 pub(super) async fn update(
@@ -30,6 +35,9 @@ pub(super) async fn update(
 ) -> Result<v1::UpdateClusterResponse, Status> {
     shared.barrier().await?;
     let cluster = current(&shared.state.view())?.clone();
+    if let Some(sent) = &mut request.spec {
+        complete_cluster(&(&cluster.spec).into(), sent).map_err(Status::failed_precondition)?;
+    }
     if let Some(spec) = request.spec.as_mut().filter(|spec| spec.published_ports.is_empty()) {
         spec.published_ports = cluster.spec.published_ports.as_str().into();
     }

@@ -98,8 +98,11 @@ fn simulate(
             response.notes.push(format!("Volume {} would get {}.", restore.name, restore.describe()));
             response.warnings.extend(restore.warnings.iter().cloned());
         }
-        let warnings = run.write(|draft, context| write(draft, context, command)).map_err(|e| denied(&e))?;
-        response.warnings.extend(warnings);
+        let warnings = run.write(|draft, context| {
+            let warnings = write(draft, context, command)?;
+            crate::level::check_changes(draft).map(|()| warnings)
+        });
+        response.warnings.extend(warnings.map_err(|e| denied(&e))?);
     }
     let forecast = run.finish(may_continue);
     response.steps = forecast.steps.into_iter().map(message).collect();

@@ -76,6 +76,9 @@ pub(super) async fn update(
     let members = if demoted { roles::members_after_contact(shared).await } else { roles::members(shared) };
     let version = request.version;
     let before = shared.state.view();
+    if let Some(node) = before.node(&id).filter(|_| spec.role == Role::Manager) {
+        crate::level::check_promotion(node, shared.state.level())?;
+    }
     let is_drained = |view: &View| view.node(&id).is_some_and(|n| n.spec.availability == Availability::Drain);
     let is_drain = !is_drained(&before) && spec.availability == Availability::Drain;
     let warnings = if is_drain { effects(&before, &id, Change::Drain, shared.now()) } else { Vec::new() };

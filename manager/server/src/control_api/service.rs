@@ -8,6 +8,7 @@ use swarm_manager_core::control;
 use swarm_manager_core::control::label_domain::middleware::closing;
 use swarm_manager_core::rollout::{self, Since};
 use swarm_manager_core::store::View;
+use swarm_proto::level::released_clients;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::service::{Mode, Service, ServiceSpec};
@@ -61,7 +62,7 @@ pub(super) async fn update(
             .await?
     } else {
         let mut spec = request.spec;
-        keep_newer_fields(&shared.state.view(), &id, spec.as_mut());
+        keep_newer_fields(&shared.state.view(), &id, spec.as_mut())?;
         let spec = spec_in(spec)?;
         check_own(shared, &spec.certificates)?;
         shared
@@ -82,30 +83,15 @@ pub(super) async fn update(
 
 /// Adds the settings of a service that are newer than the client, which has read the spec without them. If they change at
 /// this moment, the client's version is outdated.
-pub(super) fn keep_newer_fields(view: &View, id: &ServiceId, sent: Option<&mut v1::ServiceSpec>) {
-    let (Some(sent), Some(stored)) = (sent, view.service(id)) else { return };
-    if !sent.knows_schedule {
-        sent.schedule = stored.spec.schedule.as_deref().map(Into::into);
-    }
-    if !sent.knows_pre_deploy {
-        sent.pre_deploy = stored.spec.pre_deploy.as_deref().map(Into::into);
-    }
-    if !sent.knows_domains {
-        sent.domains = stored.spec.domains.iter().map(Into::into).collect();
-        sent.certificates.clone_from(&stored.spec.certificates);
-    }
-    for whole in
-        stored.spec.domains.iter().filter(|domain| domain.rules.needs_upgrade()).map(v1::Domain::from)
-    {
-        // Clients of ff0f340 send back the rules that admit no client.
-        let is_same = |d: &v1::Domain| d.name == whole.name && d.path == whole.path && d.rules == whole.rules;
-        if let Some(domain) = sent.domains.iter_mut().find(|d| d.all_rules.is_empty() && is_same(d)) {
-            domain.all_rules.clone_from(&whole.all_rules);
-        }
-    }
-    if let Some(task) = sent.task.as_mut().filter(|_| !sent.knows_node_bridge) {
-        task.node_bridge = stored.spec.task.node_bridge;
-    }
+pub(super) fn keep_newer_fields(
+    view: &View,
+    id: &ServiceId,
+    sent: Option<&mut v1::ServiceSpec>,
+) -> Result<(), Status> {
+    let (Some(sent), Some(stored)) = (sent, view.service(id)) else { return Ok(()) };
+    released_clients::complete_service(&(&stored.spec).into(), sent).map_err(|why| {
+        Status::failed_precondition(format!("service {}: {why}", stored.spec.annotations.name))
+    })
 }
 
 pub(super) async fn remove(
@@ -162,7 +148,9 @@ pub(crate) fn running(view: &View, service: &Arc<Service>) -> u64 {
 }
 
 fn entry(view: &View, silent: &BTreeSet<NodeId>, service: &Arc<Service>) -> v1::ServiceEntry {
-    v1::ServiceEntry { service: Some(service.as_ref().into()), ..counts(view, silent, service) }
+    let mut shown = service.as_ref().into();
+    released_clients::show_ports(&mut shown);
+    v1::ServiceEntry { service: Some(shown), ..counts(view, silent, service) }
 }
 
 /// Returns the entry of a service with its numbers of tasks only.
@@ -203,69 +191,5 @@ fn counts(view: &View, silent: &BTreeSet<NodeId>, service: &Arc<Service>) -> v1:
         completed_tasks,
         total_tasks,
         ..Default::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use swarm_manager_core::store::Draft;
-
-    use super::*;
-
-    #[test]
-    fn an_old_client_keeps_the_domains_that_it_does_not_know() {
-        let mut stored = Service { id: "web".into(), ..Service::default() };
-        stored.spec.domains = vec!["a.example".parse().unwrap()];
-        stored.spec.certificates = [("a.example".into(), "tls".into())].into();
-        let mut draft = Draft::new(View::default(), Timestamp(1));
-        draft.put_service(stored);
-        let mut sent = v1::ServiceSpec::default();
-        keep_newer_fields(&draft, &"web".into(), Some(&mut sent));
-        assert_eq!((sent.domains.len(), sent.certificates.len()), (1, 1));
-        let mut without = v1::ServiceSpec { knows_domains: true, ..v1::ServiceSpec::default() };
-        keep_newer_fields(&draft, &"web".into(), Some(&mut without));
-        assert_eq!(without.domains, [], "this client removes them");
-    }
-
-    #[test]
-    fn an_old_client_neither_opens_nor_closes_a_restricted_domain() {
-        let mut stored = Service { id: "web".into(), ..Service::default() };
-        stored.spec.domains = vec!["a.example,from=10.0.0.0/8".parse().unwrap()];
-        let mut sent = v1::ServiceSpec::from(&stored.spec);
-        let read =
-            |sent: &v1::ServiceSpec| swarm_types::domain::Domain::try_from(sent.domains[0].clone()).unwrap();
-        sent.domains[0].all_rules.clear();
-        assert_eq!(read(&sent).with_rules(), "a.example,user=closed:{SHA}upgrade-this-node");
-        let mut draft = Draft::new(View::default(), Timestamp(1));
-        draft.put_service(stored);
-        keep_newer_fields(&draft, &"web".into(), Some(&mut sent));
-        assert_eq!(read(&sent).with_rules(), "a.example,from=10.0.0.0/8");
-    }
-
-    #[test]
-    fn an_old_client_keeps_the_schedule() {
-        let mut stored = Service { id: "job".into(), ..Service::default() };
-        let times = swarm_types::schedule::Schedule::parse("hourly").unwrap();
-        stored.spec.schedule = Some(Box::new(swarm_types::job_schedule::JobSchedule::new(times)));
-        let mut draft = Draft::new(View::default(), Timestamp::ZERO);
-        draft.put_service(stored);
-        for knows_schedule in [false, true] {
-            let mut sent = v1::ServiceSpec { knows_schedule, ..v1::ServiceSpec::default() };
-            keep_newer_fields(&draft, &"job".into(), Some(&mut sent));
-            assert_eq!(sent.schedule.is_some(), !knows_schedule);
-        }
-    }
-
-    #[test]
-    fn an_old_client_keeps_the_way_out() {
-        let mut stored = Service { id: "web".into(), ..Service::default() };
-        Arc::make_mut(&mut stored.spec.task).node_bridge = true;
-        let mut draft = Draft::new(View::default(), Timestamp::ZERO);
-        draft.put_service(stored);
-        for knows_node_bridge in [false, true] {
-            let mut sent = v1::ServiceSpec { knows_node_bridge, ..(&ServiceSpec::default()).into() };
-            keep_newer_fields(&draft, &"web".into(), Some(&mut sent));
-            assert_eq!(sent.task.unwrap().node_bridge, !knows_node_bridge);
-        }
     }
 }

@@ -8,6 +8,7 @@ use swarm_manager_core::control;
 use swarm_manager_core::control::standby::Settings;
 use swarm_manager_core::control::volume::Choice;
 use swarm_manager_core::store::{Draft, View};
+use swarm_proto::level::released_clients::hide_schedule;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -78,7 +79,9 @@ pub(super) async fn update(
 }
 
 pub(super) fn list(view: &View) -> v1::ListVolumesResponse {
-    v1::ListVolumesResponse { volumes: view.volumes().map(|volume| entry(view, volume)).collect() }
+    let mut volumes: Vec<_> = view.volumes().map(|volume| entry(view, volume)).collect();
+    volumes.iter_mut().flat_map(|entry| &mut entry.volume).for_each(hide_schedule);
+    v1::ListVolumesResponse { volumes }
 }
 
 pub(super) fn get(view: &View, request: &v1::GetVolumeRequest) -> Result<v1::GetVolumeResponse, Status> {

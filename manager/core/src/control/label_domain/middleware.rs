@@ -53,10 +53,9 @@ pub struct Sites {
 /// Changes the middlewares, and with them the domains of all services.
 ///
 /// # Errors
-/// Fails if a manager is older, a key is malformed, a name to remove does not exist, the middlewares get too large, or sites
+/// Fails if a key is malformed, a name to remove does not exist, the middlewares get too large, or sites
 /// would close without `force`.
 pub fn change(draft: &mut Draft, change: &Change) -> Result<Sites, Denied> {
-    all_managers_know(draft, LEVEL)?;
     let mut cluster = Cluster::clone(draft.cluster().ok_or_else(|| Denied::not_found("cluster", "default"))?);
     cluster.middlewares = changed(&cluster.middlewares.0, change)?;
     let before = sites(draft);

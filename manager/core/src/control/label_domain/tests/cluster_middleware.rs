@@ -117,16 +117,11 @@ fn a_transport_is_used_only_if_its_check_is_supported() {
 }
 
 #[test]
-fn too_much_and_older_managers_are_refused() {
+fn too_much_is_refused() {
     let mut world = founded();
     let long = "a".repeat(LARGEST_BYTES);
     let refused = add(&mut world, &[("a.addprefix.prefix", &long)]).unwrap_err().to_string();
     assert!(refused.contains("may have 128000"), "{refused}");
-    let mut old = testing::manager("m2");
-    (old.description.container_level, old.description.engine_version) = (2, "0.1.0".into());
-    world.run(|draft, _| Ok(draft.put_node(old))).unwrap();
-    let refused = add(&mut world, &[("a.compress", "true")]).unwrap_err().to_string();
-    assert!(refused.contains("upgrade all managers first"), "{refused}");
 }
 
 #[test]

@@ -1,0 +1,112 @@
+//! The feature level of the cluster: no manager is below it, and no setting is above the oldest manager.
+
+use swarm_manager_core::control::Denied;
+use swarm_manager_core::store::{Draft, Object, View};
+use swarm_proto::level::{self, CURRENT, LAST_UNREPORTED, release};
+use swarm_proto::v1;
+use swarm_types::id::NodeId;
+use swarm_types::node::{Node, Role};
+use swarm_types::time::Timestamp;
+use tonic::Status;
+
+use crate::codec::SnapshotWriter;
+
+fn oldest_manager(view: &View) -> Option<(&Node, u32)> {
+    level::oldest_manager(view.nodes().map(AsRef::as_ref))
+}
+
+/// Returns the highest level that all managers support.
+pub(crate) fn supported(view: &View) -> u32 {
+    oldest_manager(view).map_or(CURRENT, |(_, level)| level)
+}
+
+/// Denies changes that begin to use a setting which a manager would lose.
+pub(crate) fn check_changes(draft: &Draft) -> Result<(), Denied> {
+    let Some((manager, level)) = oldest_manager(draft).filter(|(_, level)| *level < CURRENT) else {
+        return Ok(());
+    };
+    let encode = |object: &Object| SnapshotWriter::default().object(object);
+    for change in draft.changes() {
+        // The settings of a task are those of its service.
+        let Some(after) = change.object().filter(|object| !matches!(object, Object::Task(_))) else {
+            continue;
+        };
+        let before = draft.base().get(&change.key());
+        let added = level::added(before.as_ref().map(encode).as_ref(), &encode(&after));
+        level::check(&added, manager, level).map_err(Denied::Precondition)?;
+    }
+    Ok(())
+}
+
+/// Refuses a node as a manager of a cluster at the level `needed`. `reported` is the level in its request.
+pub(crate) fn check_peer(view: &View, needed: u32, node: &NodeId, reported: u32) -> Result<(), Status> {
+    let level = match reported {
+        // The description of a node that was downgraded is too high until it registers again.
+        0 => view.node(node).and_then(|node| level::of_node(node)).unwrap_or(CURRENT).min(LAST_UNREPORTED),
+        level => level,
+    };
+    check_node(&format!("node {}", view.node_name(node)), level, needed)
+}
+
+/// Refuses the promotion of a node that is too old.
+pub(crate) fn check_promotion(node: &Node, needed: u32) -> Result<(), Status> {
+    let level = level::of_node(node).filter(|_| node.spec.role == Role::Worker);
+    level.map_or(Ok(()), |level| check_node(&format!("node {}", node.display_name()), level, needed))
+}
+
+fn check_node(name: &str, level: u32, needed: u32) -> Result<(), Status> {
+    if level >= needed {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!(
+        "{name} cannot be a manager: it runs swarmd {}, and the cluster has settings that need {}: upgrade it first",
+        release(level),
+        release(needed)
+    )))
+}
+
+/// Returns the first role of a node that joins with the token of managers and reports the level `reported`.
+///
+/// The releases that report none cannot be told apart before they register. While one of them is a manager, the cluster
+/// is being upgraded and the node is likely to be new enough: it begins as a worker, and its promotion follows.
+pub(crate) fn first_role(view: &View, needed: u32, reported: u32) -> Result<Role, Status> {
+    if reported > 0 || needed == 0 {
+        return check_node("this node", reported, needed).map(|()| Role::Manager);
+    }
+    if supported(view) <= LAST_UNREPORTED {
+        return Ok(Role::Worker);
+    }
+    let or = if needed <= LAST_UNREPORTED { ", or join it as a worker and promote it" } else { "" };
+    Err(Status::failed_precondition(format!(
+        "this node cannot join as a manager: it runs swarmd {} or earlier, and the cluster has settings that need {}: \
+         upgrade it first{or}",
+        level::RELEASES[LAST_UNREPORTED as usize],
+        release(needed)
+    )))
+}
+
+/// Returns `view` without the promotions of nodes that are not known to support the level `needed`.
+pub(crate) fn without_early_promotions(view: &View, needed: u32) -> Draft {
+    let mut draft = Draft::new(view.clone(), Timestamp::ZERO);
+    for node in view.nodes().filter(|node| node.spec.role == Role::Manager && node.role == Role::Worker) {
+        if level::of_node(node).unwrap_or(0) < needed {
+            let mut node = Node::clone(node);
+            node.spec.role = Role::Worker;
+            draft.put_node(node);
+        }
+    }
+    draft
+}
+
+/// Returns the level of the cluster, with the managers that are older than this one.
+pub(crate) fn describe(view: &View, needed: u32) -> v1::ClusterLevel {
+    let managers = view.nodes().filter(|node| node.spec.role == Role::Manager || node.role == Role::Manager);
+    let older = managers.filter_map(|node| {
+        let level = level::of_node(node).filter(|level| *level < CURRENT)?;
+        Some(v1::OlderManager { name: node.display_name().to_owned(), level })
+    });
+    v1::ClusterLevel { level: needed, older_managers: older.collect() }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,128 @@
+//! The binaries of the two newest releases in a cluster that uses the settings of the current one.
+
+use serde_json::Value;
+use swarm_tests::hosts::{Hosts, until};
+
+use super::{Programs, install, stop, with_each_release};
+
+const SERVICES: [&str; 5] = ["purge", "db", "site", "shop_app", "shop_db"];
+const STACK: &str = "services:
+  app: {image: 'demo:1', security_opt: ['apparmor:strict'], cpu_shares: 512, deploy: {replicas: 0}}
+  db: {image: 'demo:1', ports: [{published: 5433, target: 5432, x-from: [10.0.0.0/8]}], deploy: {replicas: 0}}
+";
+
+#[test]
+fn a_release_cannot_undo_newer_settings() {
+    with_each_release(|release| {
+        let programs = Programs::unpack(release);
+        if !programs.has_domains() {
+            println!("left out: {} is older than the two newest releases", release.display());
+            return;
+        }
+        install(&programs.new, &programs.of("m1"));
+        install(&programs.old(), &programs.of("w1"));
+        let mut hosts = programs.hosts(1, programs.new.join("swarmctl"));
+        // A port with sources needs upgraded workers too.
+        hosts.ok("w1", "leave");
+        hosts.ok("m1", "node rm -f w1");
+        use_settings(&hosts);
+        assert!(hosts.ok("m1", "info").contains("Feature Level: 3"));
+        let before = settings(&hosts);
+        hosts.use_swarmctl(programs.old().join("swarmctl"));
+        change_everything(&hosts, programs.is_0_1());
+        hosts.use_swarmctl(programs.new.join("swarmctl"));
+        assert_eq!(settings(&hosts), before);
+        only_a_node_at_the_level_becomes_a_manager(&mut hosts, &programs);
+        assert_eq!(settings(&hosts), before);
+        hosts.end();
+    });
+}
+
+fn file(h: &Hosts, name: &str, text: &str) -> String {
+    let path = h.scratch().join(name);
+    std::fs::write(&path, text).unwrap();
+    path.display().to_string()
+}
+
+fn deploy(h: &Hosts, name: &str, text: &str) -> String {
+    format!("stack deploy -d --resolve-image never -c {} {name}", file(h, "stack.yaml", text))
+}
+
+fn use_settings(h: &Hosts) {
+    let middlewares = file(h, "dynamic.yml", "http: {middlewares: {gzip: {compress: {}}}}");
+    h.ok("m1", &format!("domain middleware add {middlewares}"));
+    for flags in [
+        "--name purge --schedule '0 4 1 1 *'",
+        "--name db --replicas 0 -p 5432:5432,from=10.0.0.0/8",
+        "--name site --replicas 0 --domain a.test,middleware=gzip --domain b.test,from=10.0.0.0/8 \
+         --domain 'c.test,user=bob:{SHA}GpHWL3ymc5liWkNopqtdSjuqYHM=,user-header=X-User'",
+    ] {
+        h.ok("m1", &format!("service create -d --no-resolve-image {flags} demo:1 true"));
+    }
+    h.ok("m1", &deploy(h, "shop", STACK));
+    h.ok("m1", "volume create --backup 'CRON_TZ=Europe/Berlin daily' data");
+    h.ok("m1", "update --trust-proxy 192.0.2.7,sends=proxy-protocol");
+}
+
+/// Returns all settings except those that [`change_everything`] changes.
+fn settings(h: &Hosts) -> Vec<Value> {
+    let mut all =
+        SERVICES.map(|name| h.inspect("m1", &format!("service inspect {name}"))["Spec"].take()).to_vec();
+    for spec in &mut all {
+        spec["Labels"].as_object_mut().unwrap().remove("touched");
+    }
+    let mut cluster = h.info("m1")["Cluster"].take();
+    cluster["Spec"]["Orchestration"].take();
+    all.push(cluster);
+    all.push(h.ok("m1", "volume inspect data").contains("CRON_TZ=Europe/Berlin").into());
+    all
+}
+
+fn change_everything(h: &Hosts, is_0_1: bool) {
+    assert_eq!(h.ok("m1", "service ls -q").lines().count(), SERVICES.len());
+    assert!(h.ok("m1", "volume ls").contains("data"));
+    if is_0_1 {
+        h.refused("m1", &deploy(h, "shop", STACK), "upgrade swarmctl");
+    } else {
+        h.ok("m1", &deploy(h, "shop", STACK));
+    }
+    h.ok("m1", &deploy(h, "other", "services: {a: {image: 'demo:1', deploy: {replicas: 0}}}"));
+    for name in SERVICES {
+        h.ok("m1", &format!("service update -d --label-add touched=yes {name}"));
+    }
+    h.ok("m1", "service scale -d db=0 site=0 shop_app=0");
+    h.ok("m1", "update --task-history-limit 4");
+}
+
+fn only_a_node_at_the_level_becomes_a_manager(h: &mut Hosts, programs: &Programs) {
+    let join = |role: &str| {
+        let token = h.ok("m1", &format!("join-token -q {role}"));
+        format!("join --token {} {}", token.trim(), h.address("m1"))
+    };
+    h.refused("w1", &join("manager"), "need 0.2.0 (feature level 3)");
+    h.ok("w1", &join("worker"));
+    h.until_node("m1", "w1", "Status", "Ready");
+    if !programs.is_0_1() {
+        h.ok("m1", "node promote w1");
+        h.until_node("m1", "w1", "ManagerStatus", "Reachable");
+        assert!(h.ok("m1", "info").contains("Held Back By: w1 at 0.2.0"));
+        // 0.2.0 has this level, so a manager can go back to it.
+        replace(h, programs, &programs.old());
+        h.until_node("w1", "m1", "Status", "Ready");
+        until("both managers answer", || h.ctl("m1", "update --task-history-limit 5").code == 0);
+        return;
+    }
+    h.refused("m1", "node promote w1", "it runs swarmd ff0f340");
+    h.expect_log(&["cannot resume its role", "node maintenance"]);
+    replace(h, programs, &programs.old());
+    until("the release refuses the state", || h.ctl("m1", "node ls").to_string().contains("unknown field"));
+    replace(h, programs, &programs.new);
+    until("the manager is back", || h.ctl("m1", "node ls").code == 0);
+}
+
+/// Restarts `m1` with other binaries.
+fn replace(h: &Hosts, programs: &Programs, with: &std::path::Path) {
+    install(with, &programs.of("m1"));
+    stop(h, "m1");
+    h.cluster.start("m1").unwrap();
+}
