@@ -95,6 +95,8 @@ pub struct ClusterSpec {
     /// True if new services, containers and builds get user namespaces. None: off, in a cluster that began with a release
     /// without them; in a request: no choice.
     pub user_namespaces: Option<bool>,
+    /// True if the tasks of new and changed services do not start without one. None: false; in a request: no choice.
+    pub user_namespaces_required: Option<bool>,
     /// True if all new volumes are on a file system with reflinks. None: off; in a request: no choice.
     pub volume_pool: Option<bool>,
     /// Number of Raft log entries between two snapshots.
@@ -140,6 +142,7 @@ impl Default for ClusterSpec {
             node_down_grace: defaults::NODE_DOWN_GRACE,
             cert_expiry: defaults::CERT_EXPIRY,
             user_namespaces: None,
+            user_namespaces_required: None,
             volume_pool: None,
             snapshot_interval: defaults::SNAPSHOT_INTERVAL,
             max_snapshots: 0,

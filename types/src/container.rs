@@ -100,6 +100,9 @@ impl ContainerSpec {
             log: LogDriver::default(),
             ..self.clone()
         };
+        if self.privileges.userns == Userns::Required {
+            return crate::user_namespace::REQUIRED_LEVEL;
+        }
         if self.cpu_shares != 0 {
             return 3;
         }

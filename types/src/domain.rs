@@ -84,6 +84,19 @@ impl Domain {
         self.name == other.name && self.path == other.path
     }
 
+    /// True if nodes compare the path by letters. Traefik does, and a protected path must protect the same here.
+    pub fn is_compared_by_letters(&self) -> bool {
+        // `/wp-` is meant as the beginning of a word.
+        let ends_with_sign = self.path.ends_with(['-', '.', '_', '~']);
+        self.is_from_label && (self.ends_within_word || self.rules.is_restricted() || ends_with_sign)
+    }
+
+    /// True if a path is that of the domain, or lies below it.
+    pub fn covers(&self, path: &str) -> bool {
+        let is_whole = |rest: &str| self.path.is_empty() || rest.is_empty() || rest.starts_with('/');
+        path.strip_prefix(&self.path).is_some_and(|rest| is_whole(rest) || self.is_compared_by_letters())
+    }
+
     /// Returns the domain as users write it, with its rules.
     pub fn with_rules(&self) -> String {
         format!("{self}{}", self.rules)

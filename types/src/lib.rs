@@ -64,6 +64,7 @@ pub mod admin_certificate;
 pub mod alert;
 pub mod cluster;
 pub mod node;
+pub mod redact;
 pub mod rights;
 pub mod trusted_proxy;
 

@@ -46,9 +46,30 @@ pub struct Service {
     pub endpoint: Endpoint,
     /// Progress of the last change.
     pub update_status: Option<UpdateStatus>,
+    /// True if a user who is limited to stacks has chosen its middlewares or aliases. They count only within its stack.
+    pub is_stack_scoped: bool,
+    /// Domains of the cluster that have answered as login services of this one, by the host and path of the login URL.
+    pub login_routes: BTreeMap<String, LoginRoute>,
+    /// Ports and domains that the last automatic rollback has opened to more clients: see [`Service::rollback_warnings`].
+    pub opened_by_rollback: Vec<String>,
+}
+
+/// Domain of the cluster that answers at the URL of a login service.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LoginRoute {
+    /// Name of the service that has the domain.
+    pub service: String,
+    /// Path of the domain.
+    pub path: String,
 }
 
 impl Service {
+    /// Returns the warnings of an automatic rollback, if that was the last change of the service.
+    pub fn rollback_warnings(&self) -> &[String] {
+        // Every later change makes a previous spec.
+        if self.previous_spec.is_none() { &self.opened_by_rollback } else { &[] }
+    }
+
     /// True if only runs create tasks. That still holds for a job whose schedule was removed, until its template changes:
     /// otherwise it would run at once.
     pub fn is_scheduled(&self) -> bool {

@@ -70,7 +70,7 @@ impl TaskSpec {
         if self.host_ports.iter().any(|port| port.is_restricted) {
             return self.container.level().max(crate::port_source::LEVEL);
         }
-        if self.is_on_node_bridge() { NODE_BRIDGE_LEVEL } else { self.container.level() }
+        self.container.level().max(if self.is_on_node_bridge() { NODE_BRIDGE_LEVEL } else { 0 })
     }
     /// True if tasks of both specs run in the same way. Only the nodes on which they may run can differ.
     pub fn runs_as(&self, other: &TaskSpec) -> bool {

@@ -8,6 +8,8 @@ pub const USERNS_LABEL: &str = "swarmd.userns";
 /// Lowest [`container_level`](crate::node::NodeDescription::container_level) of nodes and managers with user namespaces.
 /// No task needs it: older nodes run the container without one.
 pub const USERNS_LEVEL: u32 = 3;
+/// Level of nodes and managers that have [`Userns::Required`]. Older ones read it as [`Userns::Private`].
+pub const REQUIRED_LEVEL: u32 = 4;
 
 /// User namespace that a container asks for (`--userns`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -21,6 +23,9 @@ pub enum Userns {
     /// An own one, unless the container or the node rules it out; then the node reports the reason. The container also gets
     /// the default AppArmor profile.
     Private,
+    /// The same as `Private`, except that the container does not start if it cannot have one. Managers choose it for the
+    /// services of users who are limited to stacks, and for all services with `--user-namespaces=require`.
+    Required,
 }
 
 impl Userns {
@@ -29,14 +34,28 @@ impl Userns {
         if is_on { Userns::Private } else { Userns::Unset }
     }
 
+    /// True if the container requests a user namespace of its own.
+    pub fn is_own(self) -> bool {
+        matches!(self, Userns::Private | Userns::Required)
+    }
+
     /// Returns the reason why a container with this choice has no user namespace; `None` if its node has reported none.
     pub fn reason_for_none(self, status: &ContainerStatus) -> Option<&str> {
         match self {
             Userns::Unset => Some("user namespaces were off when its settings were made"),
             Userns::Host => Some("it has --userns=host"),
-            Userns::Private => Some(status.without_userns.as_str()).filter(|reason| !reason.is_empty()),
+            Userns::Private | Userns::Required => {
+                Some(status.without_userns.as_str()).filter(|reason| !reason.is_empty())
+            }
         }
     }
+}
+
+/// Returns the error of a task with [`Userns::Required`] that cannot have a user namespace for this reason.
+pub fn refusal(why: &str) -> String {
+    format!(
+        "the task requires a user namespace, but {why}: change that, or have an admin exempt the service with --userns=host"
+    )
 }
 
 /// True if the labels of a service choose the host's user namespace.
@@ -60,6 +79,17 @@ mod tests {
         for spec in [Userns::Host, Userns::Private].map(container) {
             assert_eq!((spec.level(), spec.needs_privileges()), (0, false));
         }
+    }
+
+    #[test]
+    fn a_required_namespace_keeps_a_container_off_nodes_that_would_fall_back() {
+        assert_eq!(container(Userns::Required).level(), REQUIRED_LEVEL);
+        let spec = crate::task::TaskSpec {
+            container: container(Userns::Required),
+            node_bridge: true,
+            ..Default::default()
+        };
+        assert_eq!(spec.level(), REQUIRED_LEVEL);
     }
 
     #[test]

@@ -200,7 +200,7 @@ fn privileges(out: &mut Map<String, Value>, p: &Privileges) {
     match p.userns {
         Userns::Unset => {}
         Userns::Host => text(out, "UsernsMode", "host"),
-        Userns::Private => text(out, "UsernsMode", "private"),
+        Userns::Private | Userns::Required => text(out, "UsernsMode", "private"),
     }
     if !p.devices.is_empty() {
         out.insert("Devices".into(), p.devices.iter().map(crate::settings::device).collect());

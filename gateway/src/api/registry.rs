@@ -105,7 +105,12 @@ pub(super) async fn keep_login(daemon: &Daemon, call: &Call, image: &str) -> Out
         Err(_) => Some("no answer".to_owned()),
     };
     let unproven = why.is_some();
-    let request = v1::PutRegistryLoginRequest { registry: registry.clone(), auth: Some(auth), unproven };
+    let request = v1::PutRegistryLoginRequest {
+        registry: registry.clone(),
+        auth: Some(auth),
+        unproven,
+        image: image.to_owned(),
+    };
     let refused = daemon.control().put_registry_login(request).await?.into_inner().refused;
     Ok(why.filter(|_| refused).map(|why| {
         format!(

@@ -268,10 +268,11 @@ impl From<&Privileges> for v1::Privileges {
         let userns = match p.userns {
             Userns::Unset => v1::Userns::Unset,
             Userns::Host => v1::Userns::Host,
-            Userns::Private => v1::Userns::Private,
+            Userns::Private | Userns::Required => v1::Userns::Private,
         };
         v1::Privileges {
             userns: userns.into(),
+            userns_required: p.userns == Userns::Required,
             cap_add: p.cap_add.clone(),
             cap_drop: p.cap_drop.clone(),
             no_new_privileges: p.no_new_privileges,
@@ -291,6 +292,7 @@ impl From<v1::Privileges> for Privileges {
         let userns = match p.userns() {
             v1::Userns::Unset => Userns::Unset,
             v1::Userns::Host => Userns::Host,
+            v1::Userns::Private if p.userns_required => Userns::Required,
             v1::Userns::Private => Userns::Private,
         };
         Privileges {

@@ -10,7 +10,7 @@ use swarm_types::job_schedule::JobSchedule;
 use swarm_types::policy::UpdatePolicy;
 use swarm_types::pre_deploy::{Migration, PendingRelease, PreDeploy};
 use swarm_types::service::{
-    Dependency, DependencyCondition, Mode, Service, ServiceSpec, UpdateState, UpdateStatus,
+    Dependency, DependencyCondition, LoginRoute, Mode, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
 use swarm_types::time::Timestamp;
 
@@ -161,7 +161,22 @@ impl From<&Service> for v1::Service {
             migration: s.migration.as_deref().map(v1::Migration::from).into_iter().collect(),
             update_status: s.update_status.as_ref().map(Into::into),
             endpoint: Some((&s.endpoint).into()),
+            stack_scoped: s.is_stack_scoped,
+            login_routes: s.login_routes.iter().map(|(url, route)| (url.clone(), route.into())).collect(),
+            opened_by_rollback: s.opened_by_rollback.clone(),
         }
+    }
+}
+
+impl From<&LoginRoute> for v1::LoginRoute {
+    fn from(route: &LoginRoute) -> Self {
+        v1::LoginRoute { service: route.service.clone(), path: route.path.clone() }
+    }
+}
+
+impl From<v1::LoginRoute> for LoginRoute {
+    fn from(route: v1::LoginRoute) -> Self {
+        LoginRoute { service: route.service, path: route.path }
     }
 }
 
@@ -186,6 +201,9 @@ impl TryFrom<v1::Service> for Service {
             migration: s.migration.into_iter().next().map(Migration::try_from).transpose()?.map(Box::new),
             update_status: s.update_status.map(UpdateStatus::try_from).transpose()?,
             endpoint: s.endpoint.map(Endpoint::try_from).transpose()?.unwrap_or_default(),
+            is_stack_scoped: s.stack_scoped,
+            login_routes: s.login_routes.into_iter().map(|(url, route)| (url, route.into())).collect(),
+            opened_by_rollback: s.opened_by_rollback,
         })
     }
 }

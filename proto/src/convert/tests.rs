@@ -116,6 +116,7 @@ fn objects_come_back_the_same() {
     cluster.spec.force_rotate = 3;
     cluster.spec.autolock = true;
     cluster.spec.user_namespaces = Some(true);
+    cluster.spec.user_namespaces_required = Some(true);
     cluster.unlock_key = swarm_types::cluster::UnlockKey { text: "SWMKEY-1-x".into(), version: 2 };
     cluster.spec.trusted_proxies = vec!["192.0.2.0/24,sends=proxy-protocol".parse().unwrap()];
     assert_eq!(Cluster::try_from(v1::Cluster::from(&cluster)).unwrap(), cluster);

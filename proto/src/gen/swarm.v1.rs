@@ -822,6 +822,9 @@ pub struct Privileges {
     pub host_ipc: bool,
     #[prost(enumeration = "Userns", tag = "155")]
     pub userns: i32,
+    /// With USERNS_PRIVATE: the container does not start if it cannot have one.
+    #[prost(bool, tag = "450")]
+    pub userns_required: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Device {
@@ -1257,6 +1260,9 @@ pub struct ClusterSpec {
     /// New services, containers and builds get user namespaces. Absent: off; in a change: as it is; for a new cluster: on.
     #[prost(bool, optional, tag = "155")]
     pub user_namespaces: ::core::option::Option<bool>,
+    /// Tasks of new and changed services do not start without one. Absent: false; in a change: as it is.
+    #[prost(bool, optional, tag = "450")]
+    pub user_namespaces_required: ::core::option::Option<bool>,
     /// Balancers in front of the cluster, as subnets.
     #[prost(string, repeated, tag = "40")]
     pub trusted_proxies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -1459,6 +1465,27 @@ pub struct Service {
     pub versions: ::prost::alloc::vec::Vec<ServiceVersion>,
     #[prost(uint64, tag = "8")]
     pub spec_at: u64,
+    /// A user who is limited to stacks has chosen its middlewares or aliases: they count only within its stack.
+    #[prost(bool, tag = "450")]
+    pub stack_scoped: bool,
+    /// By the host and path of the URL of a login service.
+    #[prost(btree_map = "string, message", tag = "451")]
+    pub login_routes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        LoginRoute,
+    >,
+    /// Warnings of the last automatic rollback. They count while there is no previous spec.
+    #[prost(string, repeated, tag = "452")]
+    pub opened_by_rollback: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Domain of the cluster that answers at the URL of a login service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoginRoute {
+    /// Name.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
 }
 /// A spec that a service has or had.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5635,6 +5662,9 @@ pub struct ApplyResponse {
     pub changes: ::prost::alloc::vec::Vec<AppliedChange>,
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of the warnings that name a port or domain that admits more clients.
+    #[prost(string, repeated, tag = "450")]
+    pub access_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppliedChange {
@@ -6043,6 +6073,9 @@ pub struct PutRegistryLoginRequest {
     /// It was not shown to work: another one that the cluster has for the registry stays.
     #[prost(bool, tag = "3")]
     pub unproven: bool,
+    /// The login is for the repository of this image. Empty: for all repositories that have none of their own.
+    #[prost(string, tag = "450")]
+    pub image: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutRegistryLoginResponse {
@@ -6103,6 +6136,9 @@ pub struct ChangeMiddlewaresResponse {
     pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "4")]
     pub closed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// One for each site that admits more clients.
+    #[prost(string, repeated, tag = "450")]
+    pub access_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMiddlewaresRequest {}

@@ -50,6 +50,7 @@ pub(super) fn keep_userns(new: &mut ServiceSpec, old: &ServiceSpec) {
         _ if is_host => Userns::Host,
         // Managers replace it with the setting of the cluster.
         Userns::Host | Userns::Private => Userns::Private,
+        Userns::Required => Userns::Required,
         Userns::Unset => Userns::Unset,
     };
 }

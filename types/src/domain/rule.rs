@@ -23,7 +23,7 @@ const REQUEST_HEADER: &str = "request-header";
 const RESPONSE_HEADER: &str = "response-header";
 
 /// Hashes of passwords that can be checked: MD5 of Apache, bcrypt, and SHA-1.
-const HASHES: [&str; 5] = ["$apr1$", "$2y$", "$2b$", "$2a$", "{SHA}"];
+pub(crate) const HASHES: [&str; 5] = ["$apr1$", "$2y$", "$2b$", "$2a$", "{SHA}"];
 
 /// Name and value of a header.
 pub type Header = (String, String);

@@ -265,6 +265,33 @@ async fn run(executor: &RuntimeExecutor, task: &Task) -> String {
     lines.collect::<Vec<_>>().await.join("\n")
 }
 
+#[tokio::test]
+async fn a_container_that_requires_a_user_namespace_does_not_start_without() {
+    let place = Place::default();
+    let executor = daemon(&place).await;
+    let required = |id: &str, change: fn(&mut TaskSpec)| {
+        container(id, "cat /proc/self/uid_map", |spec| {
+            spec.container.privileges.userns = Userns::Required;
+            change(spec);
+        })
+    };
+    let plain = required("plain", |_| {});
+    within(executor.prepare(&plain)).await.expect("prepare");
+    let map = run(&executor, &plain).await;
+    assert_ne!(map.split_whitespace().nth(1), Some("0"), "{map}");
+    let group = required("group", |spec| spec.container.groups.push("70000".into()));
+    let refused = within(executor.prepare(&group)).await.expect_err("no namespace has the group").to_string();
+    assert!(refused.contains("requires a user namespace, but its group 70000"), "{refused}");
+
+    // Only the supervisor finds this obstacle, as it does those in the files of an image.
+    let mut config = mapped(place.shell("true"));
+    (config.user, config.requires_user_namespace) = ("70000".into(), true);
+    place.containers.create("late", config).await.expect("create");
+    let failure = place.containers.start("late").await;
+    let Err(StartError::Failed { message, .. }) = failure else { panic!("{failure:?}") };
+    assert!(message.contains("requires a user namespace, but its user 70000"), "{message}");
+}
+
 fn namespace(status: &ContainerStatus) -> String {
     fs::read_link(format!("/proc/{}/ns/user", status.pid)).expect("it runs").display().to_string()
 }

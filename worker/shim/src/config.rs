@@ -96,6 +96,9 @@ pub struct ContainerConfig {
     /// User namespace. The supervisor replaces a range with the reason if the container cannot start with it.
     #[serde(skip_serializing_if = "UserNamespace::is_host")]
     pub user_namespace: UserNamespace,
+    /// True if the start fails instead.
+    #[serde(skip_serializing_if = "is_false")]
+    pub requires_user_namespace: bool,
     /// Kernel settings of the container's own namespaces, by name (`net.core.somaxconn`).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sysctls: BTreeMap<String, String>,
@@ -290,6 +293,7 @@ impl ContainerConfig {
             cgroup: CgroupPlan::default(),
             network: Network::None,
             user_namespace: UserNamespace::Host,
+            requires_user_namespace: privileges.userns == swarm_types::user_namespace::Userns::Required,
             sysctls: spec.sysctls.clone(),
             masked_paths: paths(MASKED),
             read_only_paths: paths(READ_ONLY),

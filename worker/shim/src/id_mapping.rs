@@ -255,7 +255,8 @@ pub(crate) fn note_start(bundle: &Bundle, config: &ContainerConfig) -> Done {
     step("record the user namespace", File::create(bundle.had_user_namespace()).map(drop))
 }
 
-/// Prepares the bundle for another start, without a user namespace. Returns `failure` if that has another cause.
+/// Prepares the bundle for another start, without a user namespace. Fails if `failure` has another cause, or if the
+/// container must have one.
 pub(crate) fn fall_back(bundle: &Bundle, failure: StartFailure) -> Done {
     if failure.code != RULED_OUT {
         return Err(failure);
@@ -264,9 +265,15 @@ pub(crate) fn fall_back(bundle: &Bundle, failure: StartFailure) -> Done {
     if bundle.had_user_namespace().try_exists().unwrap_or(true) {
         return Err(with_remedy(failure));
     }
+    let read = || -> io::Result<ContainerConfig> {
+        record::read(&bundle.config())?.ok_or_else(|| io::ErrorKind::NotFound.into())
+    };
+    let mut config =
+        read().map_err(|e| StartFailure::setup(format!("read the container's settings: {}", reason(&e))))?;
+    if config.requires_user_namespace {
+        return Err(StartFailure::setup(swarm_types::user_namespace::refusal(&failure.message)));
+    }
     let reset = || -> io::Result<()> {
-        let config: Option<ContainerConfig> = record::read(&bundle.config())?;
-        let mut config = config.ok_or(io::ErrorKind::NotFound)?;
         if let Some(range) = config.user_namespace.range() {
             change_secret_owners(&config.files, |id| range.to_container(id))?;
         }

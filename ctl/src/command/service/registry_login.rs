@@ -10,7 +10,7 @@ use crate::error::Outcome;
 use crate::output;
 use crate::registry::{DockerConfig, HUB, host_of_image};
 
-/// Stores your logins for the registries of these images in the cluster.
+/// Stores your logins in the cluster, for the repositories of these images.
 pub(crate) async fn share(client: &Client, images: &[&String]) -> Outcome {
     let config = DockerConfig::open()?;
     let hosts: BTreeSet<String> = images.iter().map(|image| host_of_image(image)).collect();
@@ -22,16 +22,17 @@ pub(crate) async fn share(client: &Client, images: &[&String]) -> Outcome {
             )]);
             continue;
         };
-        let mut is_proven = false;
-        for image in images.iter().filter(|image| host_of_image(image) == registry) {
-            is_proven |= image::look(client, image).await.is_on_registry();
-        }
-        let request =
-            PutRegistryLoginRequest { registry: registry.clone(), auth: Some(auth), unproven: !is_proven };
-        if client.control().put_registry_login(request).await?.into_inner().refused {
-            output::warnings(&[format!(
-                "your login for {registry} gives no access to the image: the cluster keeps its stored login"
-            )]);
+        let own: BTreeSet<&String> =
+            images.iter().copied().filter(|image| host_of_image(image) == registry).collect();
+        for image in own {
+            let unproven = !image::look(client, image).await.is_on_registry();
+            let (auth, name) = (Some(auth.clone()), image.clone());
+            let request = PutRegistryLoginRequest { registry: registry.clone(), auth, unproven, image: name };
+            if client.control().put_registry_login(request).await?.into_inner().refused {
+                output::warnings(&[format!(
+                    "your login for {registry} gives no access to the image {image}: the cluster keeps its stored login"
+                )]);
+            }
         }
     }
     Ok(())

@@ -104,6 +104,7 @@ fn privileges(out: &mut Sheet, p: &Privileges) {
         (p.privileged, "privileged"),
         (p.userns == Userns::Host, "userns=host"),
         (p.userns == Userns::Private, "userns=private"),
+        (p.userns == Userns::Required, "userns=required"),
         (p.no_new_privileges, "no-new-privileges"),
         (p.no_seccomp, "seccomp=unconfined"),
         (p.host_pid, "pid=host"),

@@ -1,11 +1,11 @@
 //! Registry logins: secrets that nodes get to pull the image of a task.
 //!
 //! Reads:   secrets.
-//! Writes:  the secret of a registry's login: creation, new versions.
+//! Writes:  the secrets with the logins of registries and repositories: creation, new versions.
 //! Never:   mounts one into a container, unless a service requests it.
 //! Start:   [`put`], [`find`].
 
-use swarm_types::data::{Content, DataKind, DataSpec};
+use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::hash::fnv;
 use swarm_types::image_name::ImageName;
 use swarm_types::meta::{Annotations, Labels};
@@ -16,6 +16,8 @@ use crate::store::{Draft, View};
 
 /// Label with the registry that a secret is the login for.
 pub const LABEL: &str = "swarm.registry";
+/// Label with the repository that a secret is the login for, as `HOST/PATH`. Earlier releases ignore such a secret.
+pub const REPOSITORY_LABEL: &str = "swarm.repository";
 /// Docker Hub in image names.
 const HUB: &str = "docker.io";
 /// Maximum length of a secret's name.
@@ -34,44 +36,82 @@ impl std::fmt::Debug for Login {
     }
 }
 
-/// Stores the login for a registry, replacing an earlier one.
+/// Stores the login for the repository of an image, replacing an earlier one. Repositories without their own use that of the
+/// registry, which is the first one stored: only a new password of its user replaces it, or a login without an image, as older
+/// clients send it.
 ///
 /// # Errors
 /// Fails if the user name is empty or contains a colon, or the secret is denied.
-pub fn put(draft: &mut Draft, registry: &str, login: &Login, ctx: &mut Context<'_>) -> Result<(), Denied> {
+pub fn put(
+    draft: &mut Draft,
+    registry: &str,
+    image: &str,
+    login: &Login,
+    ctx: &mut Context<'_>,
+) -> Result<(), Denied> {
     if login.username.is_empty() || login.username.contains(':') {
         return Err(Denied::Precondition(format!(
             "the user name for registry {registry} is empty or has a colon"
         )));
     }
     let registry = plain(registry);
+    let own = repository(image);
+    let is_of_other_user = read(draft, LABEL, registry).is_some_and(|known| known.username != login.username);
+    if own.is_none() || !is_of_other_user {
+        store(draft, (LABEL, registry), registry, login, ctx)?;
+    }
+    let Some(own) = own else { return Ok(()) };
+    // `a/b` and `a-b` need different names.
+    let name = format!("{own}-{:08x}", fnv(own.as_bytes()) >> 32);
+    store(draft, (REPOSITORY_LABEL, &own), &name, login, ctx)
+}
+
+fn store(
+    draft: &mut Draft,
+    (label, scope): (&str, &str),
+    name: &str,
+    login: &Login,
+    ctx: &mut Context<'_>,
+) -> Result<(), Denied> {
     let content = Content::from(format!("{}:{}", login.username, login.password).into_bytes());
-    let labels: Labels = [(LABEL.to_owned(), registry.to_owned())].into();
-    let known = secret(draft, registry).map(|secret| (secret.id, secret.spec.annotations.labels.clone()));
+    let known = secret(draft, label, scope).map(|secret| (secret.id, secret.spec.annotations.labels.clone()));
     if let Some((id, known)) = known {
         return data::update(draft, &id, Some(content), known, ctx).map(drop);
     }
-    let annotations = Annotations { name: secret_name("registry-login-", registry), labels };
+    let labels: Labels = [(label.to_owned(), scope.to_owned())].into();
+    let annotations = Annotations { name: secret_name("registry-login-", name), labels };
     let spec = DataSpec { annotations, content, is_template: false };
     data::create(draft, DataKind::Secret, spec, ctx).map(drop)
 }
 
-/// Returns the login for the registry of an image.
+/// Returns the login for an image: that of its repository, or else that of its registry.
 pub fn find(view: &View, image: &str) -> Option<Login> {
-    let registry = plain(ImageName::parse(image).ok()?.domain.unwrap_or(HUB));
-    let secret = secret(view, registry)?;
-    let text = std::str::from_utf8(&secret.spec.content.0).ok()?;
+    let repository = repository(image)?;
+    read(view, REPOSITORY_LABEL, &repository).or_else(|| read(view, LABEL, repository.split('/').next()?))
+}
+
+/// Returns the repository of an image as `HOST/PATH`, the same for all its spellings.
+pub(super) fn repository(image: &str) -> Option<String> {
+    let name = ImageName::parse(image).ok()?;
+    let registry = plain(name.domain.unwrap_or(HUB));
+    let path = name.path.strip_prefix("library/").filter(|_| registry == HUB).unwrap_or(name.path);
+    Some(format!("{registry}/{path}"))
+}
+
+fn read(view: &View, label: &str, scope: &str) -> Option<Login> {
+    let text = std::str::from_utf8(&secret(view, label, scope)?.spec.content.0).ok()?;
     let (username, password) = text.split_once(':')?;
     Some(Login { username: username.into(), password: password.into() })
 }
 
-fn secret<'a>(view: &'a View, registry: &str) -> Option<&'a swarm_types::data::DataObject> {
-    let is_it = |data: &&std::sync::Arc<swarm_types::data::DataObject>| {
+fn secret<'a>(view: &'a View, label: &str, scope: &str) -> Option<&'a DataObject> {
+    let is_it = |data: &&DataObject| {
+        let labels = &data.spec.annotations.labels;
         data.kind == DataKind::Secret
             && !data.is_superseded
-            && data.spec.annotations.labels.get(LABEL).is_some_and(|of| of == registry)
+            && labels.get(label).is_some_and(|of| of == scope)
     };
-    view.data().find(is_it).map(|data| &**data)
+    view.data().map(|data| &**data).find(is_it)
 }
 
 /// Maps the other names of Docker Hub to one.
@@ -116,7 +156,7 @@ mod tests {
             ("[fd00::1]:5000", "six"),
         ];
         for (registry, password) in logins {
-            put(&mut draft, registry, &login(password), &mut Context { now, ids: &mut ids }).unwrap();
+            put(&mut draft, registry, "", &login(password), &mut Context { now, ids: &mut ids }).unwrap();
         }
         let found = |image: &str| find(&draft, image).map(|login| login.password);
         assert_eq!(found("reg.lab:5000/team/web:1").as_deref(), Some("new:2"));
@@ -124,6 +164,26 @@ mod tests {
         assert_eq!(found("index.docker.io/bob/app").as_deref(), Some("hub"));
         assert_eq!(found("[fd00::1]:5000/web").as_deref(), Some("six"));
         assert_eq!(found("reg.lab/team/web"), None, "another port is another registry");
+    }
+
+    #[test]
+    fn a_repository_keeps_the_login_that_was_given_for_it() {
+        let mut draft = Draft::new(View::default(), Timestamp(1000));
+        let (now, mut ids) = (draft.now(), IdSource::new(Seed(1)));
+        let logins = [
+            ("", "stored", "0"),
+            ("reg.lab/shop/web:1", "ci", "1"),
+            ("reg.lab/shop-web:1", "ci", "2"),
+            ("reg.lab/blog:1", "blog", "3"),
+            ("reg.lab/blog:2", "blog", "4"),
+        ];
+        for (image, user, password) in logins {
+            let login = Login { username: user.into(), password: password.into() };
+            put(&mut draft, "reg.lab", image, &login, &mut Context { now, ids: &mut ids }).unwrap();
+        }
+        let found = |path: &str| find(&draft, &format!("reg.lab/{path}")).unwrap().password;
+        assert_eq!(["older", "shop/web:9", "shop-web", "blog:1"].map(found), ["0", "1", "2", "4"]);
+        assert_eq!(repository("index.docker.io/library/nginx:1"), repository("nginx"));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use swarm_types::task::{Task, TaskStatus};
 use swarm_types::task_reason::TaskReason;
 use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
-use swarm_types::user_namespace::{USERNS_LEVEL, Userns};
+use swarm_types::user_namespace::USERNS_LEVEL;
 
 use crate::absence::is_lost;
 use crate::context::Context;
@@ -111,7 +111,7 @@ impl Statuses {
 /// stays when the node is upgraded, as the container does.
 fn explain_userns(view: &View, task: &Task, known: &TaskStatus, reported: &mut TaskStatus) {
     let Some(container) = &mut reported.container else { return };
-    if task.spec.container.privileges.userns != Userns::Private || !container.without_userns.is_empty() {
+    if !task.spec.container.privileges.userns.is_own() || !container.without_userns.is_empty() {
         return;
     }
     if view.node(&task.node).is_some_and(|node| node.description.container_level < USERNS_LEVEL) {

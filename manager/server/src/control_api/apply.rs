@@ -89,7 +89,7 @@ pub(super) fn answer(
     let mut seen = std::collections::BTreeSet::new();
     warnings.retain(|warning| seen.insert(warning.clone()));
     let changes = applied.into_iter().map(|Applied { id, changed }| v1::AppliedChange { id, changed });
-    v1::ApplyResponse { changes: changes.collect(), warnings }
+    v1::ApplyResponse { changes: changes.collect(), warnings, access_warnings: Vec::new() }
 }
 
 pub(super) fn command(view: &View, change: v1::ClusterChange) -> Result<Command, Status> {

@@ -93,16 +93,16 @@ pub(super) async fn put_login(
     shared: &Shared,
     request: v1::PutRegistryLoginRequest,
 ) -> Result<v1::PutRegistryLoginResponse, Status> {
-    let v1::PutRegistryLoginRequest { registry, auth, unproven } = request;
+    let v1::PutRegistryLoginRequest { registry, auth, unproven, image } = request;
     let v1::RegistryAuth { username, password } =
         auth.ok_or_else(|| Status::invalid_argument("auth: missing"))?;
     let login = Login { username, password };
-    // The registry is derived from an image name, so any name in it will do.
-    let image = format!("{registry}/image");
+    // Older clients name no image. The registry is derived from an image name, so any name in it will do.
+    let looked_up = if image.is_empty() { format!("{registry}/image") } else { image.clone() };
     let is_kept = shared
-        .write(|draft, context| match registry_login::find(draft, &image) {
+        .write(|draft, context| match registry_login::find(draft, &looked_up) {
             Some(known) if unproven && known != login => Ok(false),
-            _ => registry_login::put(draft, &registry, &login, context).map(|()| true),
+            _ => registry_login::put(draft, &registry, &image, &login, context).map(|()| true),
         })
         .await?;
     if is_kept {

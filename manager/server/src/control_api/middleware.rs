@@ -28,7 +28,13 @@ pub(super) async fn change(
 
 fn response(view: &View, sites: Sites) -> v1::ChangeMiddlewaresResponse {
     let Sites { opened, changed, closed } = sites;
-    v1::ChangeMiddlewaresResponse { middlewares: list(view), opened, changed, closed }
+    v1::ChangeMiddlewaresResponse {
+        middlewares: list(view),
+        opened,
+        changed,
+        closed,
+        access_warnings: Vec::new(),
+    }
 }
 
 pub(super) fn list(view: &View) -> Vec<v1::Middleware> {

@@ -166,8 +166,7 @@ fn route(ingress: &NetworkEntry, service: &ServiceEndpoint, domain: &Domain) -> 
     }
     Route {
         path: domain.path.clone(),
-        ends_within_word: domain.is_from_label
-            && (domain.ends_within_word || domain.rules.is_restricted() || ends_with_sign(&domain.path)),
+        ends_within_word: domain.is_compared_by_letters(),
         strips_within_word: domain.ends_within_word,
         service: service.name.clone(),
         sticky: service.balance == Balance::Sticky || domain.rules.sticky,

@@ -4,7 +4,7 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::id::TaskId;
 use swarm_types::isolation::Ipc;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::user_namespace::Userns;
+use swarm_types::user_namespace::{Userns, refusal};
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_shim::config::UserNamespace;
 use swarm_worker_shim::record::Process;
@@ -17,15 +17,20 @@ impl RuntimeExecutor {
     /// Returns the user namespace of a container that is about to be attached to its networks, and holds its range until the
     /// container is removed.
     pub(super) fn choose_user_namespace(&self, task: &Task) -> Result<UserNamespace, ExecError> {
-        if task.spec.container.privileges.userns != Userns::Private {
+        let userns = task.spec.container.privileges.userns;
+        if !userns.is_own() {
             return Ok(UserNamespace::Host);
         }
+        let ruled_out = |why: String| match userns {
+            Userns::Required => Err(ExecError::Fatal(refusal(&why))),
+            Userns::Unset | Userns::Host | Userns::Private => Ok(UserNamespace::RuledOut(why)),
+        };
         // Other steps report a container that does not run.
         let others: Vec<_> =
             joined(&task.spec).filter_map(|other| self.running_user_namespace(other)).collect();
         let namespaces: Vec<UserNamespace> = others.iter().map(|(_, namespace)| namespace.clone()).collect();
         if let Some(why) = obstacle(&task.spec, &namespaces, Linux::running()) {
-            return Ok(UserNamespace::RuledOut(why));
+            return ruled_out(why);
         }
         let id = task.id.as_str();
         let failed =
@@ -38,9 +43,7 @@ impl RuntimeExecutor {
             }
             None => match self.ranges.take(id).map_err(failed)? {
                 Some(range) => (range, network_in(move || create(range))),
-                None => {
-                    return Ok(UserNamespace::RuledOut("all ranges of ids of the node are in use".into()));
-                }
+                None => return ruled_out("all ranges of ids of the node are in use".into()),
             },
         };
         self.networks.service.create_namespace_with(task.id, Some(new));

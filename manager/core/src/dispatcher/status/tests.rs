@@ -173,7 +173,8 @@ fn a_container_of_an_older_node_has_no_user_namespace_also_after_the_upgrade() {
     let with_level = |view: &View, level: u32| {
         let mut draft = Draft::new(view.clone(), Timestamp(9));
         let mut task = Task::clone(view.task(&"t".into()).unwrap());
-        std::sync::Arc::make_mut(&mut task.spec).container.privileges.userns = Userns::Private;
+        std::sync::Arc::make_mut(&mut task.spec).container.privileges.userns =
+            swarm_types::user_namespace::Userns::Private;
         draft.put_task(task);
         let mut node = swarm_types::node::Node { id: "n".into(), ..Default::default() };
         node.description.container_level = level;

@@ -148,8 +148,9 @@ impl Forwarder {
         let mut tasks: Vec<Target> = if url.service().is_some() {
             route.login_tasks.clone()
         } else if let Some(own) = routes.find_exact(&url.host, path).filter(|_| url.has_usual_port()) {
-            // The path of the login service is missing, and the site itself would answer.
-            if own.rules.login.is_some() {
+            // The path of the login service is missing, and the site itself would answer. The tasks of a redirect get no
+            // requests by this name.
+            if own.rules.login.is_some() || !own.rules.redirect.is_empty() {
                 return None;
             }
             // On the way through a node, the headers that describe the request would be replaced.

@@ -223,6 +223,9 @@ async fn a_login_service_at_a_domain_of_the_cluster_is_called_directly() {
     assert!(got.starts_with("GET /verify ") && header(&got, "x-forwarded-uri") == Some("/x"), "{got}");
     lead(&bed, vec![route(",forward-auth=https://a.example/sso/verify", task, &[])]);
     assert_eq!(status(&bed.call(&get("/x", "")).await), "502", "the site does not decide for itself");
+    let redirect = Route { path: "/sso".into(), ..route(",redirect=b.example", task, &[]) };
+    lead(&bed, vec![redirect, route(",forward-auth=https://a.example/sso/verify", task, &[])]);
+    assert_eq!(status(&bed.call(&get("/x", "")).await), "502", "the tasks of a redirect do not decide");
 }
 
 #[tokio::test]
