@@ -52,7 +52,7 @@ pub const RIGHTS: &[(&str, Right, InStacks)] = &[
     ("/swarm.v1.Control/CheckDomain", View, Refused),
     ("/swarm.v1.Control/PreviewNodeLeave", View, Refused),
     ("/swarm.v1.Control/GetBackupTarget", View, Refused),
-    ("/swarm.v1.Control/PullImage", Operate, Open),
+    ("/swarm.v1.Control/PullImage", Operate, Named),
     ("/swarm.v1.Control/CreateService", Operate, Created),
     ("/swarm.v1.Control/CreateNetwork", Operate, Created),
     ("/swarm.v1.Control/CreateData", Operate, Created),

@@ -55,6 +55,7 @@ fn object(info: &InfoResponse) -> Value {
             "SubnetSize": spec.subnet_size,
             "DataPathPort": spec.data_path_port,
             "UserNamespaces": spec.user_namespaces.unwrap_or(false),
+            "UserNamespacesRequired": spec.user_namespaces() && spec.user_namespaces_required(),
             "VolumePool": spec.volume_pool.unwrap_or(false),
             "PublishedPorts": published_ports(spec),
             "NodeDownGrace": node_down_grace_ms(spec).saturating_mul(1_000_000),
@@ -114,7 +115,8 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
         line(1, "Default Address Pool", &cluster.address_pools.join("  "));
         line(1, "SubnetSize", &cluster.subnet_size);
         line(1, "Data Path Port", &cluster.data_path_port);
-        line(1, "User Namespaces", &if cluster.user_namespaces == Some(true) { "on" } else { "off" });
+        let on = if cluster.user_namespaces_required() { "require" } else { "on" };
+        line(1, "User Namespaces", &if cluster.user_namespaces() { on } else { "off" });
         line(1, "Volume Pool", &if cluster.volume_pool == Some(true) { "on" } else { "off" });
         line(1, "Published Ports", &published_ports(cluster));
         line(1, "Task History Retention Limit", &cluster.task_history_limit);

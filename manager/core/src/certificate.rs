@@ -15,7 +15,7 @@ use swarm_types::acme::{AcmeAccount, CertificateOrder, DomainCertificates};
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::hash::fnv;
-use swarm_types::meta::{Annotations, Labels};
+use swarm_types::meta::{Annotations, Labels, STACK_LABEL};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::time::Timestamp;
 
@@ -169,7 +169,13 @@ pub fn is_localhost(name: &str) -> bool {
 
 /// Returns the secrets with certificates that an authority has issued, by name.
 fn issued(view: &View) -> BTreeMap<&str, &Arc<DataObject>> {
-    let current = view.data().filter(|data| data.kind == DataKind::Secret && !data.is_superseded);
+    // Earlier releases let the users of a stack set the label. The next key must not be stored in their secret.
+    let is_of_stack = |Annotations { name, labels }: &Annotations| {
+        labels.get(STACK_LABEL).is_some_and(|stack| name.starts_with(&format!("{stack}_")))
+    };
+    let current = view.data().filter(|data| {
+        data.kind == DataKind::Secret && !data.is_superseded && !is_of_stack(&data.spec.annotations)
+    });
     current.filter_map(|data| Some((data.spec.annotations.labels.get(LABEL)?.as_str(), data))).collect()
 }
 
@@ -178,7 +184,16 @@ fn issued(view: &View) -> BTreeMap<&str, &Arc<DataObject>> {
 pub fn stored(view: &View) -> BTreeMap<&str, &Arc<DataObject>> {
     let is_on = view.cluster().is_some_and(|cluster| cluster.acme.is_some());
     let mut all = if is_on { issued(view) } else { BTreeMap::new() };
-    let own = view.services().flat_map(|service| &service.spec.certificates);
+    // A router that is not served is enough to have a certificate, but not to give it to the site of another stack.
+    let counts = |spec: &ServiceSpec, name: &str| {
+        let has_name = |spec: &ServiceSpec| spec.domains.iter().any(|domain| domain.name == name);
+        let stack = spec.annotations.labels.get(STACK_LABEL);
+        let is_foreign = |other: &ServiceSpec| other.annotations.labels.get(STACK_LABEL) != stack;
+        has_name(spec) || !view.services().any(|other| has_name(&other.spec) && is_foreign(&other.spec))
+    };
+    let own = view.services().flat_map(|service| {
+        service.spec.certificates.iter().filter(move |(name, _)| counts(&service.spec, name))
+    });
     let own =
         own.filter_map(|(name, secret)| Some((name.as_str(), view.data_by_name(DataKind::Secret, secret)?)));
     all.extend(own);

@@ -163,13 +163,7 @@ fn changed(record: Record, view: &View) -> v1::AuditRecord {
 
 fn accessed(access: &v1::TaskAccess) -> v1::AuditRecord {
     let mut event = crate::events::accessed(access);
-    // The arguments of a program may have a password.
-    if ["exec", "debug"].contains(&access.action.as_str())
-        && let Some(command) = event.attributes.get_mut("detail")
-    {
-        let end = command.find(' ').unwrap_or(command.len());
-        command.truncate(end);
-    }
+    crate::user_rights::without_arguments(&mut event);
     v1::AuditRecord { event: Some(event), ..Default::default() }
 }
 

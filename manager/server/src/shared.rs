@@ -124,11 +124,11 @@ impl Shared {
     ) -> Result<T, Status> {
         let mut last = Status::aborted("the command was not carried out: try it again");
         for _ in 0..WRITE_ATTEMPTS {
-            let mut draft = Draft::new(self.state.view(), self.now());
+            let mut draft = crate::user_rights::draft(self.state.view(), self.now());
             let mut ids = IdSource::new(self.new_seed());
             let mut context = Context { now: draft.now(), ids: &mut ids };
             let answer = decide(&mut draft, &mut context).map_err(|e| status::denied(&e))?;
-            crate::user_rights::check_changes(&draft)?;
+            crate::user_rights::check_changes(&mut draft)?;
             if draft.is_empty() {
                 return Ok(answer);
             }

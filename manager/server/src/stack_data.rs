@@ -24,7 +24,7 @@ use tonic::{Code, Status};
 
 use crate::shared::Shared;
 use crate::status::denied;
-use crate::user_rights::check_changes;
+use crate::user_rights::{self, check_changes};
 use crate::volume_move::AGAIN;
 use crate::volume_snapshot::{discard, list_on, on_node, restore_on, take};
 
@@ -45,12 +45,12 @@ pub(crate) fn try_out<T>(
     shared: &Shared,
     decide: impl FnOnce(&mut Draft, &mut Context<'_>) -> Result<T, Denied>,
 ) -> Result<T, Status> {
-    let mut draft = Draft::new(shared.state.view(), shared.now());
+    let mut draft = user_rights::draft(shared.state.view(), shared.now());
     let mut ids = IdSource::new(shared.new_seed());
     let mut context = Context { now: draft.now(), ids: &mut ids };
     let answer = decide(&mut draft, &mut context).map_err(|e| denied(&e))?;
+    check_changes(&mut draft)?;
     crate::level::check_changes(&draft).map_err(|e| denied(&e))?;
-    check_changes(&draft)?;
     Ok(answer)
 }
 

@@ -1,18 +1,20 @@
 //! Enforces the rights of users by the table in `swarm_proto::rights`. The manager that gets a call checks its row; the
-//! one that answers it also keeps it within the user's stacks.
+//! one that answers it also keeps it within the user's stacks, and removes secrets from the response.
 
+mod redact;
 mod request;
 mod response;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use http::{Extensions, Uri};
+use http::{Extensions, HeaderValue, Uri};
 use swarm_manager_core::control::stack_limit;
 use swarm_manager_core::store::{Draft, View};
 use swarm_proto::rights::{self, InStacks};
 use swarm_proto::roles::Caller;
 use swarm_types::rights::Rights;
+use swarm_types::time::Timestamp;
 use tonic::Status;
 use tower::{Service, ServiceExt, service_fn};
 
@@ -21,12 +23,19 @@ use crate::gate::{Keeper, Request, Response};
 use crate::peer::Peer;
 use crate::serve::Calls;
 use crate::task_access::first_message;
+pub(crate) use redact::without_arguments;
 
 /// Beginning of the path of a forwarded call with limited rights, which follow it. A released leader would ignore a header,
 /// but refuses a path that it does not have.
 const LIMITED: &str = "/limited/";
 /// Arguments can make `ps` print the environments of processes.
 const LIST_PROCESSES: &str = "/swarm.v1.NodeApi/ListProcesses";
+/// Header of a forwarded call without [`KeepsLabels`]. A client that sends it only gets less.
+const REDACT_LABELS: &str = "swarm-redact-labels";
+
+/// Marks a call from the socket for viewers. A Traefik there needs the labels with the hashes of passwords.
+#[derive(Clone, Copy)]
+struct KeepsLabels;
 
 tokio::task_local! {
     /// Rights of the user whose command runs, if they are limited to stacks. A task that the command spawns does not have
@@ -52,8 +61,18 @@ pub(crate) fn check_path(extensions: &Extensions, path: &str) -> Result<(), Stat
     rights::check(path, limited).map(drop).map_err(Status::permission_denied)
 }
 
-/// Checks the changes of the command that runs in this task.
-pub(crate) fn check_changes(draft: &Draft) -> Result<(), Status> {
+/// Returns an empty draft for the command that runs in this task.
+pub(crate) fn draft(view: View, now: Timestamp) -> Draft {
+    let mut draft = Draft::new(view, now);
+    if STACKS.try_with(|_| ()).is_ok() {
+        draft.set_by_stack_user();
+    }
+    draft
+}
+
+/// Completes and checks the changes of the command that runs in this task.
+pub(crate) fn check_changes(draft: &mut Draft) -> Result<(), Status> {
+    stack_limit::mark(draft);
     let checked =
         STACKS.try_with(|rights| stack_limit::check(draft, rights).map_err(|why| beyond(rights, &why)));
     checked.unwrap_or(Ok(()))
@@ -68,6 +87,9 @@ pub(crate) fn pass_on(request: &mut Request) -> Result<(), Status> {
     let Some(rights) = of_call(request.extensions()) else { return Ok(()) };
     let uri = format!("{LIMITED}{rights}{}", request.uri().path()).parse::<Uri>();
     *request.uri_mut() = uri.map_err(|e| Status::internal(format!("forward the caller's rights: {e}")))?;
+    if request.extensions().get::<KeepsLabels>().is_none() {
+        request.headers_mut().insert(REDACT_LABELS, HeaderValue::from_static("1"));
+    }
     Ok(())
 }
 
@@ -77,6 +99,9 @@ pub(crate) fn receive(request: &mut Request) {
     if is_manager && let Some((rights, uri)) = split(request.uri().path()) {
         request.extensions_mut().insert(rights);
         *request.uri_mut() = uri;
+        if !request.headers().contains_key(REDACT_LABELS) {
+            request.extensions_mut().insert(KeepsLabels);
+        }
     }
 }
 
@@ -90,6 +115,7 @@ fn split(path: &str) -> Option<(Rights, Uri)> {
 pub fn as_viewer(calls: Calls) -> Calls {
     Calls::new(service_fn(move |mut request: Request| {
         request.extensions_mut().insert(Rights::viewer());
+        request.extensions_mut().insert(KeepsLabels);
         confined(calls.clone(), request, None)
     }))
 }
@@ -121,13 +147,20 @@ where
         Ok(admitted) => admitted,
         Err(status) => return Ok(status.into_http()),
     };
+    let keeps_labels = request.extensions().get::<KeepsLabels>().is_some();
+    let redaction = redact::filter(request.uri().path(), &scope.rights, keeps_labels);
     // The renewal of the user's own certificate changes the cluster's list of them.
-    if scope.rights.stacks().is_empty() || request.uri().path().ends_with("/RenewAdminCertificate") {
-        return call(request).await;
+    let is_whole =
+        scope.rights.stacks().is_empty() || request.uri().path().ends_with("/RenewAdminCertificate");
+    let mut response = match is_whole {
+        true => call(request).await?,
+        false => STACKS.scope(scope.rights.clone(), call(request)).await?,
+    };
+    if let Some(filter) = filter.filter(|_| !is_whole) {
+        response = response::filtered(response, move |message| filter(&scope, message));
     }
-    let response = STACKS.scope(scope.rights.clone(), call(request)).await?;
-    Ok(match filter {
-        Some(filter) => response::filtered(response, scope, filter),
+    Ok(match redaction {
+        Some(redaction) => response::filtered(response, redaction),
         None => response,
     })
 }
@@ -152,9 +185,9 @@ impl Scope {
         if in_stacks == InStacks::Listed && filter.is_none() {
             return Err(request::no_rule(rpc));
         }
-        // A watch may name a service.
-        let is_named =
-            in_stacks == InStacks::Named || (in_stacks == InStacks::Listed && rpc == "Control/Watch");
+        // A watch or a list of tasks may name a service.
+        let is_named = in_stacks == InStacks::Named
+            || (in_stacks == InStacks::Listed && ["Control/Watch", "Control/ListTasks"].contains(&rpc));
         if !is_named && path != LIST_PROCESSES {
             return Ok((call, filter));
         }

@@ -150,6 +150,8 @@ async fn a_stack_is_the_limit_also_through_a_follower() {
     let history = |name: &str| v1::GetServiceHistoryRequest { reference: name.into() };
     assert_eq!(control.get_service_history(history("blog_web")).await.unwrap_err().code(), Code::NotFound);
     assert_eq!(control.get_service_history(history("shop_web")).await.unwrap().into_inner().service_id, id);
+    let of_blog = v1::ListTasksRequest { services: vec!["blog_web".into()], ..Default::default() };
+    assert_eq!(control.list_tasks(of_blog).await.unwrap_err().code(), Code::NotFound);
     let run = v1::RunServiceRequest { reference: "blog_web".into() };
     assert_eq!(control.run_service(run).await.unwrap_err().code(), Code::NotFound);
     let logs = v1::LogsRequest { services: vec!["blog_web".into()], ..Default::default() };
@@ -246,6 +248,121 @@ async fn traefik_and_portainer_read_the_cluster_as_viewers() {
             assert!(answer.starts_with("HTTP/1.1 403"), "{line}: {answer}");
         }
     }
+}
+
+/// Stands in every place that can hold a credential.
+const MARKER: &str = "hunter2";
+
+/// Returns the service `shop_web` with all kinds of credentials.
+fn with_credentials(image: &str) -> v1::ServiceSpec {
+    let mut spec = web("shop").spec.unwrap();
+    let domain = format!(
+        "shop.example,user=ann:$apr1${MARKER},request-header=authorization: {MARKER},\
+         response-header=set-cookie: {MARKER},forward-auth=http://sso/?key={MARKER}"
+    );
+    spec.domains = vec![(&domain.parse::<swarm_types::domain::Domain>().unwrap()).into()];
+    let labels = [
+        ("routers.a.rule", "Host(`a.example`)".to_owned()),
+        ("routers.a.middlewares", "users,token".to_owned()),
+        ("routers.b.rule", "Host(`b.example`)".to_owned()),
+        ("routers.b.middlewares", "sso".to_owned()),
+        ("middlewares.users.basicauth.users", format!("ann:$apr1${MARKER}")),
+        ("middlewares.token.headers.customrequestheaders.X-Api", MARKER.to_owned()),
+        ("middlewares.sso.forwardauth.address", format!("http://ann:{MARKER}@sso/")),
+    ];
+    let labels = labels.map(|(key, value)| (format!("traefik.http.{key}"), value));
+    spec.annotations.as_mut().unwrap().labels.extend(labels.clone());
+    let container = spec.task.as_mut().unwrap().container.as_mut().unwrap();
+    (container.image, container.env) = (image.into(), vec!["GREETING=hello".into()]);
+    container.labels.extend(labels);
+    let options =
+        [("type", "cifs".into()), ("device", "//192.0.2.1/a".into()), ("o", format!("password={MARKER}"))];
+    let options = options.map(|(key, value): (&str, String)| (key.to_owned(), value)).into();
+    let kind = Some(v1::mount::Kind::Volume(v1::VolumeOptions { options, ..Default::default() }));
+    container.mounts.push(v1::Mount {
+        source: "shop_data".into(),
+        target: "/data".into(),
+        read_only: false,
+        kind,
+    });
+    spec
+}
+
+/// Returns the messages of a call until it ends or pauses. Requests have the name of their object in the first field.
+async fn read_all(channel: &Channel, path: &str, name: &str) -> String {
+    use http_body_util::BodyExt;
+    use tower::ServiceExt;
+    let message = prost::Message::encode_to_vec(&v1::GetServiceRequest { reference: name.into() });
+    let body = [&[0][..], &u32::try_from(message.len()).unwrap().to_be_bytes(), &message].concat();
+    let request =
+        http::Request::post(format!("http://manager{path}")).header("content-type", "application/grpc");
+    let request = request.body(tonic::body::Body::new(String::from_utf8(body).unwrap())).unwrap();
+    let response = channel.clone().oneshot(request).await.unwrap();
+    let (mut seen, mut body) = (format!("{:?}", response.headers()), response.into_body());
+    let pause = std::time::Duration::from_millis(300);
+    while let Ok(Some(Ok(frame))) = tokio::time::timeout(pause, body.frame()).await {
+        seen += &String::from_utf8_lossy(frame.data_ref().map_or(&[][..], |data| data));
+    }
+    seen
+}
+
+#[tokio::test]
+async fn a_viewer_reads_no_credential() {
+    let cluster = Cluster::with(2, 0, patient()).await;
+    let mut admin = cluster.any().control();
+    let request = v1::CreateServiceRequest { spec: Some(with_credentials("web:1")) };
+    let service_id = admin.create_service(request).await.unwrap().into_inner().service_id;
+    let task = eventually("it has a task and a previous spec", || async {
+        let mut admin = cluster.any().control();
+        let request = v1::GetServiceRequest { reference: service_id.clone() };
+        let stored = admin.get_service(request).await.unwrap().into_inner().entry.unwrap().service.unwrap();
+        let (version, spec) = (stored.meta.unwrap().version, Some(with_credentials("web:2")));
+        let request =
+            v1::UpdateServiceRequest { service_id: service_id.clone(), version, spec, rollback: false };
+        admin.update_service(request).await.map_err(|e| e.to_string())?;
+        let mut tasks = admin.list_tasks(v1::ListTasksRequest::default()).await.unwrap().into_inner().tasks;
+        tasks.pop().map(|task| task.id).ok_or("no task".to_owned())
+    })
+    .await;
+    let follower = cluster.follower().await;
+    let names = ["", "shop_web", "shop_data", "ingress", &task];
+    for (rights, at) in
+        [("operator", &follower), ("viewer", &follower), ("viewer,stack=shop", &cluster.leader().await)]
+    {
+        let credentials = user(&cluster, rights).await;
+        let channel = connect(&cluster, at, &credentials).await;
+        let mut answers = Vec::new();
+        // `CheckDomain` would look the names up.
+        let is_read = |path: &str| !path.ends_with("/CheckDomain") && is_allowed(&Rights::viewer(), path);
+        for (path, ..) in RIGHTS.iter().filter(|(path, ..)| is_read(path)) {
+            let all = futures::future::join_all(names.map(|name| read_all(&channel, path, name))).await;
+            answers.push(((*path).to_owned(), all.concat()));
+        }
+        for path in ["/services", "/tasks", "/volumes", "/containers/json?all=1"] {
+            answers.push((path.into(), remote(&cluster, at, &credentials, &format!("GET {path}"), "").await));
+        }
+        let with = |word: &str| -> Vec<&str> {
+            answers
+                .iter()
+                .filter(|(_, answer)| answer.contains(word))
+                .map(|(path, _)| path.as_str())
+                .collect()
+        };
+        assert!(with("GREETING=hello").len() >= 6, "variables stay for {rights}: {:?}", with("GREETING"));
+        match rights {
+            "operator" => {
+                assert!(with(MARKER).len() >= 10, "the search finds too little: {:?}", with(MARKER))
+            }
+            _ => assert_eq!(with(MARKER), [""; 0], "{rights}"),
+        }
+    }
+    let socket = viewer_socket(&cluster.host(&follower).socket());
+    let listed = local(&socket, "GET /services", "").await;
+    assert!(
+        listed.contains(&format!("basicauth.users\":\"ann:$apr1${MARKER}")),
+        "Traefik needs it: {listed}"
+    );
+    assert!(!listed.contains(&format!("authorization: {MARKER}")), "{listed}");
 }
 
 async fn local(socket: &Path, line: &str, body: &str) -> String {

@@ -7,6 +7,7 @@ use swarm_proto::v1::{self, GetClusterRequest, UpdateClusterRequest};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::published_ports::PublishedPorts;
 use swarm_types::trusted_proxy::TrustedProxy;
+use swarm_types::user_namespace::Userns;
 use swarm_types::valid::Invalid;
 
 use crate::client::{Client, UPDATE_TRIES};
@@ -29,9 +30,10 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
     /// Give containers a user namespace, in which root is not the host's root; existing services follow at the next
-    /// update that replaces their tasks [default: on; off in a cluster that began with an older version]
-    #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
-    pub(super) user_namespaces: Option<bool>,
+    /// update that replaces their tasks. With require, tasks of new and changed services do not start without one
+    /// [default: on; off in a cluster that began with an older version]
+    #[arg(long, value_name = "on|off|require", num_args = 0..=1, default_missing_value = "on", value_parser = userns)]
+    pub(super) user_namespaces: Option<Userns>,
     /// Let all new volumes have snapshots: nodes whose state folder has no reflinks create them in a pool [default: off]
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
     pub(super) volume_pool: Option<bool>,
@@ -55,6 +57,13 @@ pub(crate) struct Settings {
     /// Encrypt the keys of managers on disk: after a restart, a manager needs the key shown by `swarmctl unlock-key`
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     autolock: Option<bool>,
+}
+
+fn userns(text: &str) -> Result<Userns, String> {
+    match text {
+        "require" => Ok(Userns::Required),
+        other => on_or_off(other).map(Userns::of_setting).map_err(|_| "expected on, off or require".into()),
+    }
 }
 
 fn on_or_off(text: &str) -> Result<bool, String> {
@@ -92,7 +101,10 @@ impl Settings {
         spec.heartbeat_period = self.dispatcher_heartbeat.unwrap_or(spec.heartbeat_period);
         spec.node_down_grace = self.node_down_grace.unwrap_or(spec.node_down_grace);
         spec.cert_expiry = self.cert_expiry.unwrap_or(spec.cert_expiry);
-        spec.user_namespaces = self.user_namespaces.or(spec.user_namespaces);
+        if let Some(userns) = self.user_namespaces {
+            spec.user_namespaces = Some(userns.is_own());
+            spec.user_namespaces_required = Some(userns == Userns::Required);
+        }
         spec.volume_pool = self.volume_pool.or(spec.volume_pool);
         spec.snapshot_interval = self.snapshot_interval.unwrap_or(spec.snapshot_interval);
         spec.max_snapshots = self.max_snapshots.unwrap_or(spec.max_snapshots);

@@ -11,10 +11,14 @@ use crate::client::Client;
 use crate::error::Outcome;
 use crate::output;
 
-/// True if the cluster has user namespaces turned on.
-pub(crate) async fn are_on(client: &Client) -> Outcome<bool> {
+/// Returns the setting of the cluster.
+pub(crate) async fn setting(client: &Client) -> Outcome<Userns> {
     let cluster = client.control().get_cluster(GetClusterRequest {}).await?.into_inner().cluster;
-    Ok(cluster.and_then(|cluster| cluster.spec?.user_namespaces).unwrap_or(false))
+    let spec = cluster.and_then(|cluster| cluster.spec).unwrap_or_default();
+    Ok(match spec.user_namespaces() && spec.user_namespaces_required() {
+        true => Userns::Required,
+        false => Userns::of_setting(spec.user_namespaces()),
+    })
 }
 
 /// Returns the reason why the container of a task has no user namespace; `None` if it has one, or does not exist.
@@ -30,7 +34,7 @@ pub(super) fn print_exceptions(tasks: &[Task]) {
 
 /// Prints the notes for the whole cluster. Prints none if no leader answers: other lines of `check` report that.
 pub(crate) async fn print_all(client: &Client) {
-    let Ok(is_on) = are_on(client).await else { return };
+    let Ok(is_on) = setting(client).await.map(Userns::is_own) else { return };
     let Ok(answer) = client.stored_tasks(Vec::new(), Vec::new()).await else { return };
     let tasks: Vec<Task> = answer.tasks.into_iter().filter_map(|task| Task::try_from(task).ok()).collect();
     if is_on {

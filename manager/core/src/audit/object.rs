@@ -122,7 +122,10 @@ fn settings(fields: &mut Fields, spec: &ClusterSpec) {
     fields.show("dispatcher-heartbeat", duration::format(spec.heartbeat_period));
     fields.show("node-down-grace", duration::format(spec.node_down_grace));
     fields.show("cert-expiry", duration::format(spec.cert_expiry));
-    fields.show("user-namespaces", spec.user_namespaces == Some(true));
+    match (spec.user_namespaces, spec.user_namespaces_required) {
+        (Some(true), Some(true)) => fields.show("user-namespaces", "require"),
+        (is_on, _) => fields.show("user-namespaces", is_on == Some(true)),
+    }
     fields.show("volume-pool", if spec.volume_pool == Some(true) { "on" } else { "" });
     fields.show("snapshot-interval", spec.snapshot_interval);
     fields.show("max-snapshots", spec.max_snapshots);

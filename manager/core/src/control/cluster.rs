@@ -134,6 +134,7 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     let mut cluster = get(draft)?;
     in_sequence(cluster.meta.version, 0, version)?;
     spec.user_namespaces = spec.user_namespaces.or(cluster.spec.user_namespaces);
+    spec.user_namespaces_required = spec.user_namespaces_required.or(cluster.spec.user_namespaces_required);
     spec.volume_pool = spec.volume_pool.or(cluster.spec.volume_pool);
     valid::cluster(&spec)?;
     if spec.annotations.name != cluster.spec.annotations.name {

@@ -6,9 +6,11 @@
 //! Start:   [`read`], [`follow`], [`narrow`].
 
 mod kept;
+mod login_route;
 pub mod middleware;
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 use swarm_types::container::ContainerNetwork;
 use swarm_types::domain::{Domain, is_port_of_domains};
@@ -106,13 +108,9 @@ pub(super) fn admit_certificates(view: &View, id: &ServiceId, spec: &ServiceSpec
     if spec.certificates.is_empty() || !has_labels(spec) {
         return Ok(());
     }
-    let kept = Kept::all(view);
-    let around = around(view, &kept);
-    let former = Former { domains: &[], described: &|_| false };
-    let read = traefik::read(&spec.annotations.name, labels(spec), &around.shared, &former);
+    let places = places(view, [spec]);
     for name in spec.certificates.keys() {
-        let is_known = spec.domains.iter().chain(&read.domains).any(|domain| domain.name == *name)
-            || read.closed.iter().any(|closed| closed.host == *name)
+        let is_known = places.iter().any(|(host, _)| host == name)
             || view.service(id).is_some_and(|before| before.spec.certificates.contains_key(name));
         if !is_known {
             return Err(Denied::Precondition(format!(
@@ -122,6 +120,27 @@ pub(super) fn admit_certificates(view: &View, id: &ServiceId, spec: &ServiceSpec
         }
     }
     Ok(())
+}
+
+/// Returns the names and paths of the domains of these services, and those in their routers, whether nodes serve them or not.
+pub(super) fn places<'a>(
+    view: &View,
+    specs: impl IntoIterator<Item = &'a ServiceSpec>,
+) -> BTreeSet<(String, String)> {
+    let (kept, shared) = (OnceCell::new(), OnceCell::new());
+    let former = Former { domains: &[], described: &|_| false };
+    let mut places = BTreeSet::new();
+    for spec in specs {
+        places.extend(spec.domains.iter().map(|domain| (domain.name.clone(), domain.path.clone())));
+        if has_labels(spec) {
+            let kept: &Vec<Kept> = kept.get_or_init(|| Kept::all(view));
+            let shared = shared.get_or_init(|| around(view, kept).shared);
+            let read = traefik::read(spec, labels(spec), shared, &former);
+            places.extend(read.domains.into_iter().map(|domain| (domain.name, domain.path)));
+            places.extend(read.closed.into_iter().map(|closed| (closed.host, closed.path)));
+        }
+    }
+    places
 }
 
 /// True if labels may connect a service without networks to clients, now or when another service changes.
@@ -142,16 +161,18 @@ pub(super) fn selects(traefik: &ServiceSpec, spec: &ServiceSpec) -> bool {
 
 /// Works out the domains of all services again, after changes of services that their labels may refer to.
 pub(super) fn follow(draft: &mut Draft) {
+    super::stack_limit::mark(draft);
     if !kept::is_changed(draft) {
         return;
     }
     kept::note(draft);
-    // A name that one service gives up may belong to another one then.
+    // A name that one service gives up may belong to another one then, and one that gets its first can be a login service.
     for _ in 0..MOST_ROUNDS {
         if !change_all(draft, |_, domains| domains) {
-            return;
+            break;
         }
     }
+    login_route::remember(draft);
 }
 
 /// Closes the names that an earlier release has opened and that Traefik has not served to everyone. Opens none. Returns the
@@ -185,12 +206,12 @@ fn narrow(present: &[Domain], mut new: Vec<Domain>) -> Vec<Domain> {
 }
 
 /// Replaces the domains from labels of all services by `choose` of the present ones and those of their labels. Returns true if
-/// a service has given up one.
+/// a service has given up one, or has got its first.
 fn change_all(draft: &mut Draft, choose: impl Fn(&[Domain], Vec<Domain>) -> Vec<Domain>) -> bool {
     let view = View::clone(draft);
     let kept = Kept::all(&view);
     let around = around(&view, &kept);
-    let mut has_given_up = false;
+    let mut is_unsettled = false;
     // The present ones stay while an older manager takes part.
     for service in view.services().filter(|service| around.can_serve && has_labels(&service.spec)) {
         let read = of_labels(draft, draft.base(), &service.id, &service.spec, &around);
@@ -198,13 +219,14 @@ fn change_all(draft: &mut Draft, choose: impl Fn(&[Domain], Vec<Domain>) -> Vec<
             service.spec.domains.iter().cloned().partition(|domain| domain.is_from_label);
         let new = choose(&present, read.domains);
         if new != present {
-            has_given_up |= present.iter().any(|old| !new.iter().any(|new| new.clashes(old)));
+            is_unsettled |=
+                present.is_empty() || present.iter().any(|old| !new.iter().any(|new| new.clashes(old)));
             let mut service = Service::clone(service);
             service.spec.domains = own.into_iter().chain(new).collect();
             draft.put_service(service);
         }
     }
-    has_given_up
+    is_unsettled
 }
 
 /// Returns remarks on Traefik's labels that have no effect; none while a Traefik reads them.
@@ -245,7 +267,9 @@ fn around<'a>(view: &'a View, kept: &'a [Kept]) -> Around<'a> {
             // One on the host's network takes its ports without publishing them.
             has_host_traefik |= is_on_host(spec);
         }
-        if has_labels(spec) {
+        if service.is_stack_scoped {
+            shared.add_scoped(spec, labels(spec));
+        } else if has_labels(spec) {
             shared.add(labels(spec));
         }
         if may_be_reached(spec) {
@@ -261,7 +285,7 @@ fn around<'a>(view: &'a View, kept: &'a [Kept]) -> Around<'a> {
     Around { shared, can_serve }
 }
 
-/// True if nodes may reach the tasks of a service, so that it can be a login service.
+/// True if a service may describe a middleware, or be a login service.
 fn may_be_reached(spec: &ServiceSpec) -> bool {
     has_labels(spec) || !spec.domains.is_empty() || !spec.endpoint.ports.is_empty()
 }
@@ -287,13 +311,13 @@ fn of_labels(
     let around_before = OnceCell::new();
     let described = |middleware: &str| {
         let kept: &Vec<Kept> = kept.get_or_init(|| Kept::all(before));
-        around_before.get_or_init(|| self::around(before, kept)).shared.describes(middleware)
+        around_before.get_or_init(|| self::around(before, kept)).shared.describes(spec, middleware)
     };
     let former = before.service(id).filter(|former| is_same(&former.spec, spec));
     let domains = former.map_or(&[][..], |former| &former.spec.domains);
     let domains: Vec<Domain> = domains.iter().filter(|domain| domain.is_from_label).cloned().collect();
     let former = Former { domains: &domains, described: &described };
-    let mut read = traefik::read(&spec.annotations.name, labels(spec), &around.shared, &former);
+    let mut read = traefik::read(spec, labels(spec), &around.shared, &former);
     let own = &spec.domains;
     read.domains.retain(|domain| {
         if own.iter().any(|given| !given.is_from_label && given.clashes(domain)) {

@@ -1,32 +1,30 @@
 //! Stack limit: the objects and settings that a user who is limited to stacks may use.
 //!
 //! Reads:   the changes of a command, and the objects that they refer to.
-//! Writes:  nothing.
+//! Writes:  `Service.is_stack_scoped`, and the user namespace in templates.
 //! Never:   looks at the command: the result counts, also that of a rollback or of a new version of a secret.
-//! Start:   [`check`].
+//! Start:   [`mark`], [`check`].
 
+mod allow_list;
 mod domain_rule;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::container::{ContainerNetwork, Mount, MountKind, VolumeMount};
 use swarm_types::cronjob_label;
 use swarm_types::data::{DataKind, DataObject};
-use swarm_types::isolation::Isolation;
+use swarm_types::domain::Domain;
+use swarm_types::image_name::ImageName;
 use swarm_types::meta::{Annotations, STACK_LABEL};
-use swarm_types::network::{Network, NetworkDriver};
+use swarm_types::network::Network;
 use swarm_types::rights::Rights;
-use swarm_types::security_label::LabelOptions;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::task::TaskSpec;
-use swarm_types::user_namespace::Userns;
-use swarm_types::volume::{LOCAL, Volume};
+use swarm_types::volume::Volume;
 
-use super::{Denied, label_domain, registry_login, resolve};
-use crate::store::{Draft, Key, View};
+use super::{Denied, label_domain, registry_login, resolve, user_namespace};
+use crate::store::{Change, Draft, Key, View};
 
-/// Templates in the name of a volume whose values the user cannot choose.
-const PLACEHOLDERS: [&str; 3] = ["{{.Task.Slot}}", "{{.Node.Hostname}}", "{{.Node.ID}}"];
+pub use allow_list::forbidden;
 
 /// Kind of an object that can belong to a stack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,12 +66,52 @@ pub fn is_visible(view: &View, rights: &Rights, kind: Kind, reference: &str) -> 
     })
 }
 
-/// Checks all changes in a draft.
+/// Confines the services that a user who is limited to stacks has written in a draft. New templates require a user namespace, and
+/// new middlewares and aliases count only within the stack.
+pub fn mark(draft: &mut Draft) {
+    if !draft.is_by_stack_user() {
+        return;
+    }
+    let written = |change: &Change| if let Change::PutService(put, _) = change { Some(put.id) } else { None };
+    for id in draft.changes().iter().filter_map(written).collect::<BTreeSet<_>>() {
+        let Some(mut new) = draft.service(&id).map(|service| Service::clone(service)) else { continue };
+        let old = draft.base().service(&id).cloned();
+        let stored = old.as_ref().map(|old| &old.spec);
+        let waiting = old.as_ref().and_then(|old| old.pending.as_deref()).map(|pending| &pending.spec);
+        let pending = new.pending.as_deref_mut().map(|pending| (&mut pending.spec, waiting));
+        for (spec, waiting) in [(&mut new.spec, None)].into_iter().chain(pending) {
+            let known = || stored.into_iter().chain(waiting);
+            new.is_stack_scoped |= !known().any(|old| domain_rule::shares_the_same(old, spec));
+            if !known().any(|old| user_namespace::is_restart(&old.task, &spec.task)) {
+                user_namespace::require(draft, spec);
+            }
+        }
+        draft.put_service(new);
+    }
+}
+
+/// Returns the reason why the user may not pull an image: the tag would move for a service of another stack.
+pub fn pull_refusal(view: &View, rights: &Rights, image: &str) -> Option<String> {
+    let tag = |image: &str| {
+        let name = ImageName::parse(image).ok().filter(|name| name.digest.is_none())?;
+        Some((registry_login::repository(image)?, name.tag.unwrap_or("latest").to_owned()))
+    };
+    let pulled = tag(image)?;
+    let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+    let mut specs = others.flat_map(|other| [&other.spec, other.newest_spec()]);
+    let is_used = specs.any(|spec| tag(&spec.task.container.image).as_ref() == Some(&pulled));
+    is_used.then(|| {
+        format!("{image} may not be pulled, because another stack runs that tag: pull it by its digest")
+    })
+}
+
+/// Checks all changes in a draft, after [`mark`].
 ///
 /// # Errors
 /// The reason for the user, if one of them is outside of the stacks.
 pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
-    draft.changes().iter().try_for_each(|change| changed(draft, rights, change.key()))
+    draft.changes().iter().try_for_each(|change| changed(draft, rights, change.key()))?;
+    domain_rule::certificates(draft, rights)
 }
 
 fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
@@ -86,16 +124,18 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
             all(base.task(&id), draft.task(&id), |task| rights.owns(&task.service_annotations.labels))
         }
         Key::Service(id) => {
-            let old = base.service(&id).map(|service| &service.spec);
-            let is_own = old.is_none_or(|old| rights.owns(&old.annotations.labels));
-            if is_own && let Some(new) = draft.service(&id) {
-                service(draft, rights, old, &new.spec)?;
+            let (old, new) = (base.service(&id), draft.service(&id));
+            let is_own = old.is_none_or(|old| rights.owns(&old.spec.annotations.labels));
+            if is_own && let Some(new) = new {
+                service(draft, rights, old.map(|old| &old.spec), &new.spec)?;
                 pending_release(draft, rights, new)?;
             }
-            is_own
+            is_own || old.zip(new).is_some_and(|(old, new)| only_gains_freed_domains(base, rights, old, new))
         }
         Key::Network(id) => match (base.network(&id), draft.network(&id)) {
             (None, Some(new)) => return network(rights, new),
+            // The removal of a service leaves a mark on its networks, also on the ingress network.
+            (Some(old), Some(new)) if old.spec == new.spec => true,
             (old, new) => all(old, new, |network| rights.owns(&network.spec.annotations.labels)),
         },
         Key::Data(id) => {
@@ -115,6 +155,23 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         return Ok(());
     }
     Err("the command would change another stack, backups or settings of the cluster".into())
+}
+
+/// True if a service of another stack stays as it is, except that its labels get domains that the user has given up.
+fn only_gains_freed_domains(base: &View, rights: &Rights, old: &Service, new: &Service) -> bool {
+    let was_own = |domain: &Domain| {
+        let holder = base.other_with_domain(&old.id, domain);
+        holder.is_some_and(|holder| rights.owns(&holder.spec.annotations.labels))
+    };
+    // Managers derive the login routes from the domains.
+    let mut same = Service {
+        meta: old.meta,
+        spec_at: old.spec_at,
+        login_routes: old.login_routes.clone(),
+        ..new.clone()
+    };
+    same.spec.domains.retain(|domain| !was_own(domain));
+    same == *old
 }
 
 fn all<T>(old: Option<&Arc<T>>, new: Option<&Arc<T>>, is_own: impl Fn(&T) -> bool) -> bool {
@@ -146,21 +203,8 @@ fn service(
     if old.is_some_and(|old| is_scaled_or_restarted(old, new)) {
         return Ok(());
     }
-    let is_foreign = |secret: &&String| {
-        !is_visible(draft, rights, Kind::Data(DataKind::Secret), secret).is_ok_and(|is_own| is_own)
-    };
-    let setting = forbidden(draft, rights, &new.task)
-        .or_else(|| program_of_cluster(new))
-        .or_else(|| {
-            new.certificates
-                .values()
-                .find(is_foreign)
-                .map(|secret| format!("the secret {secret} from outside of its stack"))
-        })
-        .or_else(|| foreign_domain(draft, rights, old, new))
-        .or_else(|| domain_rule::foreign(draft, rights, old, new))
-        .or_else(|| domain_rule::port(draft, rights, old, new));
-    setting.map_or(Ok(()), |setting| Err(format!("service {name} may not have {setting}")))
+    let setting = allow_list::service(draft, rights, old, new).or_else(|| program_of_cluster(new));
+    refuse("service", &new.annotations, setting)
 }
 
 /// Returns the program of a service if managers read the labels of all stacks differently while it is there.
@@ -191,134 +235,36 @@ fn pending_release(draft: &Draft, rights: &Rights, new: &Service) -> Result<(), 
 
 /// True if the tasks run as before: that is allowed also for a service to which an admin has given more.
 fn is_scaled_or_restarted(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let task = Arc::new(TaskSpec { force_update: old.task.force_update, ..TaskSpec::clone(&new.task) });
-    *old == ServiceSpec { task, mode: old.mode, sent: old.sent.clone(), ..new.clone() }
+    user_namespace::is_restart(&old.task, &new.task)
+        && *old
+            == ServiceSpec { task: old.task.clone(), mode: old.mode, sent: old.sent.clone(), ..new.clone() }
 }
 
-/// Returns a new domain whose name another stack serves: a path below it would get that stack's requests and cookies.
-fn foreign_domain(
-    view: &View,
-    rights: &Rights,
-    old: Option<&ServiceSpec>,
-    new: &ServiceSpec,
-) -> Option<String> {
-    let covers = |wildcard: &str, name: &str| {
-        wildcard
-            .strip_prefix("*.")
-            .is_some_and(|rest| name.split_once('.').is_some_and(|(_, parent)| parent == rest))
-    };
-    let is_taken = |name: &str| {
-        let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
-        let mut names = others.flat_map(|other| &other.spec.domains).map(|domain| domain.name.as_str());
-        names.any(|theirs| theirs == name || covers(theirs, name) || covers(name, theirs))
-    };
-    let before = old.map(|old| old.domains.as_slice()).unwrap_or_default();
-    let mut added = new
-        .domains
-        .iter()
-        .filter(|domain| !before.iter().any(|had| had.name == domain.name && had.path == domain.path));
-    added
-        .find(|domain| is_taken(&domain.name))
-        .map(|domain| format!("the domain {}, which another stack has", domain.name))
-}
-
-/// Returns a setting with which tasks reach their node, or something outside of the user's stacks.
-pub fn forbidden(view: &View, rights: &Rights, task: &TaskSpec) -> Option<String> {
-    let (container, privileges) = (&task.container, &task.container.privileges);
-    let settings = [
-        (privileges.privileged, "all privileges"),
-        (!privileges.cap_add.is_empty(), "added capabilities"),
-        (!privileges.devices.is_empty(), "devices of the host"),
-        (privileges.no_seccomp || privileges.labels != LabelOptions::default(), "its own security options"),
-        (
-            privileges.host_pid || privileges.host_ipc || privileges.userns == Userns::Host,
-            "a namespace of the host",
-        ),
-        (
-            matches!(container.network, ContainerNetwork::Host | ContainerNetwork::Container(_)),
-            "the network of the host or of another container",
-        ),
-        (task.standalone.isolation != Isolation::default(), "its own isolation settings"),
-        (container.oom_score_adj < 0, "a negative oom-score-adj"),
-        (container.log.options.keys().any(|key| key.starts_with("syslog-")), "its own options for syslog"),
-    ];
-    if let Some((_, setting)) = settings.into_iter().find(|(is_set, _)| *is_set) {
-        return Some(setting.to_owned());
-    }
-    let outside = |kind: &str, annotations: &Annotations| {
-        let is_foreign = !rights.owns(&annotations.labels);
-        is_foreign.then(|| format!("the {kind} {} from outside of its stack", annotations.name))
-    };
-    let mut networks = task.networks.iter().filter_map(|attachment| view.network(&attachment.network));
-    let mut files = container.data.iter().filter_map(|reference| view.data_object(&reference.id));
-    let mounted = container.mounts.iter().find_map(|one| mount(view, rights, one));
-    mounted
-        .or_else(|| networks.find_map(|network| outside("network", &network.spec.annotations)))
-        .or_else(|| files.find_map(|file| outside(file.kind.as_str(), &file.spec.annotations)))
-}
-
-fn mount(view: &View, rights: &Rights, mount: &Mount) -> Option<String> {
-    let source = &mount.source;
-    match &mount.kind {
-        MountKind::Bind { .. } => Some(format!("the host's path {source}")),
-        MountKind::Tmpfs { .. } => None,
-        MountKind::Volume(volume) if may_mount(view, rights, source, volume) => None,
-        MountKind::Volume(_) => {
-            Some(format!("the volume {source}, which has options or is outside of its stack"))
-        }
-    }
-}
-
-/// Options can make a volume of any path or disk. Those of a defined volume are an admin's: see [`volume`].
-fn may_mount(view: &View, rights: &Rights, name: &str, mount: &VolumeMount) -> bool {
-    if let Some(known) = view.volume_by_name(name) {
-        return owns_volume(rights, known)
-            && (mount.options.is_empty() || mount.options == known.spec.options);
-    }
-    if !mount.options.is_empty() || !["", LOCAL].contains(&mount.driver.as_str()) {
-        return false;
-    }
-    let fixed = name.split("{{").next().unwrap_or_default();
-    let rest = PLACEHOLDERS.iter().fold(name.replace(' ', ""), |rest, known| rest.replace(*known, ""));
-    let may_be_meant = |other: &&Arc<Volume>| other.spec.annotations.name.starts_with(fixed);
-    name.is_empty()
-        || (rights.owns_name(fixed)
-            && !rest.contains("{{")
-            && view.volumes().filter(may_be_meant).all(|other| owns_volume(rights, other)))
+fn refuse(kind: &str, annotations: &Annotations, setting: Option<String>) -> Result<(), String> {
+    setting.map_or(Ok(()), |setting| Err(format!("{kind} {} may not have {setting}", annotations.name)))
 }
 
 fn network(rights: &Rights, new: &Network) -> Result<(), String> {
-    let spec = &new.spec;
-    named(rights, "network", &spec.annotations, true)?;
-    if spec.driver != NetworkDriver::Overlay || spec.ingress || !spec.config_from.is_empty() {
-        return Err(format!("network {} may only be a plain overlay network", spec.annotations.name));
-    }
-    Ok(())
+    named(rights, "network", &new.spec.annotations, true)?;
+    refuse("network", &new.spec.annotations, allow_list::network(rights, &new.spec))
 }
 
 fn data(base: &View, rights: &Rights, new: &DataObject) -> Result<(), String> {
-    let annotations = &new.spec.annotations;
-    named(rights, new.kind.as_str(), annotations, base.data_by_name(new.kind, &annotations.name).is_none())?;
-    // The managers use such objects for all stacks.
-    match [registry_login::LABEL, label_domain::LABEL]
-        .into_iter()
-        .find(|label| annotations.labels.contains_key(*label))
-    {
-        Some(label) => Err(format!("{} may not have the label {label}", annotations.name)),
-        None => Ok(()),
-    }
+    let (kind, annotations) = (new.kind.as_str(), &new.spec.annotations);
+    let old = base.data_by_name(new.kind, &annotations.name).map(|old| &old.spec);
+    named(rights, kind, annotations, old.is_none())?;
+    refuse(kind, annotations, allow_list::data(rights, old, &new.spec))
 }
 
 fn volume(rights: &Rights, new: &Volume) -> Result<(), String> {
-    let (spec, name) = (&new.spec, &new.spec.annotations.name);
-    if !owns_volume(rights, new) || !rights.owns_name(name) {
-        return named(rights, "volume", &spec.annotations, true);
+    let annotations = &new.spec.annotations;
+    if !owns_volume(rights, new) || !rights.owns_name(&annotations.name) {
+        return named(rights, "volume", annotations, true);
     }
-    if !spec.options.is_empty() || !["", LOCAL].contains(&spec.driver.as_str()) || spec.backup.is_some() {
-        return Err(format!("volume {name} may not have a driver, options or backups"));
-    }
-    Ok(())
+    refuse("volume", annotations, allow_list::volume(rights, &new.spec))
 }
 
+#[cfg(test)]
+mod properties;
 #[cfg(test)]
 mod tests;

@@ -25,7 +25,7 @@ mod word;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::domain::Domain;
-use swarm_types::meta::Labels;
+use swarm_types::meta::{Labels, STACK_LABEL};
 use swarm_types::service::ServiceSpec;
 
 use guard::Guard;
@@ -90,13 +90,31 @@ struct Http<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Shared<'a> {
     pub(super) proxies: Vec<Proxy>,
-    /// Services whose tasks nodes may reach, and which can therefore decide on logins.
+    /// Services that may describe a middleware, or decide on logins.
     pub(super) services: Vec<&'a ServiceSpec>,
+    /// Names of the services whose middlewares and aliases count only within their stack.
+    scoped_services: BTreeSet<&'a str>,
     /// Middlewares and servers transports of the cluster.
     file: file::File<'a>,
-    middlewares: Parts<'a>,
-    /// Middlewares that two services describe differently. Traefik serves no router with one.
-    ambiguous: BTreeSet<String>,
+    /// Middlewares for all services.
+    global: Described<'a>,
+    /// Middlewares for the services of one stack, by its name. They take precedence.
+    scoped: BTreeMap<Option<&'a str>, Described<'a>>,
+}
+
+/// Middlewares from the labels of services, by name; none for one that two services describe differently. Traefik serves no
+/// router with such a one.
+type Described<'a> = BTreeMap<String, Option<Options<'a>>>;
+
+fn describe<'a>(described: &mut Described<'a>, labels: &'a Labels) {
+    for (name, options) in middlewares(labels) {
+        let known = described.entry(name).or_insert_with(|| Some(options.clone()));
+        known.take_if(|known| !is_same(known, &options));
+    }
+}
+
+fn stack(spec: &ServiceSpec) -> Option<&str> {
+    spec.annotations.labels.get(STACK_LABEL).map(String::as_str)
 }
 
 impl<'a> Shared<'a> {
@@ -107,25 +125,41 @@ impl<'a> Shared<'a> {
 
     /// Adds the middlewares that the labels of a service describe.
     pub(super) fn add(&mut self, labels: &'a Labels) {
-        for (name, options) in middlewares(labels) {
-            match self.middlewares.get(&name) {
-                Some(other) if !is_same(other, &options) => drop(self.ambiguous.insert(name)),
-                Some(_) => {}
-                None => drop(self.middlewares.insert(name, options)),
-            }
-        }
+        describe(&mut self.global, labels);
+    }
+
+    /// Does the same for a service whose middlewares and aliases count only within its stack.
+    pub(super) fn add_scoped(&mut self, spec: &'a ServiceSpec, labels: &'a Labels) {
+        self.scoped_services.insert(&spec.annotations.name);
+        describe(self.scoped.entry(stack(spec)).or_default(), labels);
     }
 
     /// Adds the middlewares that were on the service of a removed Traefik, unless a service describes them now.
     pub(super) fn add_kept(&mut self, labels: &'a Labels) {
         for (name, options) in middlewares(labels) {
-            self.middlewares.entry(name).or_insert(options);
+            self.global.entry(name).or_insert(Some(options));
         }
     }
 
-    /// True if the labels of the services describe the middleware, in one way.
-    pub(super) fn describes(&self, middleware: &str) -> bool {
-        self.middlewares.contains_key(middleware) && !self.ambiguous.contains(middleware)
+    /// Returns the middleware that a site gets by this name, if the labels of the services describe it in one way.
+    fn middleware(&self, site: &ServiceSpec, name: &str) -> Option<&Options<'a>> {
+        let of_stack = self.scoped.iter().find(|(own, _)| **own == stack(site));
+        of_stack.and_then(|(_, described)| described.get(name)).or(self.global.get(name))?.as_ref()
+    }
+
+    /// True if a site gets a middleware by this name.
+    pub(super) fn describes(&self, site: &ServiceSpec, middleware: &str) -> bool {
+        self.middleware(site, middleware).is_some()
+    }
+
+    fn is_scoped(&self, service: &ServiceSpec) -> bool {
+        self.scoped_services.contains(service.annotations.name.as_str())
+    }
+
+    /// Returns the services whose middlewares and aliases count for a site.
+    fn services_for(&self, site: &ServiceSpec) -> Vec<&'a ServiceSpec> {
+        let counts = |other: &&ServiceSpec| !self.is_scoped(other) || stack(other) == stack(site);
+        self.services.iter().copied().filter(counts).collect()
     }
 }
 
@@ -146,9 +180,9 @@ pub(super) fn is_key(key: &str) -> bool {
     key.trim_start().get(..8).is_some_and(|start| start.eq_ignore_ascii_case("traefik."))
 }
 
-/// Returns the domains that the labels of a service describe. `service`: its name.
-pub(super) fn read(service: &str, own: &Labels, shared: &Shared<'_>, former: &Former<'_>) -> Read {
-    let mut read = Read::default();
+/// Returns the domains that the labels `own` of a service describe.
+pub(super) fn read(site: &ServiceSpec, own: &Labels, shared: &Shared<'_>, former: &Former<'_>) -> Read {
+    let (mut read, service) = (Read::default(), site.annotations.name.as_str());
     let default_rule = proxy::default_rule(&shared.proxies, own, service);
     let mut http = Http::default();
     for (key, value) in own {
@@ -169,7 +203,7 @@ pub(super) fn read(service: &str, own: &Labels, shared: &Shared<'_>, former: &Fo
         Some(Err(why)) => read.remarks.push(format!("routers without a rule are not served: {why}")),
         None => {}
     }
-    router::all(&http, own, shared, former, &mut read);
+    router::all(site, &http, own, shared, former, &mut read);
     let reason = "requests would bypass a middleware or condition that another router needs";
     for domain in guard::remove_open(&mut read.found, &read.guards) {
         read.remarks.push(format!("{domain} is not served: {reason}"));

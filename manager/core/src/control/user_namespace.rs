@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use swarm_types::service::ServiceSpec;
+use swarm_types::task::TaskSpec;
 use swarm_types::user_namespace::{USERNS_LABEL, Userns, has_host_label};
 use swarm_types::valid::invalid;
 
@@ -30,9 +31,8 @@ pub(super) fn choose(
     if !has_label && spec.annotations.labels.contains_key(USERNS_LABEL) {
         return Ok(invalid(format!("label {USERNS_LABEL}"), "its only value is host")?);
     }
-    let setting = Userns::of_setting(view.cluster().is_some_and(|cluster| cluster.has_user_namespaces()));
     let (sent, stored) = (userns(spec), before.map(userns));
-    let ends_host = stored == Some(Userns::Host) && sent == Userns::Private;
+    let ends_host = stored == Some(Userns::Host) && sent.is_own();
     if has_label && ends_host {
         return Err(Denied::Precondition(format!(
             "the label {USERNS_LABEL} keeps the service in the host's user namespace: add --label-rm {USERNS_LABEL}"
@@ -48,8 +48,41 @@ pub(super) fn choose(
             return Ok(());
         }
     }
-    set(spec, setting);
+    set(spec, of_new_tasks(view, before, spec));
     Ok(())
+}
+
+/// Returns the choice for a template that replaces the tasks. A requirement stays, whoever changes the service: the settings that
+/// rule a namespace out may be those of a user who is limited to stacks.
+fn of_new_tasks(view: &View, before: Option<&ServiceSpec>, spec: &ServiceSpec) -> Userns {
+    let Some(cluster) = view.cluster().filter(|cluster| cluster.has_user_namespaces()) else {
+        return Userns::Unset;
+    };
+    let newest = view.service_by_name(&spec.annotations.name).map(|service| service.newest_spec());
+    let was_required = before.into_iter().chain(newest).any(|spec| userns(spec) == Userns::Required);
+    let keeps_running =
+        before.is_some_and(|before| userns(before) != Userns::Host && is_restart(&before.task, &spec.task));
+    match was_required || cluster.spec.user_namespaces_required == Some(true) && !keeps_running {
+        true => Userns::Required,
+        false => Userns::Private,
+    }
+}
+
+/// True if two templates differ at most by `service update --force`, and by the setting of the cluster that this applies.
+pub(super) fn is_restart(old: &TaskSpec, new: &TaskSpec) -> bool {
+    let mut same = TaskSpec { force_update: old.force_update, ..new.clone() };
+    let (before, now) = (old.container.privileges.userns, &mut same.container.privileges.userns);
+    if matches!((before, *now), (Userns::Unset, Userns::Private) | (Userns::Private, Userns::Unset)) {
+        *now = before;
+    }
+    same == *old
+}
+
+/// Lets the tasks of a spec start only with a user namespace, where those are on.
+pub(super) fn require(view: &View, spec: &mut ServiceSpec) {
+    if view.cluster().is_some_and(|cluster| cluster.has_user_namespaces()) && userns(spec) != Userns::Host {
+        set(spec, Userns::Required);
+    }
 }
 
 fn userns(spec: &ServiceSpec) -> Userns {
@@ -145,6 +178,21 @@ mod tests {
             let denied = update(&mut draft, id, labelled(value)).unwrap_err().to_string();
             assert!(denied.contains(part), "{denied}");
         }
+    }
+
+    #[test]
+    fn the_cluster_can_require_one_of_changed_services() {
+        let (mut draft, id) = with_service(Some(true));
+        let version = draft.cluster().unwrap().meta.version;
+        let settings = ClusterSpec { user_namespaces_required: Some(true), ..ClusterSpec::default() };
+        cluster::update(&mut draft, version, settings).unwrap();
+        turn(&mut draft, None).unwrap();
+        let restarted = testing::service("web").image("a").with(|_, task| task.force_update = 1).build();
+        assert_eq!(update(&mut draft, id, restarted), Ok((Private, 2)));
+        assert_eq!(update(&mut draft, id, web("b", Unset)), Ok((Userns::Required, 3)));
+        assert_eq!(update(&mut draft, id, web("b", Private)), Ok((Userns::Required, 3)));
+        assert_eq!(update(&mut draft, id, web("b", Host)), Ok((Host, 4)));
+        assert_eq!(update(&mut draft, id, web("b", Private)), Ok((Userns::Required, 5)));
     }
 
     #[test]

@@ -36,6 +36,11 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
         "Control/RemoveNetwork" => change(scope, &Change::RemoveNetwork(read(first)?)),
         "Control/UpdateData" => change(scope, &Change::UpdateData(read(first)?)),
         "Control/RemoveData" => change(scope, &Change::RemoveData(read(first)?)),
+        "Control/PullImage" => {
+            let request: v1::PullImageRequest = read(first)?;
+            let refusal = stack_limit::pull_refusal(&scope.view(), &scope.rights, &request.image);
+            refusal.filter(|_| !request.only_look).map_or(Ok(()), |why| Err(beyond(&scope.rights, &why)))
+        }
         "Control/Apply" => {
             let request: v1::ApplyRequest = read(first)?;
             request
@@ -47,6 +52,9 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
         "Control/Watch" => {
             let request: v1::WatchRequest = read(first)?;
             if request.service.is_empty() { Ok(()) } else { service(&request.service) }
+        }
+        "Control/ListTasks" => {
+            read::<v1::ListTasksRequest>(first)?.services.iter().try_for_each(|name| service(name))
         }
         "Control/Logs" => {
             let request: v1::LogsRequest = read(first)?;

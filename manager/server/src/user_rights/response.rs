@@ -93,7 +93,7 @@ fn of_node(rpc: &str) -> Option<Filter> {
     Some(filter)
 }
 
-fn edit<M: Message + Default>(bytes: Bytes, change: impl FnOnce(&mut M)) -> Option<Vec<u8>> {
+pub(super) fn edit<M: Message + Default>(bytes: Bytes, change: impl FnOnce(&mut M)) -> Option<Vec<u8>> {
     let mut message = M::decode(bytes).ok()?;
     change(&mut message);
     Some(message.encode_to_vec())
@@ -219,7 +219,10 @@ impl Scope {
 }
 
 /// Returns the response with each of its messages filtered.
-pub(super) fn filtered(response: Response, scope: Scope, filter: Filter) -> Response {
+pub(super) fn filtered(
+    response: Response,
+    filter: impl Fn(Bytes) -> Option<Vec<u8>> + Send + Sync + 'static,
+) -> Response {
     let (parts, mut body) = response.into_parts();
     if body.is_end_stream() {
         return http::Response::from_parts(parts, body);
@@ -230,7 +233,7 @@ pub(super) fn filtered(response: Response, scope: Scope, filter: Filter) -> Resp
             match frame.map(Frame::into_data) {
                 Ok(Ok(data)) => {
                     buffer.extend_from_slice(&data);
-                    let kept = take_messages(&mut buffer, &scope, filter);
+                    let kept = take_messages(&mut buffer, &filter);
                     if !kept.is_empty() {
                         yield Ok::<_, Status>(Frame::data(kept));
                     }
@@ -247,7 +250,7 @@ pub(super) fn filtered(response: Response, scope: Scope, filter: Filter) -> Resp
 }
 
 /// Removes the complete messages from `buffer`, and returns those that pass the filter.
-fn take_messages(buffer: &mut BytesMut, scope: &Scope, filter: Filter) -> Bytes {
+fn take_messages(buffer: &mut BytesMut, filter: &impl Fn(Bytes) -> Option<Vec<u8>>) -> Bytes {
     let mut kept = BytesMut::new();
     while buffer.len() >= PREFIX {
         let length = usize::try_from((&buffer[1..PREFIX]).get_u32()).unwrap_or(usize::MAX);
@@ -255,7 +258,7 @@ fn take_messages(buffer: &mut BytesMut, scope: &Scope, filter: Filter) -> Bytes 
             break;
         }
         let message = buffer.split_to(PREFIX + length).freeze().slice(PREFIX..);
-        if let Some(message) = filter(scope, message)
+        if let Some(message) = filter(message)
             && let Ok(length) = u32::try_from(message.len())
         {
             kept.put_u8(0);
@@ -291,7 +294,7 @@ mod tests {
             let (mut buffer, mut kept) = (BytesMut::new(), Vec::new());
             for piece in wire.chunks(size) {
                 buffer.extend_from_slice(piece);
-                kept.extend_from_slice(&take_messages(&mut buffer, &scope, event));
+                kept.extend_from_slice(&take_messages(&mut buffer, &|message| event(&scope, message)));
             }
             assert_eq!(kept, ["shop_web", "shop_db"].map(removal).concat(), "pieces of {size}");
         }

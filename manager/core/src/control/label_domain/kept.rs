@@ -12,6 +12,7 @@ use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::domain::Domain;
 use swarm_types::id::DataId;
 use swarm_types::meta::{Annotations, Labels};
+use swarm_types::network::AttachmentSpec;
 use swarm_types::service::{Service, ServiceSpec};
 
 use super::super::traefik::proxy::Proxy;
@@ -116,8 +117,8 @@ pub fn summaries(view: &View) -> Vec<String> {
 }
 
 /// Facts of a service to which the labels of others may refer: labels, domains, settings of a Traefik, if its container is
-/// on the host's network, and its aliases if it can be a login service.
-type Facts = (Labels, Vec<Domain>, Option<Settings>, bool, Option<Vec<String>>);
+/// on the host's network, its networks with their aliases if it can be a login service, and if it has ports.
+type Facts = (Labels, Vec<Domain>, Option<Settings>, bool, Option<Vec<AttachmentSpec>>, bool);
 
 /// True if a draft changes something to which the labels of several services may refer.
 pub(super) fn is_changed(draft: &Draft) -> bool {
@@ -139,9 +140,8 @@ fn facts(object: Option<&Object>) -> Facts {
     let labels = if has_labels(spec) { labels(spec).clone() } else { Labels::new() };
     let settings = is_traefik(spec).then(|| setting::of(spec));
     let is_on_host = settings.is_some() && is_on_host(spec);
-    let aliases = spec.task.networks.iter().flat_map(|network| &network.aliases);
-    let aliases = may_be_reached(spec).then(|| aliases.cloned().collect());
-    (labels, spec.domains.clone(), settings, is_on_host, aliases)
+    let networks = may_be_reached(spec).then(|| spec.task.networks.clone());
+    (labels, spec.domains.clone(), settings, is_on_host, networks, !spec.endpoint.ports.is_empty())
 }
 
 /// Keeps what other services need of the Traefiks that a draft removes, and drops it for those that are there again.

@@ -14,9 +14,9 @@ use swarm_types::id::ServiceId;
 use swarm_types::meta::Labels;
 use swarm_types::service::{Service, ServiceSpec};
 
-use super::super::traefik::Shared;
 use super::super::traefik::file::{self, File};
 use super::super::{Denied, all_managers_know};
+use super::login_route::{self, Routes};
 use super::{Kept, Unserved, around, follow, is_same, unserved};
 use crate::store::{Draft, View};
 
@@ -26,7 +26,7 @@ pub use super::super::traefik::file::Entry;
 const LEVEL: u32 = 3;
 
 /// A domain as nodes get it, or the reason why they do not.
-type Outcome = Result<Domain, String>;
+pub(super) type Outcome = Result<Domain, String>;
 
 /// A change of the cluster's middlewares and servers transports.
 #[derive(Debug, Clone, Default)]
@@ -148,26 +148,49 @@ pub(crate) fn is_used(domains: &[Domain]) -> bool {
     domains.iter().any(|domain| !domain.rules.middlewares.is_empty())
 }
 
-/// Returns each service with the option `middleware=`, and the [`outcomes`] of its domains.
-fn users(view: &View) -> Vec<(&Service, Vec<Outcome>)> {
-    let services: Vec<&Service> =
-        view.services().map(|service| &**service).filter(|service| is_used(&service.spec.domains)).collect();
+/// True if nodes may get other domains than these: one has the option `middleware=`, or a login service at a host name.
+pub(crate) fn needs_resolving(domains: &[Domain]) -> bool {
+    is_used(domains) || domains.iter().any(|domain| login_route::url(domain).is_some())
+}
+
+/// Returns each service whose domains need resolving, and these with the rules of their middlewares.
+pub(super) fn with_middlewares(view: &View) -> Vec<(&Service, Vec<Outcome>)> {
+    let services: Vec<&Service> = view
+        .services()
+        .map(|service| &**service)
+        .filter(|service| needs_resolving(&service.spec.domains))
+        .collect();
     if services.is_empty() {
         return Vec::new();
     }
     let kept = Kept::all(view);
     let shared = around(view, &kept).shared;
-    services.into_iter().map(|service| (service, outcomes(&service.spec.domains, &shared))).collect()
+    let resolve = |spec: &ServiceSpec| {
+        let one = |domain: &Domain| match domain.rules.middlewares.is_empty() {
+            true => Ok(domain.clone()),
+            false => file::resolve(spec, domain, &shared),
+        };
+        without_bypasses(&spec.domains, spec.domains.iter().map(one).collect())
+    };
+    services.into_iter().map(|service| (service, resolve(&service.spec))).collect()
 }
 
-/// Returns each domain of a service with the rules of its middlewares, or the reason why it is not served. Those that would
-/// get the requests of a closed one close too.
-fn outcomes(domains: &[Domain], shared: &Shared<'_>) -> Vec<Outcome> {
-    let resolve = |domain: &Domain| match domain.rules.middlewares.is_empty() {
-        true => Ok(domain.clone()),
-        false => file::resolve(domain, shared),
+/// Returns each service whose domains need resolving, and these as nodes get them.
+fn users(view: &View) -> Vec<(&Service, Vec<Outcome>)> {
+    let resolved = with_middlewares(view);
+    if resolved.is_empty() {
+        return resolved;
+    }
+    let routes = Routes::of(view, &resolved);
+    let check = |service: &Service, all: &[Outcome]| {
+        let one = |outcome: &Outcome| outcome.clone().and_then(|domain| routes.check(service, domain));
+        without_bypasses(&service.spec.domains, all.iter().map(one).collect())
     };
-    let resolved: Vec<Outcome> = domains.iter().map(resolve).collect();
+    resolved.iter().map(|(service, all)| (*service, check(service, all))).collect()
+}
+
+/// Also closes the domains of a service that would get the requests of a closed one.
+fn without_bypasses(domains: &[Domain], resolved: Vec<Outcome>) -> Vec<Outcome> {
     let closed: Vec<&Domain> =
         domains.iter().zip(&resolved).filter(|(_, r)| r.is_err()).map(|(d, _)| d).collect();
     let unless_bypass = |domain: Domain| match closed.iter().find(|closed| is_within(closed, &domain)) {
@@ -183,12 +206,13 @@ fn is_within(inner: &Domain, outer: &Domain) -> bool {
     (inner.name == outer.name || is_below) && inner.path.starts_with(&outer.path)
 }
 
-/// Returns the domains of the services with the option `middleware=` as nodes get them: with rules in its place.
+/// Returns the domains that [need resolving](needs_resolving) as nodes get them.
 pub(crate) fn served(view: &View) -> BTreeMap<ServiceId, Vec<Domain>> {
     users(view).into_iter().map(|(service, all)| (service.id, all.into_iter().flatten().collect())).collect()
 }
 
-/// Returns the domains that nodes do not get, because the middlewares of an option `middleware=` cannot be used.
+/// Returns the domains that nodes do not get, because the middlewares of an option `middleware=` cannot be used, or their login
+/// service has lost its domain.
 pub fn closed(view: &View) -> Vec<Unserved> {
     let mut closed = Vec::new();
     for (Service { spec, .. }, all) in users(view) {
@@ -223,7 +247,7 @@ pub(in crate::control) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec)
 
 /// Returns a warning for each domain of a service that is [`closed`].
 pub(in crate::control) fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
-    if !is_used(&spec.domains) {
+    if !needs_resolving(&spec.domains) {
         return Vec::new();
     }
     let own = closed(view).into_iter().filter(|one| one.service == spec.annotations.name);

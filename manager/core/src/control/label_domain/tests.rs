@@ -98,6 +98,22 @@ fn traefik(args: &[&str], labels: &[(&str, &str)]) -> ServiceSpec {
 const USERS: &str = "http.middlewares.auth.basicauth.users";
 
 #[test]
+fn a_site_is_not_served_if_nodes_do_not_reach_its_login_service() {
+    let mut world = Testbed::new();
+    let middleware = ("http.middlewares.in.forwardauth.address", "http://sso:4181");
+    world.create(spec("sso", &[middleware, ("http.services.sso.loadbalancer.server.port", "4181")]));
+    world.create(site("web", "in", &[]));
+    assert!(
+        world.unserved().contains("no service sso has a domain or a published port"),
+        "{}",
+        world.unserved()
+    );
+    // Its own router may use the middleware.
+    world.update(site("sso", "in", &[middleware]));
+    assert_eq!(world.domains("web"), "web.example,forward-auth=http://sso:4181/");
+}
+
+#[test]
 fn a_site_is_served_while_its_login_service_exists() {
     let mut world = Testbed::new();
     world.create(site("web", "in", &[("http.middlewares.in.forwardauth.address", "http://sso:9091/verify")]));

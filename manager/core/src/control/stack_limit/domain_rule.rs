@@ -3,64 +3,130 @@
 //! Reads:   the domains, ports and labels of services.
 //! Writes:  nothing.
 //! Never:   refuses a domain that the service has already.
-//! Start:   [`foreign`], [`port`].
+//! Start:   [`name`], [`port`], [`certificates`].
+
+use std::collections::BTreeSet;
 
 use swarm_types::domain::login::Url;
+use swarm_types::domain::middleware::MIDDLEWARES;
 use swarm_types::domain::{Domain, is_port_of_domains};
+use swarm_types::endpoint::Port;
 use swarm_types::rights::Rights;
 use swarm_types::service::ServiceSpec;
 
-use crate::store::View;
+use super::super::label_domain;
+use crate::certificate;
+use crate::store::{Draft, View};
 
-/// Returns a rule of a new or changed domain that leads outside of the user's stacks. `view` has the new spec.
-pub(super) fn foreign(
-    view: &View,
+/// Returns a name in a new domain, router or certificate that another stack has. A path below it would get that stack's requests
+/// and cookies, and a router without effect would get the name as soon as that stack is redeployed.
+pub(super) fn name(
+    draft: &Draft,
     rights: &Rights,
     old: Option<&ServiceSpec>,
     new: &ServiceSpec,
 ) -> Option<String> {
-    let mut changed = new.domains.iter().filter(|domain| old.is_none_or(|old| !old.domains.contains(domain)));
-    changed.find_map(|domain| login(view, rights, domain).or_else(|| secret(view, rights, domain)))
+    let (before, now) = (label_domain::places(draft.base(), old), label_domain::places(draft, [new]));
+    let certificates = new
+        .certificates
+        .iter()
+        .filter(|(name, secret)| old.is_none_or(|old| old.certificates.get(*name) != Some(secret)));
+    let added: Vec<&String> =
+        now.difference(&before).map(|(name, _)| name).chain(certificates.map(|(name, _)| name)).collect();
+    if added.is_empty() {
+        return None;
+    }
+    let covers = |wildcard: &str, name: &str| {
+        wildcard
+            .strip_prefix("*.")
+            .is_some_and(|rest| name.split_once('.').is_some_and(|(_, parent)| parent == rest))
+    };
+    let taken = names_of_others(draft, rights);
+    let is_taken = |name: &&String| {
+        taken.iter().any(|theirs| theirs == *name || covers(theirs, name) || covers(name, theirs))
+    };
+    added.into_iter().find(is_taken).map(|name| format!("the domain {name}, which another stack has"))
+}
+
+/// Returns the names that other stacks serve or have in routers, and those of the login services that they and the cluster name.
+fn names_of_others(view: &View, rights: &Rights) -> BTreeSet<String> {
+    let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+    let specs: Vec<&ServiceSpec> = others
+        .flat_map(|other| [Some(&other.spec), other.has_open_release().then(|| other.newest_spec())])
+        .flatten()
+        .collect();
+    let places = label_domain::places(view, specs.iter().copied());
+    let of_cluster = view.cluster().into_iter().flat_map(|cluster| &cluster.middlewares.0);
+    let labels = middlewares(view, rights, false).into_iter();
+    let labels = labels.chain(of_cluster.map(|(key, value)| (key.clone(), value.as_str())));
+    let described = labels.filter_map(|label| address(&label)?.ok());
+    let logins = specs.iter().flat_map(|spec| &spec.domains).filter_map(|domain| domain.rules.login.as_ref());
+    let urls = logins.map(|login| login.url.clone()).chain(described).filter(|url| url.service().is_none());
+    // `*` stands for a router whose names are not known.
+    places
+        .into_iter()
+        .map(|(name, _)| name)
+        .filter(|name| name != "*")
+        .chain(urls.map(|url| url.host))
+        .collect()
+}
+
+/// Returns the URL in a label with the address of a login service; none for other labels.
+fn address((key, value): &(String, &str)) -> Option<Result<Url, &'static str>> {
+    let text = value.trim_matches(|c: char| c.is_whitespace() || c == '"' || c == '\'');
+    key.contains(".forwardauth.address").then(|| text.parse())
+}
+
+/// Checks that no site of another stack gets a certificate from the user's secrets, as one with a path on the same name would.
+pub(super) fn certificates(draft: &Draft, rights: &Rights) -> Result<(), String> {
+    let before = certificate::stored(draft.base());
+    for (name, secret) in certificate::stored(draft) {
+        let is_new = before.get(name).is_none_or(|old| old.id != secret.id);
+        let others = draft.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+        if is_new
+            && rights.owns(&secret.spec.annotations.labels)
+            && others.flat_map(|other| &other.spec.domains).any(|domain| domain.name == name)
+        {
+            return Err(format!(
+                "the command would change the certificate of {name}, which another stack serves"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// True if two specs have the same middlewares and aliases, to which the labels of other services may refer.
+pub(super) fn shares_the_same(a: &ServiceSpec, b: &ServiceSpec) -> bool {
+    a.task.networks == b.task.networks && middlewares_of(a).eq(middlewares_of(b))
 }
 
 /// Returns a new port on which nodes serve the domains of another stack. Admission leaves it to any service that may be a
 /// Traefik, which the user decides by the name of its image.
-pub(super) fn port(
-    view: &View,
-    rights: &Rights,
-    old: Option<&ServiceSpec>,
-    new: &ServiceSpec,
-) -> Option<String> {
+pub(super) fn port(view: &View, rights: &Rights, old: Option<&ServiceSpec>, new: &[Port]) -> Option<String> {
     let before = old.map(|old| old.endpoint.ports.as_slice()).unwrap_or_default();
-    let port = new.endpoint.ports.iter().find(|port| is_port_of_domains(port) && !before.contains(port))?;
+    let port = new.iter().find(|port| is_port_of_domains(port) && !before.contains(port))?;
     let mut others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
     let is_needed = others.any(|other| !other.spec.domains.is_empty());
     is_needed.then(|| format!("port {}, on which nodes serve the domains of another stack", port.published))
 }
 
 /// Nodes call a login service from the host's network, and the client gets its response.
-fn login(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
-    let url = &domain.rules.login.as_ref()?.url;
+pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool) -> Option<String> {
     let is_own = url.service().is_some_and(|name| match view.service_by_name(name) {
         Some(service) => rights.owns(&service.spec.annotations.labels),
         None => rights.owns_name(name),
     });
     // Labels may name a middleware of the cluster or of another stack, whose address the user has not chosen. The host in a
     // label may be an alias, so only the port is compared.
-    let is_its_label = |(key, value): &(String, &str)| {
-        let address = value.trim_matches(|c: char| c.is_whitespace() || c == '"' || c == '\'');
-        key.contains(".forwardauth.address")
-            && address.parse::<Url>().ok().is_none_or(|one| one.port == url.port)
+    let is_its_label = |label: &(String, &str)| {
+        address(label).is_some_and(|one| one.ok().is_none_or(|one| one.port == url.port))
     };
-    let is_chosen = !domain.is_from_label || middlewares(view, rights, true).iter().any(is_its_label);
+    let is_chosen = !is_from_label || middlewares(view, rights, true).iter().any(is_its_label);
     (is_chosen && !is_own).then(|| format!("the login service {url}, which is no service of its stack"))
 }
 
 /// The rules of a middleware are copied into the spec, which the user can read.
-fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
-    if !domain.is_from_label {
-        return None;
-    }
+pub(super) fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
     let (own, others) = (middlewares(view, rights, true), middlewares(view, rights, false));
     let is_foreign = |text: &&String| {
         let has_it = |(_, value): &(String, &str)| value.contains(text.as_str());
@@ -73,15 +139,12 @@ fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
 
 /// Returns the labels that describe middlewares, in the user's stacks or outside of them. Keys are in lower case.
 fn middlewares<'a>(view: &'a View, rights: &Rights, is_own: bool) -> Vec<(String, &'a str)> {
-    let mut found = Vec::new();
-    for service in view.services().filter(|one| rights.owns(&one.spec.annotations.labels) == is_own) {
-        for (key, value) in service.spec.annotations.labels.iter().chain(&service.spec.task.container.labels)
-        {
-            let key = key.trim().to_ascii_lowercase();
-            if key.starts_with("traefik.http.middlewares.") {
-                found.push((key, value.as_str()));
-            }
-        }
-    }
-    found
+    let services = view.services().filter(|one| rights.owns(&one.spec.annotations.labels) == is_own);
+    services.flat_map(|service| middlewares_of(&service.spec)).collect()
+}
+
+fn middlewares_of(spec: &ServiceSpec) -> impl Iterator<Item = (String, &str)> {
+    let labels = spec.annotations.labels.iter().chain(&spec.task.container.labels);
+    let labels = labels.map(|(key, value)| (key.trim().to_ascii_lowercase(), value.as_str()));
+    labels.filter(|(key, _)| key.starts_with(MIDDLEWARES))
 }

@@ -9,15 +9,33 @@ use ipnet::IpNet;
 use swarm_types::domain::access::subnet;
 use swarm_types::domain::login::{self, Login, Url};
 use swarm_types::domain::rule::{self, Rules};
+use swarm_types::redact;
 use swarm_types::service::ServiceSpec;
 
-use super::{Options, is_no, is_yes};
+use super::middleware::Middlewares;
+use super::{Label, Options, is_no, is_yes, unquoted};
 
-/// Adds what a middleware requires of clients. `rules`: those of the middlewares before it. `services`: those that nodes reach.
+/// Place of the labels of a middleware.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The service with the router.
+    Site,
+    /// Another service, or a removed Traefik.
+    OtherService,
+    /// The middlewares of the cluster.
+    Cluster,
+}
+
+/// Adds what a middleware requires of clients. `rules`: those of the middlewares before it.
 ///
 /// # Errors
 /// Returns the reason why the router must not be served.
-pub(super) fn add(options: &Options<'_>, services: &[&ServiceSpec], rules: &mut Rules) -> Result<(), String> {
+pub(super) fn add(
+    options: &Options<'_>,
+    origin: Origin,
+    all: &Middlewares<'_>,
+    rules: &mut Rules,
+) -> Result<(), String> {
     let has = |kind: &str| options.keys().any(|option| option.split('.').next() == Some(kind));
     for kind in ["ipallowlist", "ipwhitelist"] {
         if has(kind) {
@@ -27,7 +45,7 @@ pub(super) fn add(options: &Options<'_>, services: &[&ServiceSpec], rules: &mut 
     if !has("forwardauth") {
         return Ok(());
     }
-    let login = forward_auth(options, services)?;
+    let login = forward_auth(options, origin, all)?;
     if rules.login.as_deref().is_some_and(|before| *before != login) {
         return Err("a second forwardauth is not supported".into());
     }
@@ -70,18 +88,19 @@ fn sources(options: &Options<'_>, kind: &str, before: &[IpNet]) -> Result<Vec<Ip
 pub(super) const STRATEGY: &str =
     "has an ipstrategy: remove it, and name the balancers with `swarmctl update --trust-proxy`";
 
-fn forward_auth(options: &Options<'_>, services: &[&ServiceSpec]) -> Result<Login, String> {
+fn forward_auth(options: &Options<'_>, origin: Origin, all: &Middlewares<'_>) -> Result<Login, String> {
     let value = |option: &str| options.get(&format!("forwardauth.{option}")).map(|label| label.value);
     for option in ["forwardbody", "preserverequestmethod"] {
         if value(option).is_some_and(|text| !is_no(text)) {
             return Err(format!("forwardauth.{option} is not supported"));
         }
     }
-    let address = value("address").ok_or("forwardauth has no address")?;
-    let mut url = address.parse::<Url>().map_err(|why| format!("`{address}`: {why}"))?;
+    let address = *options.get("forwardauth.address").ok_or("forwardauth has no address")?;
+    let shown = || redact::middleware_option("forwardauth.address", address.value);
+    let mut url = address.value.parse::<Url>().map_err(|why| format!("`{}`: {why}", shown()))?;
     let name = url.host.strip_prefix("tasks.").unwrap_or(&url.host).to_owned();
     if !name.contains('.') {
-        url.host = service(&name, services)?;
+        url.host = service(&name, address, origin, all)?;
     }
     let names = |option: &str| -> Result<Vec<String>, String> {
         let name = |text: &str| {
@@ -114,23 +133,52 @@ fn prefix(regex: &str) -> Option<String> {
     login::header_pattern(&format!("{start}*")).filter(|_| is_plain)
 }
 
-/// Returns the name, in lower case, of the service that has this name or else this alias, as in a stack.
-fn service(host: &str, services: &[&ServiceSpec]) -> Result<String, String> {
-    let mut found = Vec::new();
-    for spec in services {
-        let name = spec.annotations.name.to_ascii_lowercase();
-        if name == host {
-            return Ok(name);
-        }
-        let mut aliases = spec.task.networks.iter().flat_map(|network| &network.aliases);
-        if aliases.any(|alias| alias.eq_ignore_ascii_case(host)) {
-            found.push(name);
-        }
+/// Returns the services on whose networks the host in the address of a middleware is looked up: the site, and those that describe
+/// the middleware. Empty if none describes it: Traefik used its own networks, which are not known.
+fn near<'a>(address: Label<'_>, origin: Origin, all: &Middlewares<'a>) -> Vec<&'a ServiceSpec> {
+    let describes = |spec: &&ServiceSpec| {
+        let places = [&spec.annotations.labels, &spec.task.container.labels];
+        places
+            .iter()
+            .any(|labels| labels.get(address.key).is_some_and(|value| unquoted(value) == address.value))
+    };
+    let mut near: Vec<&ServiceSpec> = match origin {
+        Origin::Site => return vec![all.site],
+        Origin::OtherService => all.shared.services_for(all.site).into_iter().filter(describes).collect(),
+        Origin::Cluster => Vec::new(),
+    };
+    if !near.is_empty() {
+        near.push(all.site);
     }
+    near
+}
+
+/// Returns the name, in lower case, of the service that has this name or else this alias, as in a stack.
+fn service(host: &str, address: Label<'_>, origin: Origin, all: &Middlewares<'_>) -> Result<String, String> {
+    let name = |spec: &ServiceSpec| spec.annotations.name.to_ascii_lowercase();
+    // The site gets its domain by this router.
+    let is_reached = |spec: &&ServiceSpec| {
+        !spec.domains.is_empty() || !spec.endpoint.ports.is_empty() || name(spec) == name(all.site)
+    };
+    if all.shared.services.iter().copied().filter(is_reached).any(|spec| name(spec) == host) {
+        return Ok(host.to_owned());
+    }
+    let near = near(address, origin, all);
+    let networks: Vec<_> = near.iter().flat_map(|spec| &spec.task.networks).map(|one| one.network).collect();
+    let has_alias = |spec: &&ServiceSpec| {
+        let mut attachments = spec.task.networks.iter().filter(|one| match near.is_empty() {
+            true => !all.shared.is_scoped(spec),
+            false => networks.contains(&one.network),
+        });
+        attachments.any(|one| one.aliases.iter().any(|alias| alias.eq_ignore_ascii_case(host)))
+    };
+    let candidates = all.shared.services_for(all.site).into_iter();
+    let found: Vec<String> = candidates.filter(is_reached).filter(has_alias).map(name).collect();
     match found.as_slice() {
-        [] => {
-            Err(format!("no service {host} has a domain or a published port, by which nodes would reach it"))
-        }
+        [] => Err(format!(
+            "no service {host} has a domain or a published port, by which nodes would reach it. An alias counts only on the \
+             networks of the site and of the service with the middleware: otherwise write the whole name in the address"
+        )),
         [only] => Ok(only.clone()),
         all => Err(format!("{host} may be {}: write the whole name in the address", all.join(" or "))),
     }

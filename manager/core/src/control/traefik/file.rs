@@ -11,12 +11,12 @@ use swarm_types::domain::Domain;
 use swarm_types::domain::middleware::{Key, MIDDLEWARES, PROVIDER, TRANSPORTS};
 use swarm_types::domain::rule::Rules;
 use swarm_types::meta::Labels;
+use swarm_types::redact::middleware_option as shown;
+use swarm_types::service::ServiceSpec;
 
 use super::middleware::{self, Middlewares, Refusal};
 use super::{Label, Options, Parts, Read, Shared, is_yes};
 
-/// Text in the place of a secret.
-const HIDDEN: &str = "(hidden)";
 /// Shortest secret that is searched for in other texts. Shorter ones are parts of usual words.
 const SHORTEST_SECRET: usize = 8;
 
@@ -122,12 +122,16 @@ pub(in crate::control) fn missing(name: &str) -> String {
 ///
 /// # Errors
 /// Returns the reason why the domain must not be served.
-pub(in crate::control) fn resolve(domain: &Domain, shared: &Shared<'_>) -> Result<Domain, String> {
+pub(in crate::control) fn resolve(
+    site: &ServiceSpec,
+    domain: &Domain,
+    shared: &Shared<'_>,
+) -> Result<Domain, String> {
     let mut read = Read::default();
     // Nodes change the path last, so a login service among the middlewares gets that of the client.
     let Rules { strip_paths, add_path, .. } = &domain.rules;
     let unchanged = Rules { strip_paths: Vec::new(), add_path: String::new(), ..domain.rules.clone() };
-    let mut rules = apply(unchanged, shared, &mut read)?;
+    let mut rules = apply(site, unchanged, shared, &mut read)?;
     rules.strip_paths = [strip_paths.as_slice(), rules.strip_paths.as_slice()].concat();
     if rules.add_path.is_empty() {
         rules.add_path.clone_from(add_path);
@@ -139,10 +143,15 @@ pub(in crate::control) fn resolve(domain: &Domain, shared: &Shared<'_>) -> Resul
     Ok(Domain { rules, ..domain.clone() })
 }
 
-fn apply(mut rules: Rules, shared: &Shared<'_>, read: &mut Read) -> Result<Rules, String> {
+fn apply(
+    site: &ServiceSpec,
+    mut rules: Rules,
+    shared: &Shared<'_>,
+    read: &mut Read,
+) -> Result<Rules, String> {
     let names = std::mem::take(&mut rules.middlewares).join(",");
     let own = Parts::new();
-    match middleware::apply(&names, &Middlewares { own: &own, shared }, &mut rules, read, &mut 0) {
+    match middleware::apply(&names, &Middlewares { site, own: &own, shared }, &mut rules, read, &mut 0) {
         Ok(()) => rules.to_string().parse().map_err(|why| format!("its middlewares cannot be used: {why}")),
         Err(Refusal::Missing(name)) => Err(missing(&name)),
         Err(Refusal::Unsupported(why)) => Err(why),
@@ -186,7 +195,7 @@ fn of_middleware(name: &str, options: &Options<'_>, shared: &Shared<'_>) -> Entr
     let mut entry = entry(name, kind, options);
     let mut read = Read::default();
     let named = Rules { middlewares: vec![format!("{name}{PROVIDER}")], ..Rules::default() };
-    match apply(named, shared, &mut read) {
+    match apply(&ServiceSpec::default(), named, shared, &mut read) {
         Ok(mut rules) => {
             for user in &mut rules.users {
                 *user = shown("basicauth.users", user);
@@ -208,19 +217,6 @@ fn of_middleware(name: &str, options: &Options<'_>, shared: &Shared<'_>) -> Entr
         }
     }
     entry
-}
-
-/// Returns the value of an option without what may be secret in it.
-fn shown(option: &str, value: &str) -> String {
-    let last = option.rsplit('.').next().unwrap_or_default();
-    if last == "users" {
-        let names = value.split(',').map(|user| user.split_once(':').map_or(HIDDEN, |(name, _)| name.trim()));
-        return names.collect::<Vec<_>>().join(",");
-    }
-    let is_secret = option.starts_with("headers.customrequestheaders.") && !last.starts_with("x-forwarded-")
-        || ["key", "keyfile", "secret", "token", "password"].iter().any(|word| last.ends_with(word))
-        || value.contains("://") && value.contains(['@', '?']);
-    if is_secret && !value.is_empty() { HIDDEN.to_owned() } else { value.to_owned() }
 }
 
 /// Replaces the secrets in a text that may quote values.

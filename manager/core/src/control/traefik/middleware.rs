@@ -6,7 +6,10 @@
 //! Start:   [`apply`].
 
 use swarm_types::domain::rule::{self, Rules};
+use swarm_types::redact;
+use swarm_types::service::ServiceSpec;
 
+use super::access::Origin;
 use super::redirect::{self, Redirect};
 use super::word::{self, Effect};
 use super::{Label, Options, Parts, Read, Shared, is_no, is_yes};
@@ -30,6 +33,8 @@ const SECURITY: [(&str, &str, Option<&str>); 10] = [
 
 /// Middlewares that a router may use: those of its own service first.
 pub(super) struct Middlewares<'a> {
+    /// Service with the router.
+    pub(super) site: &'a ServiceSpec,
     pub(super) own: &'a Parts<'a>,
     pub(super) shared: &'a Shared<'a>,
 }
@@ -44,14 +49,15 @@ pub(super) enum Refusal {
 }
 
 impl<'a> Middlewares<'a> {
-    fn find(&self, name: &str) -> Option<&'a Options<'a>> {
+    fn find(&self, name: &str) -> Option<(&'a Options<'a>, Origin)> {
         let key = name.to_ascii_lowercase();
         let (key, place) = key.split_once('@').unwrap_or((&key, "docker"));
         if place == "file" {
-            return self.shared.file.middlewares.get(key);
+            return Some((self.shared.file.middlewares.get(key)?, Origin::Cluster));
         }
-        let shared = || self.shared.middlewares.get(key).filter(|_| self.shared.describes(key));
-        self.own.get(key).or_else(shared).filter(|_| matches!(place, "docker" | "swarm"))
+        let own = self.own.get(key).map(|options| (options, Origin::Site));
+        let shared = || Some((self.shared.middleware(self.site, key)?, Origin::OtherService));
+        own.or_else(shared).filter(|_| matches!(place, "docker" | "swarm"))
     }
 }
 
@@ -68,7 +74,7 @@ pub(super) fn apply(
 ) -> Result<(), Refusal> {
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         let unsupported = |why: String| Refusal::Unsupported(format!("middleware {name}: {why}"));
-        let options = all.find(name).ok_or_else(|| Refusal::Missing(name.to_owned()))?;
+        let (options, origin) = all.find(name).ok_or_else(|| Refusal::Missing(name.to_owned()))?;
         *count += 1;
         if *count > MOST {
             return Err(Refusal::Unsupported(format!("the middleware {name} is in too long a chain")));
@@ -93,7 +99,7 @@ pub(super) fn apply(
                 _ => one(option, *label, rules).map_err(unsupported)?,
             }
         }
-        super::access::add(options, &all.shared.services, rules).map_err(unsupported)?;
+        super::access::add(options, origin, all, rules).map_err(unsupported)?;
         security(options, rules);
         add_redirect(options, rules, read);
         let has_users = !rules.users.is_empty();
@@ -112,7 +118,7 @@ pub(super) fn apply(
 
 /// Adds what one option stands for. Those that need nothing here are left out.
 fn one(option: &str, label: Label<'_>, rules: &mut Rules) -> Result<(), String> {
-    let wrong = || format!("`{}` cannot be used", label.value);
+    let wrong = || format!("`{}` cannot be used", redact::middleware_option(option, label.value));
     match option {
         "stripprefix.prefixes" => {
             let paths = label.value.split(',').map(|path| path.trim().trim_end_matches('/'));

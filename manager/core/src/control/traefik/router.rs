@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use swarm_types::domain::rule::Rules;
 use swarm_types::domain::{Domain, MOST};
 use swarm_types::meta::Labels;
+use swarm_types::service::ServiceSpec;
 
 use super::guard::{self, Guard, Protector};
 use super::middleware::{self, Middlewares, Refusal};
@@ -21,6 +22,7 @@ use super::{Closed, Former, Http, Label, Options, Read, Shared, service};
 
 /// Objects to which a router may refer.
 struct Context<'a> {
+    site: &'a ServiceSpec,
     http: &'a Http<'a>,
     shared: &'a Shared<'a>,
     former: &'a Former<'a>,
@@ -29,7 +31,14 @@ struct Context<'a> {
 }
 
 /// Adds the domains of all routers of a service with these labels.
-pub(super) fn all(http: &Http<'_>, own: &Labels, shared: &Shared<'_>, former: &Former<'_>, read: &mut Read) {
+pub(super) fn all(
+    site: &ServiceSpec,
+    http: &Http<'_>,
+    own: &Labels,
+    shared: &Shared<'_>,
+    former: &Former<'_>,
+    read: &mut Read,
+) {
     let way = |name: &str, options: &Options<'_>| {
         let names = options.get("entrypoints").map_or("", |label| label.value);
         proxy::way(&shared.proxies, own, name, names)
@@ -52,7 +61,7 @@ pub(super) fn all(http: &Http<'_>, own: &Labels, shared: &Shared<'_>, former: &F
             private.extend(closed(name, options, no, read));
         }
     }
-    let context = Context { http, shared, former, private: &private };
+    let context = Context { site, http, shared, former, private: &private };
     for (name, options, way) in routers {
         if let Ok(way) = way {
             router(name, options, &way, &context, read);
@@ -202,7 +211,7 @@ fn rules(
     }
     tls_options(options)?;
     let names = format!("{},{}", way.middlewares, names_of_middlewares(options));
-    let all = Middlewares { own: &context.http.middlewares, shared: context.shared };
+    let all = Middlewares { site: context.site, own: &context.http.middlewares, shared: context.shared };
     let mut rules = Rules::default();
     match middleware::apply(&names, &all, &mut rules, applied, &mut 0) {
         Ok(()) => rules.to_string().parse().map_err(|why| format!("its middlewares cannot be used: {why}")),
@@ -220,7 +229,9 @@ fn former(
 ) -> Result<Rules, String> {
     let missing = super::file::missing(middleware);
     let key = middleware.split('@').next().unwrap_or_default().to_ascii_lowercase();
-    if super::file::is_named(middleware) || (context.former.described)(&key) || context.shared.describes(&key)
+    if super::file::is_named(middleware)
+        || (context.former.described)(&key)
+        || context.shared.describes(context.site, &key)
     {
         return Err(missing);
     }

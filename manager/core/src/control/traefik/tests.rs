@@ -7,7 +7,12 @@ fn read_lines(lines: &str) -> (Vec<String>, Vec<String>) {
 }
 
 fn read_with(labels: &Labels, shared: &Shared<'_>) -> Read {
-    read("web", labels, shared, &Former { domains: &[], described: &|_| false })
+    read(
+        &swarm_types::testing::service("web").build(),
+        labels,
+        shared,
+        &Former { domains: &[], described: &|_| false },
+    )
 }
 
 fn labels(lines: &str) -> Labels {

@@ -43,7 +43,7 @@ pub(super) struct Topology {
     places: BTreeMap<TaskId, (NodeId, Vec<NetworkId>)>,
     /// Networks of the standalone containers of each node.
     pub(super) standalone: BTreeMap<NodeId, BTreeMap<TaskId, NetworkId>>,
-    /// Domains of the services with the option `middleware=`, as nodes get them.
+    /// Domains that [need resolving](middleware::needs_resolving), as nodes get them.
     resolved: BTreeMap<ServiceId, Vec<Domain>>,
     dirty: Dirty,
 }
@@ -247,7 +247,7 @@ impl Topology {
     fn refresh_middlewares(&mut self, view: &View, dirty: &mut Dirty) {
         let is_due = |id: &ServiceId| {
             !self.resolved.is_empty()
-                || view.service(id).is_some_and(|s| middleware::is_used(&s.spec.domains))
+                || view.service(id).is_some_and(|s| middleware::needs_resolving(&s.spec.domains))
         };
         if dirty.middlewares || dirty.services.iter().any(is_due) {
             let now = middleware::served(view);
@@ -262,7 +262,7 @@ impl Topology {
             let stored = view.network(network);
             let mut now =
                 service.zip(stored).and_then(|(service, network)| ServiceEndpoint::of(service, network));
-            if let Some(now) = now.as_mut().filter(|now| middleware::is_used(&now.domains)) {
+            if let Some(now) = now.as_mut().filter(|now| middleware::needs_resolving(&now.domains)) {
                 now.domains = self.resolved.get(id).cloned().unwrap_or_default();
             }
             put_service(net, *network, *id, now, delta);

@@ -13,6 +13,7 @@ fn service(name: &str, alias: &str) -> ServiceSpec {
     let mut spec = ServiceSpec::default();
     spec.annotations.name = name.into();
     let attachment = AttachmentSpec { aliases: vec![alias.into()], ..AttachmentSpec::default() };
+    spec.endpoint.ports.push(Default::default());
     Arc::make_mut(&mut spec.task).networks.push(attachment);
     spec
 }
@@ -36,7 +37,8 @@ fn read_with(lines: &str, proxies: Vec<Proxy>) -> (String, String) {
     let of_cluster: Labels = of_cluster.split_whitespace().map(pair).collect();
     let shared =
         Shared { proxies, services: services.iter().collect(), ..Shared::new(File::of(&of_cluster)) };
-    let read = read("web", &labels, &shared, &Former { domains: &[], described: &|_| false });
+    let read =
+        read(&service("web", "web"), &labels, &shared, &Former { domains: &[], described: &|_| false });
     (read.domains.iter().map(Domain::with_rules).collect::<Vec<_>>().join(" "), read.remarks.join("\n"))
 }
 

@@ -1,0 +1,336 @@
+//! Allow list: every field and every interpreted label, and whether a user who is limited to stacks may set it.
+//!
+//! Reads:   the given spec, and the objects that it refers to.
+//! Writes:  nothing.
+//! Never:   has `..` in a pattern: a new field does not compile until it has a row here. `field: _` allows any value.
+//! Start:   [`service`], [`forbidden`].
+
+use std::sync::Arc;
+
+use swarm_types::container::{
+    ContainerNetwork, ContainerSpec, LogDriver, Mount, MountKind, Privileges, VolumeMount,
+};
+use swarm_types::data::{DataKind, DataSpec};
+use swarm_types::domain::Domain;
+use swarm_types::domain::rule::Rules;
+use swarm_types::endpoint::EndpointSpec;
+use swarm_types::meta::{Annotations, Labels, STACK_LABEL};
+use swarm_types::network::{AttachmentSpec, NetworkDriver, NetworkSpec};
+use swarm_types::pre_deploy::PreDeploy;
+use swarm_types::rights::Rights;
+use swarm_types::security_label::LabelOptions;
+use swarm_types::service::ServiceSpec;
+use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::task::TaskSpec;
+use swarm_types::user_namespace::{USERNS_LABEL, Userns};
+use swarm_types::volume::{LOCAL, Volume, VolumeSpec};
+use swarm_types::{port_source, standby};
+
+use super::super::{label_domain, registry_login};
+use super::{Kind, domain_rule, is_visible, owns_volume};
+use crate::certificate;
+use crate::store::{Draft, View};
+
+/// Beginnings of the labels that swarmd defines. Traefik's have their rows in `traefik::word`.
+const RESERVED: [&str; 2] = ["swarm.", "swarmd."];
+/// Reserved labels, each with true if the user may set it. A key that ends with a dot stands for all that begin so.
+const LABELS: [(&str, bool); 9] = [
+    (port_source::LABEL_PREFIX, true),
+    (standby::FAILOVER_LABEL, true),
+    ("swarm.cronjob.", true),
+    ("swarmd.stack.", true),
+    (USERNS_LABEL, false),
+    // Managers use objects with these for all stacks.
+    (certificate::LABEL, false),
+    (label_domain::LABEL, false),
+    (registry_login::LABEL, false),
+    (registry_login::REPOSITORY_LABEL, false),
+];
+/// Options of log drivers that reach nothing outside of the task's own log.
+const LOG_OPTIONS: [&str; 10] = [
+    "compress",
+    "env",
+    "env-regex",
+    "labels",
+    "labels-regex",
+    "max-buffer-size",
+    "max-file",
+    "max-size",
+    "mode",
+    "tag",
+];
+/// Templates in the name of a volume whose values the user cannot choose.
+const PLACEHOLDERS: [&str; 3] = ["{{.Task.Slot}}", "{{.Node.Hostname}}", "{{.Node.ID}}"];
+
+/// Returns the first setting that is set.
+fn first<const N: usize>(settings: [(bool, &str); N]) -> Option<String> {
+    settings.into_iter().find(|(is_set, _)| *is_set).map(|(_, setting)| setting.to_owned())
+}
+
+/// Returns a label that the user may not set. A reserved one without a row may stay if the object has it: it has no effect.
+fn label(rights: &Rights, old: Option<&Labels>, new: &Labels) -> Option<String> {
+    let is_allowed = |key: &str, value: &String| {
+        let row = LABELS.iter().find(|(row, _)| *row == key || row.ends_with('.') && key.starts_with(row));
+        let is_kept = old.is_some_and(|old| old.get(key) == Some(value));
+        match row {
+            Some((_, is_allowed)) => *is_allowed,
+            None if key == STACK_LABEL => is_kept || rights.owns(new),
+            None => is_kept || !RESERVED.iter().any(|start| key.starts_with(start)),
+        }
+    };
+    new.iter().find(|(key, value)| !is_allowed(key, value)).map(|(key, _)| format!("the label {key}"))
+}
+
+/// Returns a setting of a service that the user may not have. `draft` has the new spec.
+pub(super) fn service(
+    draft: &Draft,
+    rights: &Rights,
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Option<String> {
+    let ServiceSpec {
+        annotations: Annotations { name: _, labels },
+        task,
+        mode: _,
+        schedule: _,
+        update: _,
+        rollback: _,
+        pre_deploy,
+        endpoint: EndpointSpec { mode: _, balance: _, weight_label: _, ports },
+        domains,
+        certificates,
+        depends_on: _,
+        sent: _,
+    } = new;
+    // A step runs with the settings of the tasks.
+    let (None | Some(PreDeploy { command: _, timeout: _, on_rollback: _ })) = pre_deploy.as_deref();
+    let is_foreign =
+        |secret: &&String| !is_visible(draft, rights, Kind::Data(DataKind::Secret), secret).unwrap_or(false);
+    let mut changed = domains.iter().filter(|domain| old.is_none_or(|old| !old.domains.contains(domain)));
+    forbidden(draft, rights, task)
+        .or_else(|| label(rights, old.map(|old| &old.annotations.labels), labels))
+        .or_else(|| label(rights, old.map(|old| &old.task.container.labels), &task.container.labels))
+        .or_else(|| certificates.values().find(is_foreign).map(|name| outside("secret", name)))
+        .or_else(|| domain_rule::name(draft, rights, old, new))
+        .or_else(|| changed.find_map(|one| domain(draft, rights, one)))
+        .or_else(|| domain_rule::port(draft, rights, old, ports))
+}
+
+fn domain(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
+    // `domain_rule::name` checks name and path.
+    let Domain { name: _, path: _, port: _, rules, is_from_label, ends_within_word: _ } = domain;
+    let Rules {
+        middlewares: _,
+        strip_paths: _,
+        add_path: _,
+        redirect: _,
+        compress: _,
+        sticky: _,
+        users,
+        user_header: _,
+        request_headers,
+        response_headers: _,
+        sources: _,
+        login,
+        task_tls: _,
+    } = rules;
+    let may_be_copied = *is_from_label && !(users.is_empty() && request_headers.is_empty());
+    let login = login.as_ref().and_then(|login| domain_rule::login(view, rights, &login.url, *is_from_label));
+    login.or_else(|| may_be_copied.then(|| domain_rule::secret(view, rights, domain))?)
+}
+
+fn outside(kind: &str, name: &str) -> String {
+    format!("the {kind} {name} from outside of its stack")
+}
+
+/// Returns a setting with which tasks reach their node, or something outside of the user's stacks.
+pub fn forbidden(view: &View, rights: &Rights, task: &TaskSpec) -> Option<String> {
+    let TaskSpec {
+        container: spec,
+        resources: _,
+        restart: _,
+        placement: _,
+        networks,
+        host_ports: _,
+        gateway: _,
+        node_bridge: _,
+        force_update: _,
+        job: _,
+        generic: _,
+        standalone,
+    } = task;
+    let attachment = |AttachmentSpec { network, aliases: _, options: _, addrs: _ }: &AttachmentSpec| {
+        let annotations = &view.network(network)?.spec.annotations;
+        (!rights.owns(&annotations.labels)).then(|| outside("network", &annotations.name))
+    };
+    container(view, rights, spec)
+        .or_else(|| {
+            first([(*standalone != StandaloneSettings::default(), "settings of standalone containers")])
+        })
+        .or_else(|| networks.iter().find_map(attachment))
+}
+
+fn container(view: &View, rights: &Rights, spec: &ContainerSpec) -> Option<String> {
+    let ContainerSpec {
+        image: _,
+        entrypoint: _,
+        args: _,
+        env: _,
+        hostname: _,
+        dir: _,
+        // Ids, groups and sysctls that rule out a user namespace prevent the start: see `mark`.
+        user: _,
+        groups: _,
+        sysctls: _,
+        // `service` checks these.
+        labels: _,
+        mounts,
+        stop_signal: _,
+        stop_grace_period: _,
+        read_only: _,
+        network,
+        hosts: _,
+        data,
+        health: _,
+        tty: _,
+        no_pull: _,
+        open_stdin: _,
+        init: _,
+        privileges: granted,
+        ulimits: _,
+        dns: _,
+        oom_score_adj,
+        shm_bytes: _,
+        cpu_shares: _,
+        log: LogDriver { name: _, options: log_options },
+    } = spec;
+    let is_shared = match network {
+        ContainerNetwork::Loopback | ContainerNetwork::Bridge => false,
+        ContainerNetwork::Host | ContainerNetwork::Container(_) => true,
+    };
+    let settings = [
+        (is_shared, "the network of the host or of another container"),
+        (*oom_score_adj < 0, "a negative oom-score-adj"),
+    ];
+    let log_option = log_options.keys().find(|key| !LOG_OPTIONS.contains(&key.as_str()));
+    let mut files = data.iter().filter_map(|reference| view.data_object(&reference.id));
+    let file = files.find(|file| !rights.owns(&file.spec.annotations.labels));
+    privileges(granted)
+        .or_else(|| first(settings))
+        .or_else(|| log_option.map(|key| format!("the log option {key}")))
+        .or_else(|| mounts.iter().find_map(|one| mount(view, rights, one)))
+        .or_else(|| file.map(|file| outside(file.kind.as_str(), &file.spec.annotations.name)))
+}
+
+fn privileges(privileges: &Privileges) -> Option<String> {
+    let Privileges {
+        cap_add,
+        cap_drop: _,
+        no_new_privileges: _,
+        no_seccomp,
+        labels,
+        privileged,
+        devices,
+        host_pid,
+        host_ipc,
+        userns,
+    } = privileges;
+    let host_userns = match userns {
+        Userns::Unset | Userns::Private | Userns::Required => false,
+        Userns::Host => true,
+    };
+    first([
+        (*privileged, "all privileges"),
+        (!cap_add.is_empty(), "added capabilities"),
+        (!devices.is_empty(), "devices of the host"),
+        (*no_seccomp || *labels != LabelOptions::default(), "its own security options"),
+        (*host_pid || *host_ipc || host_userns, "a namespace of the host"),
+    ])
+}
+
+fn mount(view: &View, rights: &Rights, mount: &Mount) -> Option<String> {
+    let Mount { kind, source, target: _, read_only: _ } = mount;
+    let VolumeMount {
+        no_copy: _,
+        subpath: _,
+        driver,
+        options,
+        labels,
+        generation: _,
+        needs_reflinks: _,
+        needs_lease: _,
+        follow: _,
+    } = match kind {
+        MountKind::Bind { propagation: _, recursive: _, writable_below: _, make_source: _ } => {
+            return Some(format!("the host's path {source}"));
+        }
+        MountKind::Tmpfs { size_bytes: _, mode: _, options: _ } => return None,
+        MountKind::Volume(volume) => volume,
+    };
+    // Options can make a volume of any path or disk. Those of a defined volume are an admin's.
+    let may_mount = match view.volume_by_name(source) {
+        Some(known)
+            if owns_volume(rights, known) && (options.is_empty() || *options == known.spec.options) =>
+        {
+            return None;
+        }
+        Some(_) => false,
+        None => options.is_empty() && is_local(driver) && is_own_name(view, rights, source),
+    };
+    match may_mount {
+        true => label(rights, None, labels),
+        false => Some(format!("the volume {source}, which has options or is outside of its stack")),
+    }
+}
+
+fn is_local(driver: &str) -> bool {
+    ["", LOCAL].contains(&driver)
+}
+
+/// True for an anonymous volume, and for a name or template that can only stand for volumes of the user's stacks.
+fn is_own_name(view: &View, rights: &Rights, name: &str) -> bool {
+    let fixed = name.split("{{").next().unwrap_or_default();
+    let rest = PLACEHOLDERS.iter().fold(name.replace(' ', ""), |rest, known| rest.replace(*known, ""));
+    let may_be_meant = |other: &&Arc<Volume>| other.spec.annotations.name.starts_with(fixed);
+    name.is_empty()
+        || (rights.owns_name(fixed)
+            && !rest.contains("{{")
+            && view.volumes().filter(may_be_meant).all(|other| owns_volume(rights, other)))
+}
+
+/// Returns a setting of a new network that the user may not have.
+pub(super) fn network(rights: &Rights, spec: &NetworkSpec) -> Option<String> {
+    let NetworkSpec {
+        annotations,
+        driver,
+        subnets: _,
+        ipv6: _,
+        internal: _,
+        attachable: _,
+        encrypted: _,
+        ingress,
+        overlap: _,
+        mtu: _,
+        options,
+        config_from,
+    } = spec;
+    let settings = [
+        (*driver != NetworkDriver::Overlay, "another driver than overlay"),
+        (*ingress, "--ingress"),
+        (!options.is_empty() || !config_from.is_empty(), "options of a driver"),
+    ];
+    first(settings).or_else(|| label(rights, None, &annotations.labels))
+}
+
+/// Returns a setting of a secret or config that the user may not have.
+pub(super) fn data(rights: &Rights, old: Option<&DataSpec>, new: &DataSpec) -> Option<String> {
+    let DataSpec { annotations, content: _, is_template: _ } = new;
+    label(rights, old.map(|old| &old.annotations.labels), &annotations.labels)
+}
+
+/// Returns a setting of a new volume that the user may not have.
+pub(super) fn volume(rights: &Rights, spec: &VolumeSpec) -> Option<String> {
+    let VolumeSpec { annotations, driver, options, backup, snapshots: _, standby: _ } = spec;
+    let is_plain = options.is_empty() && is_local(driver) && backup.is_none();
+    first([(!is_plain, "a driver, options or backups")]).or_else(|| label(rights, None, &annotations.labels))
+}

@@ -1,0 +1,329 @@
+//! Commands of an operator of the stack `shop`, mixed at random with an admin's deploys and removals of the stack `office`.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+use swarm_types::acme::AcmeAccount;
+use swarm_types::cluster::Cluster;
+use swarm_types::data::DataSpec;
+use swarm_types::endpoint::Port;
+use swarm_types::id::{IdSource, Seed};
+use swarm_types::network::AttachmentSpec;
+use swarm_types::task::TaskSpec;
+use swarm_types::testing;
+use swarm_types::time::Timestamp;
+use swarm_types::user_namespace::Userns;
+
+use super::*;
+use crate::certificate;
+use crate::context::Context;
+use crate::control::label_domain::middleware;
+use crate::control::{data, service};
+use crate::store::Store;
+
+const LOGIN: &str = "traefik.http.middlewares.login.forwardauth.address";
+
+type Setting = fn(&mut ServiceSpec, &mut TaskSpec);
+
+fn label(spec: &mut ServiceSpec, key: &str, value: &str) {
+    spec.annotations.labels.insert(key.into(), value.into());
+}
+
+fn router(spec: &mut ServiceSpec, host: &str, middlewares: &str) {
+    let name = host.replace('.', "-");
+    label(spec, &format!("traefik.http.routers.{name}.rule"), &format!("Host(`{host}`)"));
+    label(spec, &format!("traefik.http.routers.{name}.middlewares"), middlewares);
+}
+
+fn domain(spec: &mut ServiceSpec, text: &str) {
+    spec.domains.push(text.parse().unwrap());
+}
+
+/// Settings of the user's service that concern no other stack, although some have the names that `office` uses.
+const OWN: [Setting; 7] = [
+    |spec, _| domain(spec, "shop.test"),
+    |spec, _| spec.endpoint.ports.push(Port { published: 8080, target: 80, ..Port::default() }),
+    |_, task| task.networks[0].aliases.push("authelia".into()),
+    |spec, _| label(spec, "traefik.http.middlewares.login.compress", "true"),
+    |spec, _| router(spec, "www.shop.test", ""),
+    |_, task| task.container.groups.push("70000".into()),
+    |_, task| task.container.image = "image:2".into(),
+];
+/// Settings that would take something from `office`.
+const FOREIGN: [Setting; 6] = [
+    |spec, _| router(spec, "blog.test", ""),
+    |spec, _| router(spec, "wiki.test", "missing"),
+    |spec, _| domain(spec, "blog.test/admin"),
+    |spec, _| domain(spec, "auth.test"),
+    |spec, _| domain(spec, "*.test"),
+    |spec, _| {
+        router(spec, "blog.test", "missing");
+        spec.certificates.insert("blog.test".into(), "shop_cert".into());
+    },
+];
+/// Services of `office`. The first one stays, so that its names are never free.
+const OFFICE: [(&str, Setting); 3] = [
+    ("sites", |spec, _| {
+        router(spec, "wiki.test", "login");
+        domain(spec, "blog.test");
+        domain(spec, "mail.test,forward-auth=https://auth.test/verify");
+        domain(spec, "chat.test,middleware=sso");
+    }),
+    ("labels", |spec, _| label(spec, LOGIN, "http://authelia:9091/")),
+    ("authelia", |spec, task| {
+        task.networks[0].aliases.push("authelia".into());
+        domain(spec, "auth.test");
+    }),
+];
+
+fn spec(stack: &str, name: &str, settings: impl IntoIterator<Item = Setting>) -> ServiceSpec {
+    let build = |spec: &mut ServiceSpec, task: &mut TaskSpec| {
+        label(spec, STACK_LABEL, stack);
+        task.networks.push(AttachmentSpec { network: stack.into(), ..AttachmentSpec::default() });
+        settings.into_iter().for_each(|setting| setting(spec, task));
+    };
+    testing::service(&format!("{stack}_{name}")).with(build).build()
+}
+
+struct World {
+    store: Store,
+    ids: IdSource,
+}
+
+impl World {
+    fn new() -> World {
+        let mut world = World { store: Store::default(), ids: IdSource::new(Seed(1)) };
+        let mut cluster =
+            Cluster { id: "c".into(), acme: Some(AcmeAccount::default()), ..Cluster::default() };
+        cluster.spec.user_namespaces = Some(true);
+        cluster.middlewares.0.insert(LOGIN.replace("login", "sso"), "http://authelia:9091/".into());
+        let set_up = |draft: &mut Draft, _: &mut Context<'_>| {
+            draft.put_cluster(cluster);
+            for name in ["ingress", "shop", "office"] {
+                let mut network = Network { id: name.into(), ..Network::default() };
+                network.spec.annotations =
+                    Annotations { name: name.into(), labels: [(STACK_LABEL.into(), name.into())].into() };
+                network.spec.ingress = name == "ingress";
+                draft.put_network(network);
+            }
+            Ok(())
+        };
+        world.run(false, set_up).unwrap();
+        world.secret(true, "shop_cert", None).unwrap();
+        world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
+        world
+    }
+
+    /// Runs a command as a manager does.
+    fn run(
+        &mut self,
+        is_limited: bool,
+        command: impl FnOnce(&mut Draft, &mut Context<'_>) -> Result<(), Denied>,
+    ) -> Result<(), String> {
+        let now = Timestamp(self.store.view().version() + 1);
+        let mut draft = Draft::new(self.store.view(), now);
+        if is_limited {
+            draft.set_by_stack_user();
+        }
+        command(&mut draft, &mut Context { now, ids: &mut self.ids }).map_err(|e| e.to_string())?;
+        mark(&mut draft);
+        if is_limited {
+            check(&draft, &rights())?;
+        }
+        self.store.apply(now.0, &draft.into_transaction()).unwrap();
+        Ok(())
+    }
+
+    fn deploy(&mut self, is_limited: bool, spec: ServiceSpec) -> Result<(), String> {
+        self.run(is_limited, |draft, ctx| match draft.service_by_name(&spec.annotations.name).cloned() {
+            Some(old) => service::update(draft, &old.id, old.meta.version, spec),
+            None => service::create(draft, spec, ctx).map(drop),
+        })
+    }
+
+    fn remove(&mut self, is_limited: bool, name: &str) -> Result<(), String> {
+        let Some(id) = self.store.view().service_by_name(name).map(|service| service.id) else {
+            return Ok(());
+        };
+        // With a live task, the removal also writes the ingress network.
+        let task = swarm_types::task::Task { id: id.as_str().into(), service: id, ..Default::default() };
+        self.run(false, |draft, _| {
+            draft.put_task(task);
+            Ok(())
+        })?;
+        self.run(is_limited, |draft, _| service::remove(draft, &id))
+    }
+
+    fn secret(&mut self, is_limited: bool, name: &str, label: Option<&str>) -> Result<(), String> {
+        let more = label.map(|key| (key.to_owned(), "blog.test".to_owned()));
+        let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into_iter().chain(more).collect();
+        let annotations = Annotations { name: name.into(), labels };
+        let spec = DataSpec { annotations, content: b"key".to_vec().into(), is_template: false };
+        self.run(is_limited, |draft, ctx| data::create(draft, DataKind::Secret, spec, ctx).map(drop))
+    }
+
+    /// Returns the specs of `office`, its domains as nodes get them, and their certificates.
+    fn office(&self) -> BTreeMap<String, (ServiceSpec, Vec<(Domain, Option<String>)>)> {
+        let view = self.store.view();
+        let (mut served, certificates) = (middleware::served(&view), certificate::stored(&view));
+        let others = view.services().filter(|service| !rights().owns(&service.spec.annotations.labels));
+        let one = |service: &Arc<Service>| {
+            let domains = served.remove(&service.id).unwrap_or_else(|| service.spec.domains.clone());
+            let with_certificate = |domain: Domain| {
+                let secret =
+                    certificates.get(domain.name.as_str()).map(|one| one.spec.annotations.name.clone());
+                (domain, secret)
+            };
+            let domains = domains.into_iter().map(with_certificate).collect();
+            (service.spec.annotations.name.clone(), (service.spec.clone(), domains))
+        };
+        others.map(one).collect()
+    }
+
+    fn userns(&self, name: &str) -> Option<Userns> {
+        Some(self.store.view().service_by_name(name)?.spec.task.container.privileges.userns)
+    }
+}
+
+fn rights() -> Rights {
+    "operator,stack=shop".parse().unwrap()
+}
+
+#[derive(Debug, Clone)]
+enum Command {
+    /// With those of [`OWN`], and perhaps one of [`FOREIGN`].
+    Deploy([bool; OWN.len()], Option<usize>),
+    RollBack,
+    Remove,
+    Secret(&'static str),
+    /// The admin deploys or removes one of [`OFFICE`].
+    Office(usize, bool),
+}
+
+fn command() -> impl Strategy<Value = Command> {
+    let labels = vec![certificate::LABEL, label_domain::LABEL, registry_login::REPOSITORY_LABEL, "swarm.new"];
+    prop_oneof![
+        4 => (any::<[bool; OWN.len()]>(), prop::option::weighted(0.4, 0..FOREIGN.len()))
+            .prop_map(|(own, foreign)| Command::Deploy(own, foreign)),
+        1 => Just(Command::RollBack),
+        1 => Just(Command::Remove),
+        1 => prop::sample::select(labels).prop_map(Command::Secret),
+        4 => (1..OFFICE.len(), prop::bool::weighted(0.7)).prop_map(|(n, is_there)| Command::Office(n, is_there)),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 100,
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    /// `alone` gets only the admin's commands.
+    #[test]
+    fn another_stack_is_as_it_would_be_without_the_user(commands in prop::collection::vec(command(), 1..12)) {
+        let (mut world, mut alone) = (World::new(), World::new());
+        for command in commands {
+            match command {
+                Command::Deploy(own, foreign) => {
+                    let own = OWN.into_iter().zip(own).filter(|(_, is_set)| *is_set).map(|(setting, _)| setting);
+                    let result = world.deploy(true, spec("shop", "web", own.chain(foreign.map(|n| FOREIGN[n]))));
+                    prop_assert_eq!(result.is_ok(), foreign.is_none(), "{:?}", result);
+                }
+                Command::RollBack => {
+                    let web = world.store.view().service_by_name("shop_web").cloned();
+                    let Some(web) = web.filter(|web| web.previous_spec.is_some()) else { continue };
+                    let result = world.run(true, |draft, _| service::rollback(draft, &web.id, web.meta.version));
+                    prop_assert_eq!(result, Ok(()));
+                }
+                Command::Remove => prop_assert_eq!(world.remove(true, "shop_web"), Ok(())),
+                Command::Secret(label) => prop_assert!(world.secret(true, "shop_other", Some(label)).is_err()),
+                Command::Office(n, is_there) => {
+                    let spec = spec("office", OFFICE[n].0, [OFFICE[n].1]);
+                    for one in [&mut world, &mut alone] {
+                        match is_there {
+                            true => one.deploy(false, spec.clone()).unwrap(),
+                            false => one.remove(false, &spec.annotations.name).unwrap(),
+                        }
+                    }
+                }
+            }
+            prop_assert_eq!(world.office(), alone.office());
+            prop_assert!(matches!(world.userns("shop_web"), None | Some(Userns::Required)));
+        }
+    }
+
+    /// Each step is a change of the image or a restart, by the user or an admin, of a service that an admin has created.
+    #[test]
+    fn a_template_of_the_user_requires_a_user_namespace(steps in prop::collection::vec(any::<(bool, bool)>(), 1..8)) {
+        let mut world = World::new();
+        let (mut web, mut was_changed) = (spec("shop", "web", []), false);
+        world.deploy(false, web.clone()).unwrap();
+        for (is_limited, is_restart) in steps {
+            let task = Arc::make_mut(&mut web.task);
+            if is_restart { task.force_update += 1 } else { task.container.image.push('0') }
+            was_changed |= is_limited && !is_restart;
+            world.deploy(is_limited, web.clone()).unwrap();
+            prop_assert_eq!(world.userns("shop_web"), Some(if was_changed { Userns::Required } else { Userns::Private }));
+        }
+    }
+}
+
+#[test]
+fn an_alias_on_another_network_is_no_login_service() {
+    let mut world = World::new();
+    let login = |world: &World| {
+        let sites = world.store.view().service_by_name("office_sites").unwrap().spec.clone();
+        sites.domains.iter().find(|domain| domain.name == "wiki.test").map(|domain| domain.rules.access())
+    };
+    // As if an earlier release had stored it.
+    world.deploy(false, spec("shop", "authelia", [OWN[0], OWN[2]])).unwrap();
+    world.deploy(false, spec("office", "labels", [OFFICE[1].1])).unwrap();
+    assert_eq!(login(&world), None);
+    world.deploy(false, spec("office", "authelia", [OFFICE[2].1])).unwrap();
+    assert_eq!(login(&world).unwrap(), "login at office_authelia:9091");
+}
+
+#[test]
+fn certificates_that_earlier_releases_have_accepted_have_no_effect() {
+    let mut world = World::new();
+    let before = world.office();
+    world.secret(false, "shop_issued", Some(certificate::LABEL)).unwrap();
+    world.deploy(false, spec("shop", "web", [FOREIGN[5]])).unwrap();
+    assert_eq!(world.office(), before);
+}
+
+#[test]
+fn a_shared_name_gets_no_certificate_of_the_user() {
+    let mut world = World::new();
+    let certificate: Setting =
+        |spec, _| drop(spec.certificates.insert("blog.test".into(), "shop_cert".into()));
+    world.deploy(false, spec("shop", "web", [FOREIGN[2], certificate])).unwrap();
+    let secret = world.store.view().data_by_name(DataKind::Secret, "shop_cert").unwrap().clone();
+    let (content, labels) = (Some(b"new".to_vec().into()), secret.spec.annotations.labels.clone());
+    let refused =
+        world.run(true, |draft, ctx| data::update(draft, &secret.id, content, labels, ctx).map(drop));
+    assert!(refused.unwrap_err().contains("the certificate of blog.test"));
+}
+
+#[test]
+fn the_user_may_give_up_a_name_that_another_stack_waits_for() {
+    let mut world = World::new();
+    world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
+    let waiting: Setting = |spec, _| router(spec, "shop.test", "");
+    world.deploy(false, spec("office", "next", [waiting])).unwrap();
+    assert_eq!(world.remove(true, "shop_web"), Ok(()));
+    assert_eq!(world.office()["office_next"].1.len(), 1);
+}
+
+#[test]
+fn a_tag_that_another_stack_runs_is_not_pulled() {
+    let view = World::new().store.view();
+    let digest = format!("image:1@sha256:{}", "0".repeat(64));
+    let is_refused = |image: &str| pull_refusal(&view, &rights(), image).is_some();
+    assert_eq!(
+        ["image:1", "docker.io/library/image:1", "image:2", &digest].map(is_refused),
+        [true, true, false, false]
+    );
+}
