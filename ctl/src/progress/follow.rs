@@ -154,6 +154,9 @@ impl Watcher {
         if let (What::RolledBack { .. }, Some(note)) = (&trouble.what, self.progress.migration_note()) {
             text = format!("{text}; {note}");
         }
+        if let (What::RolledBack { .. }, Some(service)) = (&trouble.what, &self.progress.service) {
+            crate::output::warnings(service.rollback_warnings());
+        }
         match trouble.exit_code() {
             Some(code) => Failure::Program(code, text),
             None => Failure::Refused(text),

@@ -15,6 +15,7 @@ use swarm_types::data::DataObject;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::volume::{Purpose, Volume};
 
+use crate::access::{self, Widened};
 use crate::control::history::{is_same, requested};
 use crate::control::stack_data::failed;
 use crate::store::{Event, Object, View};
@@ -52,7 +53,19 @@ pub fn describe(events: &[Event], view: &View, is_by_user: bool) -> Vec<Record> 
             None => named(event.latest(), "remove"),
         }
     };
-    events.iter().filter_map(of).collect()
+    let mut records: Vec<Record> = events.iter().filter_map(of).collect();
+    for Widened { service, place, change } in access::widened_by(events, view) {
+        let is_it = |record: &Record| record.kind == "service" && record.id == service.as_str();
+        // Its own spec may be the same: a middleware of another service or of the cluster has changed.
+        if !records.iter().any(is_it) {
+            let service = view.service(&service).cloned().map(Object::Service);
+            records.extend(service.and_then(|service| named(&service, "update")));
+        }
+        if let Some(record) = records.iter_mut().find(|record| is_it(record)) {
+            record.new.insert(format!("access.{place}"), change);
+        }
+    }
+    records
 }
 
 /// Returns the version that a new version of a secret or config has replaced.

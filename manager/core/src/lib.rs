@@ -38,6 +38,7 @@ pub mod certificate;
 pub mod volume_schedule;
 pub mod why;
 
+pub mod access;
 pub mod audit;
 pub mod cluster_clock;
 pub mod cluster_event;

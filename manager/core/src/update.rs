@@ -40,7 +40,7 @@ use crate::reason::Reason;
 use crate::rules::{Decision, decide};
 use crate::scheduler::feasibility::no_room_for;
 use crate::scheduler::filter;
-use crate::store::{Event, Object, View};
+use crate::store::{Draft, Event, Object, View};
 
 /// The control loop. Keeps the services that are being updated, so that events of others cost nothing.
 #[derive(Debug, Clone, Default)]
@@ -350,6 +350,9 @@ fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: Servic
         ..service.clone()
     };
     pre_deploy::note_rollback(&mut rolled, service.spec_version, ctx.now);
+    let mut after = Draft::new(View::clone(plan), ctx.now);
+    after.put_service(rolled.clone());
+    rolled.opened_by_rollback = crate::access::warnings(after.base(), &after);
     plan.put_service(rolled, Reason::RollbackStarted);
 }
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_manager_core::access;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::apply::{Applied, Command, apply};
-use swarm_manager_core::control::label_domain::middleware::closing;
 use swarm_manager_core::control::stack_data::rollback::{self, Request, Rollback, Target};
 use swarm_manager_core::control::stack_data::{self, Deploy};
 use swarm_manager_core::control::{Denied, volume_snapshot::source};
@@ -54,8 +54,9 @@ pub(crate) fn try_out<T>(
     Ok(answer)
 }
 
-/// Applies commands. If they deploy a stack that has data, its volumes get snapshots first.
-pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<Outcome, Status> {
+/// Applies commands. If they deploy a stack that has data, its volumes get snapshots first. Also returns those of the
+/// warnings that are about access.
+pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<(Outcome, Vec<String>), Status> {
     let (mut all, mut warnings): (Vec<(Deploy, Snapshots)>, Vec<String>) = (Vec::new(), Vec::new());
     for one in deploys(shared, commands)? {
         if !may_record(shared, &one)? {
@@ -75,11 +76,13 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<Outc
             for (one, taken) in &all {
                 outdated.extend(stack_data::record(draft, one, taken)?);
             }
-            Ok((applied, closing(draft.base(), draft), outdated))
+            Ok((applied, access::all_warnings(draft), access::warnings(draft.base(), draft), outdated))
         })
         .await;
     let (outcome, unused) = match written {
-        Ok((applied, closed, outdated)) => (Ok((applied, [closed, warnings].concat())), outdated),
+        Ok((applied, changed, opened, outdated)) => {
+            (Ok(((applied, [changed, warnings].concat()), opened)), outdated)
+        }
         // The deploy may be in the log.
         Err(e) if matches!(e.code(), Code::DeadlineExceeded | Code::Unavailable) => return Err(e),
         Err(e) => (Err(e), all.into_iter().flat_map(|(_, taken)| taken).collect()),
@@ -162,7 +165,7 @@ async fn probe(shared: &Shared, node: NodeId, volumes: &[String]) -> Option<(Nod
 
 fn begin(draft: &mut Draft, request: &Request, context: &mut Context<'_>) -> Result<Outcome, Denied> {
     let (applied, mut warnings) = rollback::begin(draft, request, context)?;
-    warnings.extend(closing(draft.base(), draft));
+    warnings.extend(access::all_warnings(draft));
     Ok((applied, warnings))
 }
 

@@ -12,7 +12,7 @@ use swarm_identity::role::Role as CertRole;
 use swarm_identity::tls::TlsIdentity;
 use swarm_manager_server::backup::{self, Loaded};
 use swarm_manager_server::restore::{
-    MissingVolume, former_managers, missing_volumes, node_addrs, nodes_back, workers,
+    MissingVolume, former_managers, missing_volumes, node_addrs, nodes_back, valid_certificates, workers,
 };
 use swarm_manager_server::{Peers, Restoring, Start, own_backups};
 use swarm_proto::{Traffic, client, v1};
@@ -108,7 +108,11 @@ impl Node {
                 node_id: node.to_string(),
                 worker_token: cluster.join_tokens.worker.clone(),
                 manager_addr: place.advertise.to_string(),
-                warnings: place.warning.into_iter().collect(),
+                warnings: place
+                    .warning
+                    .into_iter()
+                    .chain(valid_certificates(&cluster, self.machine.clock.now()))
+                    .collect(),
             }),
             made_at_ms,
             ..v1::RestoreResponse::default()

@@ -206,6 +206,7 @@ fn print_sites(answer: &ChangeMiddlewaresResponse, flags: &ChangeFlags) {
     answer.opened.iter().for_each(|site| output::note(&format!("{site} {verb} opened")));
     answer.changed.iter().for_each(|site| output::note(&format!("{site} {verb} served with other rules")));
     answer.closed.iter().for_each(|site| output::note(&format!("{site} {verb} closed{needs}")));
+    output::warnings(&answer.access_warnings);
 }
 
 fn row(one: &Middleware) -> Row {

@@ -105,7 +105,9 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         true => Default::default(),
         false => change::apply(client, changes(), args.dry_run).await?,
     };
-    if !args.wait.quiet {
+    if args.wait.quiet {
+        output::warnings(&answer.access_warnings);
+    } else {
         output::warnings(&prepared.warnings);
         output::warnings(&answer.warnings);
         plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));

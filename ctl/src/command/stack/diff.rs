@@ -1,7 +1,9 @@
 //! `swarmctl stack diff`: shows the changes that a deploy would make.
 
 use swarm_stack::StackSpec;
+use swarm_stack::plan::{Plan, Step};
 
+use super::change;
 use super::deploy::in_detail;
 use super::files::FileFlags;
 use super::images::Resolve;
@@ -40,8 +42,21 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
     let prepared = prepare(stack, args.resolve_image, true, client).await?;
     prepared.plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     output::text(&in_detail(&prepared.plan));
+    output::warnings(&access_warnings(&prepared.plan, client).await);
     match args.exit_code && !prepared.plan.steps.is_empty() {
         true => Err(Failure::Exit(1)),
         false => Ok(()),
     }
+}
+
+/// Returns the ports and domains that would admit more clients. Only the managers can compute that: there are none for a viewer,
+/// and for a deploy that they would refuse.
+async fn access_warnings(plan: &Plan, client: &Client) -> Vec<String> {
+    // A deploy removes networks later, when their tasks have stopped.
+    let steps = plan.steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
+    let changes: Vec<_> = steps.map(change::wire).collect();
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    change::apply(client, changes, true).await.map(|answer| answer.access_warnings).unwrap_or_default()
 }

@@ -130,7 +130,9 @@ async fn apply(
         output::note("Note: all tasks with these volumes restart, which is not shown");
     }
     if !args.dry_run {
-        return Ok(Some(change::apply(client, changes, false).await?.changes));
+        let answer = change::apply(client, changes, false).await?;
+        output::warnings(&answer.access_warnings);
+        return Ok(Some(answer.changes));
     }
     if !changes.is_empty() {
         dry_run::run(client, vec![dry_run::apply(changes)], &args.format).await?;

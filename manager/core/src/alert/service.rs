@@ -58,7 +58,11 @@ pub(super) fn conditions(view: &View, service: &Arc<Service>, now: Timestamp, ad
     if let Some(status) = &service.update_status
         && let Some(what) = failed_update(service, status, now)
     {
-        add(AlertKind::UpdateFailed, Duration::ZERO, format!("its update {what}: {}", status.message));
+        // The message of a completed rollback has its warnings.
+        let is_complete = status.state == UpdateState::RollbackCompleted;
+        let warnings = if is_complete { &[] } else { service.rollback_warnings() };
+        let text = [&[format!("its update {what}: {}", status.message)], warnings].concat().join("; ");
+        add(AlertKind::UpdateFailed, Duration::ZERO, text);
     }
     if let Some(text) = crate::pre_deploy::report::failure(service) {
         add(AlertKind::UpdateFailed, Duration::ZERO, text);

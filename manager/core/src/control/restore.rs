@@ -191,6 +191,24 @@ pub fn nodes_back(view: &View, own: &NodeId) -> (usize, usize) {
     })
 }
 
+/// Returns a warning that names the users whose certificates a cluster from a backup accepts; none if there are none.
+pub fn valid_certificates(cluster: &Cluster, now: Timestamp) -> Option<String> {
+    let valid = cluster.admin_certificates.values().filter(|one| {
+        let revoked = cluster.revoked_admins.get(&one.name);
+        one.validity.expires >= now && revoked.is_none_or(|at| one.validity.issued > *at)
+    });
+    let users: BTreeSet<String> = valid
+        .map(|one| format!("{} ({})", one.name, if one.rights.is_empty() { "admin" } else { &one.rights }))
+        .collect();
+    (!users.is_empty()).then(|| {
+        format!(
+            "the certificates of these users are valid, also if they were revoked after the backup: {}. Revoke those again \
+             with `swarmctl admin-cert --revoke NAME`",
+            users.into_iter().collect::<Vec<_>>().join(", ")
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use swarm_types::testing;
@@ -297,6 +315,27 @@ mod tests {
         assert!(
             !successor.replaces(&restored(1000), missed_election, Timestamp(2000)),
             "it is the same cluster"
+        );
+    }
+
+    #[test]
+    fn a_restore_names_the_users_whose_certificates_are_valid() {
+        use swarm_types::admin_certificate::{AdminCertificate, Validity};
+        let mut cluster = Cluster::default();
+        assert_eq!(valid_certificates(&cluster, Timestamp(50)), None);
+        for (name, rights, expires) in
+            [("eve", "", 99), ("ci", "viewer", 99), ("old", "", 20), ("gone", "", 99)]
+        {
+            let validity = Validity { issued: Timestamp(10), expires: Timestamp(expires) };
+            let one =
+                AdminCertificate { name: name.into(), validity, rights: rights.into(), ..Default::default() };
+            cluster.admin_certificates.insert(name.into(), one);
+        }
+        cluster.revoked_admins.insert("gone".into(), Timestamp(15));
+        let warning = valid_certificates(&cluster, Timestamp(50)).unwrap();
+        assert!(
+            warning.contains(": ci (viewer), eve (admin). ") && warning.contains("--revoke"),
+            "{warning}"
         );
     }
 

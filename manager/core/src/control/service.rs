@@ -179,7 +179,8 @@ pub(super) fn remove_alone(draft: &mut Draft, id: &ServiceId) -> Result<(), Deni
 /// update.
 ///
 /// During an update, and after one has paused, the spec before that update stays the previous one: otherwise, a service
-/// that is scaled in the meantime would be rolled back to the spec that has just failed.
+/// that is scaled in the meantime would be rolled back to the spec that has just failed. It gets the scale and the
+/// restrictions of the new one.
 pub fn replace_spec(service: &mut Service, mut spec: ServiceSpec) {
     if spec.task == service.spec.task {
         spec.task = service.spec.task.clone();
@@ -189,6 +190,7 @@ pub fn replace_spec(service: &mut Service, mut spec: ServiceSpec) {
             && matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
         {
             previous.mode = spec.mode;
+            crate::access::keep_restrictions(previous, &service.spec, &spec);
             service.spec = spec;
             return;
         }

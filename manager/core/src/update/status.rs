@@ -48,6 +48,7 @@ pub(super) fn ended(
         }
         Some(_) | None => message,
     };
+    let message = [&[message], service.rollback_warnings()].concat().join("; ");
     UpdateStatus { state, started_at, completed_at: now, message }
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use swarm_manager_core::access;
 use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, apply};
-use swarm_manager_core::control::label_domain::middleware::closing;
 use swarm_manager_core::control::stack_data::{failed, rollback};
 use swarm_manager_core::control::{admission, network};
 use swarm_manager_core::store::View;
@@ -26,12 +26,16 @@ pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1
     if request.dry_run {
         return stack_data::try_out(shared, |draft, context| {
             let applied = apply(draft, &commands, context)?;
-            Ok(answer(applied, draft, &commands, closing(draft.base(), draft)))
+            let access_warnings = access::warnings(draft.base(), draft);
+            Ok(v1::ApplyResponse {
+                access_warnings,
+                ..answer(applied, draft, &commands, access::all_warnings(draft))
+            })
         });
     }
-    let (applied, warnings) = Box::pin(stack_data::deploy(shared, &commands)).await?;
+    let ((applied, warnings), access_warnings) = Box::pin(stack_data::deploy(shared, &commands)).await?;
     tracing::info!(changes = applied.iter().filter(|applied| applied.changed).count(), "changes applied");
-    Ok(answer(applied, &shared.state.view(), &commands, warnings))
+    Ok(v1::ApplyResponse { access_warnings, ..answer(applied, &shared.state.view(), &commands, warnings) })
 }
 
 /// Applies the changes that undo a deploy, and restores the snapshots from before it.

@@ -1,5 +1,6 @@
 //! Commands for the middlewares of the cluster.
 
+use swarm_manager_core::access;
 use swarm_manager_core::control::label_domain::middleware::{self, Change, Entry, Sites};
 use swarm_manager_core::store::{Draft, View};
 use swarm_proto::v1;
@@ -19,22 +20,18 @@ pub(super) async fn change(
     if dry_run {
         let mut draft = Draft::new(shared.state.view(), shared.now());
         let sites = middleware::change(&mut draft, &change).map_err(|e| denied(&e))?;
-        return Ok(response(&draft, sites));
+        return Ok(response(&draft, sites, access::warnings(draft.base(), &draft)));
     }
-    let sites = shared.write(|draft, _| middleware::change(draft, &change)).await?;
+    let (sites, widened) = shared
+        .write(|draft, _| Ok((middleware::change(draft, &change)?, access::warnings(draft.base(), draft))))
+        .await?;
     tracing::info!(sites.closed = ?sites.closed, "middlewares changed");
-    Ok(response(&shared.state.view(), sites))
+    Ok(response(&shared.state.view(), sites, widened))
 }
 
-fn response(view: &View, sites: Sites) -> v1::ChangeMiddlewaresResponse {
+fn response(view: &View, sites: Sites, access_warnings: Vec<String>) -> v1::ChangeMiddlewaresResponse {
     let Sites { opened, changed, closed } = sites;
-    v1::ChangeMiddlewaresResponse {
-        middlewares: list(view),
-        opened,
-        changed,
-        closed,
-        access_warnings: Vec::new(),
-    }
+    v1::ChangeMiddlewaresResponse { middlewares: list(view), opened, changed, closed, access_warnings }
 }
 
 pub(super) fn list(view: &View) -> Vec<v1::Middleware> {

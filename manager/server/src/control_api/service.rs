@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_manager_core::absence::is_lost;
+use swarm_manager_core::access;
 use swarm_manager_core::control;
-use swarm_manager_core::control::label_domain::middleware::closing;
 use swarm_manager_core::rollout::{self, Since};
 use swarm_manager_core::store::View;
 use swarm_proto::level::released_clients;
@@ -37,12 +37,16 @@ pub(super) async fn create(
 ) -> Result<v1::CreateServiceResponse, Status> {
     let spec = spec_in(request.spec)?;
     check_own(shared, &spec.certificates)?;
-    let id = shared.write(|draft, context| control::service::create(draft, spec.clone(), context)).await?;
+    let (id, changed) = shared
+        .write(|draft, context| {
+            Ok((control::service::create(draft, spec.clone(), context)?, access::all_warnings(draft)))
+        })
+        .await?;
     tracing::info!(service.id = %id, service.name = spec.annotations.name, "service created");
     let view = shared.state.view();
     // The stored spec also contains what the managers have chosen, such as ports.
     let stored = view.service(&id).map_or(&spec, |service| &service.spec);
-    let warnings = control::admission::warnings(&view, stored);
+    let warnings = [control::admission::warnings(&view, stored), changed].concat();
     Ok(v1::CreateServiceResponse { service_id: id.to_string(), warnings })
 }
 
@@ -57,7 +61,7 @@ pub(super) async fn update(
         shared
             .write(|draft, _| {
                 control::service::rollback(draft, &id, version)?;
-                Ok(closing(draft.base(), draft))
+                Ok(access::all_warnings(draft))
             })
             .await?
     } else {
@@ -68,7 +72,7 @@ pub(super) async fn update(
         shared
             .write(|draft, _| {
                 control::service::update(draft, &id, version, spec.clone())?;
-                Ok(closing(draft.base(), draft))
+                Ok(access::all_warnings(draft))
             })
             .await?
     };
@@ -103,7 +107,7 @@ pub(super) async fn remove(
     let warnings = shared
         .write(|draft, _| {
             control::service::remove(draft, &id)?;
-            Ok(closing(draft.base(), draft))
+            Ok(access::all_warnings(draft))
         })
         .await?;
     tracing::info!(service.id = %id, "service removed");

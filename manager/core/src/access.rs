@@ -1,0 +1,202 @@
+//! Access: who is admitted at each published port and domain, and which changes admit more.
+//!
+//! Reads:   services, the middlewares of the cluster.
+//! Writes:  nothing.
+//! Never:   looks at a command: it compares the states before and after.
+//! Start:   [`widened`], [`warnings`].
+
+mod gate;
+mod rollback;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_types::domain::Domain;
+use swarm_types::endpoint::Port;
+use swarm_types::id::ServiceId;
+use swarm_types::port_source::PortSources;
+use swarm_types::service::Service;
+
+use crate::control::label_domain::middleware;
+use crate::store::{Draft, Event, Object, View};
+use gate::Gate;
+pub(crate) use rollback::keep_restrictions;
+
+/// A port or domain that admits clients whom it has refused before.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Widened {
+    /// Service that has it now.
+    pub service: ServiceId,
+    /// `port 5432/tcp` or `domain NAME/PATH`.
+    pub place: String,
+    /// The lost checks, such as `no longer requires a password`.
+    pub change: String,
+}
+
+/// A port or domain of a service, with the checks of its clients.
+struct Entry<'a, T> {
+    service: &'a Service,
+    place: T,
+    gate: Gate,
+}
+
+/// Exposure of the cluster: all ports, and all domains that nodes get, by host name.
+struct Table<'a> {
+    ports: Vec<Entry<'a, Port>>,
+    domains: BTreeMap<String, Vec<Entry<'a, Domain>>>,
+}
+
+impl<'a> Table<'a> {
+    fn of(view: &'a View) -> Table<'a> {
+        let mut table = Table { ports: Vec::new(), domains: BTreeMap::new() };
+        let mut resolved = middleware::served(view);
+        for service in view.services().map(|service| &**service) {
+            let sources = PortSources::of_service(service);
+            for port in &service.spec.endpoint.ports {
+                table.ports.push(Entry { service, place: *port, gate: Gate::of_port(&sources, port) });
+            }
+            for domain in resolved.remove(&service.id).unwrap_or_else(|| service.spec.domains.clone()) {
+                let gate = Gate::of_domain(service, &domain);
+                table.domains.entry(domain.name.clone()).or_default().push(Entry {
+                    service,
+                    place: domain,
+                    gate,
+                });
+            }
+        }
+        table
+    }
+
+    fn all_domains(&self) -> impl Iterator<Item = &Entry<'a, Domain>> {
+        self.domains.values().flatten()
+    }
+
+    /// Returns the domain that gets a request, as nodes choose it.
+    fn route(&self, host: &str, path: &str) -> Option<&Entry<'a, Domain>> {
+        let of = |name: &str| {
+            let covering = self.domains.get(name)?.iter().filter(|entry| entry.place.covers(path));
+            covering.max_by_key(|entry| entry.place.path.len())
+        };
+        of(host).or_else(|| of(&format!("*.{}", host.split_once('.')?.1)))
+    }
+}
+
+/// Returns the ports and domains that admit more clients in `after` than in `before`. A release that waits for a pre-deploy step
+/// counts from its request on.
+pub fn widened(before: &View, after: &View) -> Vec<Widened> {
+    let (before, after) = (as_requested(before), as_requested(after));
+    let (old, new) = (Table::of(&before), Table::of(&after));
+    let all: BTreeSet<Widened> = ports(&old, &new).into_iter().chain(domains(&old, &new)).collect();
+    all.into_iter().collect()
+}
+
+/// Returns a warning for each of [`widened`].
+pub fn warnings(before: &View, after: &View) -> Vec<String> {
+    let text = |Widened { service, place, change }| {
+        let name = after.service(&service).map(|service| service.spec.annotations.name.as_str());
+        format!("{place} of service {} {change}", name.unwrap_or_default())
+    };
+    widened(before, after).into_iter().map(text).collect()
+}
+
+/// Returns the warnings about the changes of a command: sites that close, and ports and domains that admit more clients.
+pub fn all_warnings(draft: &Draft) -> Vec<String> {
+    [middleware::closing(draft.base(), draft), warnings(draft.base(), draft)].concat()
+}
+
+/// Returns [`widened`] for a transaction with these events. `view` is the state after it.
+pub(crate) fn widened_by(events: &[Event], view: &View) -> Vec<Widened> {
+    let matters = |event: &Event| match (event.before(), event.now()) {
+        (Some(Object::Service(old)), Some(Object::Service(new))) => {
+            (old.newest_spec(), &old.login_routes) != (new.newest_spec(), &new.login_routes)
+        }
+        (Some(Object::Cluster(old)), Some(Object::Cluster(new))) => old.middlewares != new.middlewares,
+        (Some(Object::Service(one)), None) | (None, Some(Object::Service(one))) => {
+            !one.spec.domains.is_empty() || !one.spec.endpoint.ports.is_empty()
+        }
+        (_, _) => false,
+    };
+    if !events.iter().any(matters) {
+        return Vec::new();
+    }
+    let mut before = Draft::new(view.clone(), view.newest_time());
+    // All go first: a name or a port may have moved from one to another.
+    for event in events {
+        if let Some(Object::Service(new)) = event.now() {
+            before.delete_service(&new.id);
+        }
+    }
+    for old in events.iter().rev().filter_map(Event::before) {
+        if let Object::Service(old) = old {
+            before.put_service(Service::clone(old));
+        } else if let Object::Cluster(old) = old {
+            before.put_cluster((**old).clone());
+        }
+    }
+    widened(&before, view)
+}
+
+fn as_requested(view: &View) -> View {
+    let mut draft = Draft::new(view.clone(), view.newest_time());
+    for service in view.services().filter(|service| service.has_open_release()) {
+        draft.put_service(Service { spec: service.newest_spec().clone(), ..Service::clone(service) });
+    }
+    View::clone(&draft)
+}
+
+/// Compares an entry with those by which the same clients or tasks were reached before; none if one of them admitted as many.
+fn compare<'e, 'a: 'e, T: 'e>(
+    before: impl IntoIterator<Item = &'e Entry<'a, T>>,
+    now: &Entry<'_, T>,
+    place: impl FnOnce() -> String,
+) -> Option<Widened> {
+    let changes: Option<Vec<String>> =
+        before.into_iter().map(|old| old.gate.loosened_to(&now.gate)).collect();
+    let change = changes?.into_iter().next()?;
+    Some(Widened { service: now.service.id, place: place(), change })
+}
+
+fn ports(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
+    let restricted: Vec<_> = old.ports.iter().filter(|entry| entry.gate.is_restricted()).collect();
+    let one = |now: &Entry<'_, Port>| {
+        let port = &now.place;
+        let is_same_target = |old: &&Entry<'_, Port>| {
+            old.service.id == now.service.id
+                && (old.place.protocol, old.place.target) == (port.protocol, port.target)
+        };
+        let name = || {
+            let number = if port.published == 0 { port.target } else { port.published };
+            format!("port {number}/{}", port.protocol.as_str())
+        };
+        if let Some(same) = restricted.iter().copied().find(|old| old.place.collides_with(port)) {
+            return compare([same], now, name);
+        }
+        // Another number for a port of the tasks that was restricted.
+        restricted.iter().copied().find(is_same_target)?;
+        compare(old.ports.iter().filter(is_same_target), now, name)
+    };
+    new.ports.iter().filter_map(one).collect()
+}
+
+fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
+    let restricted: BTreeSet<ServiceId> =
+        old.all_domains().filter(|entry| entry.gate.is_restricted()).map(|entry| entry.service.id).collect();
+    // Requests change their route only at the beginning of a path.
+    let one = |Domain { name, path, .. }: &Domain| {
+        let now = new.route(name, path).filter(|now| now.place.rules.redirect.is_empty())?;
+        let place = || format!("domain {name}{path}");
+        let is_same_service = |old: &&Entry<'_, Domain>| old.service.id == now.service.id;
+        let before = old.route(name, path).filter(|old| old.place.rules.redirect.is_empty());
+        if let Some(same) = before.filter(|old| is_same_service(old) || old.place.clashes(&now.place)) {
+            return compare([same], now, place);
+        }
+        // Another name for tasks that had only restricted ones.
+        restricted.get(&now.service.id)?;
+        let to_tasks =
+            old.all_domains().filter(is_same_service).filter(|old| old.place.rules.redirect.is_empty());
+        compare(to_tasks, now, place)
+    };
+    old.all_domains().chain(new.all_domains()).filter_map(|entry| one(&entry.place)).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,251 @@
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proptest::prelude::*;
+use swarm_types::network::Network;
+use swarm_types::policy::FailureAction;
+use swarm_types::service::{ServiceSpec, UpdateState};
+use swarm_types::testing;
+
+use super::*;
+use crate::context::Context;
+use crate::control::service;
+use crate::testbed::Testbed;
+
+const NONE: [&str; 0] = [];
+
+fn world() -> Testbed {
+    let mut world = Testbed::new(&["w1"]);
+    let mut ingress = Network { id: "in".into(), ..Network::default() };
+    ingress.spec.ingress = true;
+    world.change(|draft| assert!(draft.put_network(ingress)));
+    world
+}
+
+/// Returns a service with these domains, and with port 5432 for these sources: none for no port, empty for all.
+fn spec(name: &str, domains: &[&str], sources: Option<&str>) -> ServiceSpec {
+    let mut spec = testing::service(name).build();
+    spec.domains = domains.iter().map(|text| text.parse().unwrap()).collect();
+    spec.endpoint.ports.extend(sources.map(|_| Port { published: 5432, target: 80, ..Port::default() }));
+    let label = sources.filter(|sources| !sources.is_empty());
+    spec.annotations
+        .labels
+        .extend(label.map(|sources| ("swarm.from.5432:80".to_owned(), sources.to_owned())));
+    spec
+}
+
+/// Runs a command, and returns its warnings.
+fn run(world: &mut Testbed, command: impl FnOnce(&mut Draft, &mut Context<'_>)) -> Vec<String> {
+    let mut draft = Draft::new(world.view(), world.now);
+    command(&mut draft, &mut Context { now: world.now, ids: &mut world.ids });
+    let warnings = all_warnings(&draft);
+    world.commit(&draft.into_transaction());
+    warnings
+}
+
+fn deploy(world: &mut Testbed, spec: ServiceSpec) -> Vec<String> {
+    run(world, |draft, ctx| match draft.service_by_name(&spec.annotations.name).cloned() {
+        Some(old) => service::update(draft, &old.id, old.meta.version, spec).unwrap(),
+        None => drop(service::create(draft, spec, ctx).unwrap()),
+    })
+}
+
+fn stored(world: &Testbed, name: &str) -> Arc<Service> {
+    world.view().service_by_name(name).unwrap().clone()
+}
+
+fn roll_back(world: &mut Testbed, name: &str) -> Vec<String> {
+    let old = stored(world, name);
+    run(world, |draft, _| service::rollback(draft, &old.id, old.meta.version).unwrap())
+}
+
+fn remove(world: &mut Testbed, name: &str) -> Vec<String> {
+    let id = stored(world, name).id;
+    run(world, |draft, _| service::remove(draft, &id).unwrap())
+}
+
+/// Returns the fields about access in the audit records of the last transaction.
+fn audited(world: &Testbed) -> Vec<String> {
+    let records = crate::audit::describe(&world.last_events, &world.view(), true);
+    records
+        .into_iter()
+        .flat_map(|record| record.new.into_keys())
+        .filter(|key| key.starts_with("access."))
+        .collect()
+}
+
+const SOURCES: [&str; 4] = ["", "10.0.0.0/8", "10.1.0.0/16", "10.1.0.0/16,192.0.2.0/24"];
+const USERS: [&[&str]; 3] = [&[], &["ann"], &["ann", "bob"]];
+const LOGINS: [&str; 3] = ["", "sso", "other"];
+
+/// Indexes of the sources, users and login service of a domain.
+type Checks = (usize, usize, usize);
+/// The sources of the port, and the checks of `db.test` and perhaps of `db.test/admin`.
+type State = (usize, Checks, Option<Checks>);
+
+fn state() -> impl Strategy<Value = State> {
+    let checks = || (0..SOURCES.len(), 0..USERS.len(), 0..LOGINS.len());
+    (0..SOURCES.len(), checks(), prop::option::of(checks()))
+}
+
+fn spec_of((port, root, admin): State) -> ServiceSpec {
+    let text = |place: &str, (sources, users, login): Checks| {
+        let sources =
+            SOURCES[sources].split(',').filter(|net| !net.is_empty()).map(|net| format!(",from={net}"));
+        let users = USERS[users].iter().map(|name| format!(",user={name}:{{SHA}}x"));
+        let login = (login > 0).then(|| format!(",forward-auth=http://{}/", LOGINS[login]));
+        [place.to_owned()].into_iter().chain(sources).chain(users).chain(login).collect::<String>()
+    };
+    let domains: Vec<String> =
+        [text("db.test", root)].into_iter().chain(admin.map(|one| text("db.test/admin", one))).collect();
+    spec("db", &domains.iter().map(String::as_str).collect::<Vec<_>>(), Some(SOURCES[port]))
+}
+
+/// Tries each client: an address, a user whose password it has, and a login service that knows it.
+fn admitted((sources, users, login): Checks) -> BTreeSet<(IpAddr, &'static str, &'static str)> {
+    let mut clients = BTreeSet::new();
+    for addr in
+        ["10.1.0.1", "10.2.0.1", "192.0.2.1", "198.51.100.1"].map(|text| text.parse::<IpAddr>().unwrap())
+    {
+        let nets = swarm_types::port_source::parse(SOURCES[sources]).ok();
+        for (user, session) in
+            ["", "ann", "bob"].into_iter().flat_map(|user| LOGINS.map(|session| (user, session)))
+        {
+            if nets.as_ref().is_none_or(|nets| nets.iter().any(|net| net.contains(&addr)))
+                && (users == 0 || USERS[users].contains(&user))
+                && (login == 0 || LOGINS[login] == session)
+            {
+                clients.insert((addr, user, session));
+            }
+        }
+    }
+    clients
+}
+
+/// Returns the places at which a client is admitted in `new` and not in `old`.
+fn opened(old: State, new: State) -> Vec<&'static str> {
+    let has_admin = old.2.or(new.2).is_some();
+    let places = [
+        ("domain db.test", true, old.1, new.1),
+        ("domain db.test/admin", has_admin, old.2.unwrap_or(old.1), new.2.unwrap_or(new.1)),
+        ("port 5432/tcp", true, (old.0, 0, 0), (new.0, 0, 0)),
+    ];
+    let more = places
+        .into_iter()
+        .filter(|(_, is_there, old, new)| *is_there && !admitted(*new).is_subset(&admitted(*old)));
+    more.map(|(place, ..)| place).collect()
+}
+
+fn places(warnings: &[String]) -> Vec<&str> {
+    warnings.iter().map(|warning| warning.split(" of service").next().unwrap()).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_change_is_named_if_and_only_if_it_admits_another_client(old in state(), new in state()) {
+        prop_assume!(old != new);
+        let mut world = world();
+        prop_assert_eq!(deploy(&mut world, spec_of(old)), NONE);
+        let warnings = deploy(&mut world, spec_of(new));
+        prop_assert_eq!(places(&warnings), opened(old, new));
+        let keys: Vec<String> = opened(old, new).iter().map(|place| format!("access.{place}")).collect();
+        prop_assert_eq!(audited(&world), keys);
+        let warnings = roll_back(&mut world, "db");
+        prop_assert_eq!(places(&warnings), opened(new, old));
+    }
+}
+
+#[test]
+fn another_name_or_number_for_restricted_tasks_is_named() {
+    let mut world = world();
+    deploy(&mut world, spec("db", &["db.test,from=10.0.0.0/8"], Some("10.0.0.0/8")));
+    let mut moved = spec("db", &["data.test"], Some(""));
+    moved.endpoint.ports[0].published = 5433;
+    assert_eq!(
+        deploy(&mut world, moved),
+        ["domain data.test", "port 5433/tcp"]
+            .map(|place| format!("{place} of service db now admits all addresses instead of 10.0.0.0/8"))
+    );
+}
+
+fn with_image(mut spec: ServiceSpec, image: &str) -> ServiceSpec {
+    Arc::make_mut(&mut spec.task).container.image = image.into();
+    spec
+}
+
+#[test]
+fn a_rollback_keeps_the_restrictions_of_later_commands() {
+    let mut world = world();
+    let open = spec("db", &["db.test", "old.test"], Some(""));
+    deploy(&mut world, open.clone());
+    deploy(&mut world, with_image(open, "bad"));
+    let mut paused = Service::clone(&stored(&world, "db"));
+    paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+    world.change(|draft| assert!(draft.put_service(paused)));
+    let closed =
+        spec("db", &["db.test,from=10.0.0.0/8", "db.test/admin,user=ann:{SHA}x"], Some("10.0.0.0/8"));
+    deploy(&mut world, with_image(closed.clone(), "bad"));
+    assert_eq!(roll_back(&mut world, "db"), NONE);
+    let now = &stored(&world, "db").spec;
+    assert_eq!((now.task.container.image.as_str(), &now.domains), ("image:1", &closed.domains));
+    assert!(now.endpoint.ports[0].is_restricted);
+}
+
+#[test]
+fn an_automatic_rollback_names_what_it_opens() {
+    let mut world = world();
+    let host_port = |sources: &str, image: &str| {
+        let mut spec = with_image(spec("db", &[], Some(sources)), image);
+        spec.endpoint.ports[0].mode = swarm_types::endpoint::PublishMode::Host;
+        spec.update.failure_action = FailureAction::Rollback;
+        spec
+    };
+    deploy(&mut world, host_port("", "good"));
+    world.settle(Duration::from_secs(10));
+    world.broken.push("bad".into());
+    deploy(&mut world, host_port("10.0.0.0/8", "bad"));
+    world.settle(Duration::from_secs(60));
+    let db = stored(&world, "db");
+    let warning = "port 5432/tcp of service db now admits all addresses instead of 10.0.0.0/8";
+    assert_eq!(db.rollback_warnings(), [warning], "{:?}\n{}", db.update_status, world.tasks(&db.id));
+    // The alert about the failed update has this message.
+    assert_eq!(db.update_status.as_ref().unwrap().message, format!("rollback completed; {warning}"));
+}
+
+#[test]
+fn a_site_closes_when_its_login_service_loses_its_domain() {
+    let mut world = world();
+    let is_served = |world: &Testbed| {
+        middleware::served(&world.view()).values().flatten().any(|one| one.name == "wiki.test")
+    };
+    deploy(&mut world, spec("home", &["home.test"], None));
+    deploy(&mut world, spec("wiki", &["wiki.test,forward-auth=https://home.test/auth/verify"], None));
+    deploy(&mut world, spec("auth", &["home.test/auth"], None));
+    assert!(is_served(&world));
+    let warnings = remove(&mut world, "auth");
+    assert!(
+        warnings[0].starts_with("wiki.test of service wiki is no longer served: its login service auth"),
+        "{warnings:?}"
+    );
+    assert!(!is_served(&world));
+    for other in ["home.test/auth", "home.test/auth,redirect=www.test"] {
+        deploy(&mut world, spec("other", &[other], None));
+        assert!(!is_served(&world), "{other}");
+    }
+    remove(&mut world, "other");
+    deploy(&mut world, spec("auth", &["home.test/auth"], None));
+    assert!(is_served(&world));
+
+    // An earlier release has stored the site.
+    let stored = Service { login_routes: BTreeMap::new(), ..Service::clone(&stored(&world, "wiki")) };
+    world.change(|draft| assert!(draft.put_service(stored)));
+    remove(&mut world, "auth");
+    assert!(!is_served(&world));
+}
