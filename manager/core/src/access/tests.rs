@@ -10,7 +10,7 @@ use swarm_types::testing;
 
 use super::*;
 use crate::context::Context;
-use crate::control::service;
+use crate::control::{cluster, service};
 use crate::testbed::Testbed;
 
 const NONE: [&str; 0] = [];
@@ -200,7 +200,14 @@ fn a_rollback_keeps_the_restrictions_of_later_commands() {
 
 #[test]
 fn an_automatic_rollback_names_what_it_opens() {
-    let mut world = world();
+    // Tasks with ports wait for an ingress network that has addresses.
+    let mut world = Testbed::new(&[]);
+    world.change(|draft| {
+        let founding = cluster::Founding { cluster: "c".into(), node: "m".into(), ..Default::default() };
+        cluster::found(draft, founding).unwrap();
+        draft.delete_node(&"m".into());
+    });
+    world.node(testing::node("w1"));
     let host_port = |sources: &str, image: &str| {
         let mut spec = with_image(spec("db", &[], Some(sources)), image);
         spec.endpoint.ports[0].mode = swarm_types::endpoint::PublishMode::Host;
