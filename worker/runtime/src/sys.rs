@@ -365,6 +365,12 @@ pub(crate) fn xfs_blocks(root: BorrowedFd<'_>) -> io::Result<u64> {
     control(root, 0x8100_587e, &[]).map(|(_, geometry)| geometry[4])
 }
 
+/// Sets the label of a file system (`FS_IOC_SETFSLABEL`). XFS then writes its superblock, and not only the journal.
+pub(crate) fn set_label(root: BorrowedFd<'_>, label: &str) -> io::Result<()> {
+    let word = |part: &[u8]| u64::from_ne_bytes(std::array::from_fn(|at| part.get(at).copied().unwrap_or(0)));
+    control(root, 0x4100_9432, &label.as_bytes().chunks(8).map(word).collect::<Vec<_>>()).map(drop)
+}
+
 /// Sets the size of an XFS in blocks, of which inodes may take 100 % (`XFS_IOC_FSGROWFSDATA`).
 pub(crate) fn grow_xfs(root: BorrowedFd<'_>, blocks: u64) -> io::Result<()> {
     control(root, 0x4010_586e, &[blocks, 100]).map(drop)

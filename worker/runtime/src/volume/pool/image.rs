@@ -23,7 +23,8 @@ const BLOCK_BYTES: u64 = 4096;
 /// `-K`: no discard, which would punch holes. Each growth adds allocation groups of the first ones' size, so these are
 /// as large as possible. Snapshots need an inode for each file, so inodes may take all space.
 const MKFS_OPTIONS: &str =
-    "-q -K -b size=4096 -s size=4096 -m reflink=1 -d agcount=2 -l size=64m -i maxpct=100 -L swarm-pool";
+    "-q -K -b size=4096 -s size=4096 -m reflink=1 -d agcount=2 -l size=64m -i maxpct=100";
+const LABEL: &str = "swarm-pool";
 /// Attempts to get a loop device, and the time between them.
 const ATTEMPTS: (u32, Duration) = (100, Duration::from_millis(20));
 
@@ -77,8 +78,12 @@ fn format_file(path: &Path, bytes: u64) -> io::Result<()> {
     file::remove_if_exists(path)?;
     let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     allocate(&file, bytes)?;
-    let output =
-        Command::new(mkfs()?).args(MKFS_OPTIONS.split(' ')).arg(path).stdin(Stdio::null()).output()?;
+    let output = Command::new(mkfs()?)
+        .args(MKFS_OPTIONS.split(' '))
+        .args(["-L", LABEL])
+        .arg(path)
+        .stdin(Stdio::null())
+        .output()?;
     if !output.status.success() {
         // The usage follows the first line.
         let errors = String::from_utf8_lossy(&output.stderr);
@@ -199,5 +204,9 @@ pub(super) fn extend(image: &Path, dir: &Path, bytes: u64) -> io::Result<()> {
     File::open(image)?.sync_all()?;
     let (_, device) = attached(image)?.ok_or_else(|| io::Error::other("no loop device has the file"))?;
     sys::resize_loop(device.as_fd())?;
-    sys::grow_xfs(root.as_fd(), blocks)
+    // XFS records a growth only in its journal, and the next change of the superblock moves that record behind those of
+    // the new blocks. Recovery then finds blocks beyond the end, and the mount fails. Setting the label writes the superblock.
+    sys::set_label(root.as_fd(), LABEL)?;
+    sys::grow_xfs(root.as_fd(), blocks)?;
+    sys::set_label(root.as_fd(), LABEL)
 }

@@ -6,6 +6,7 @@ use std::error::Error;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use swarm_worker_agent::executor::snapshot::RestoreSnapshot;
 use swarm_worker_agent::executor::volume::VolumeStart;
 
 use super::MIB;
-use super::machine::{BTRFS, EXT4, FileSystem, Machine, XFS, has_btrfs, send_standby_copy};
+use super::machine::{BTRFS, EXT4, FileSystem, Machine, XFS, has_btrfs, run, send_standby_copy};
 use crate::volume::pack::pack;
 use crate::volume::pool::{is_pooled, space};
 use crate::volume::{Record, Volumes};
@@ -329,6 +330,25 @@ fn cut_during(file_system: FileSystem, is_pool_needed: bool) {
 #[test]
 fn a_new_pool_and_its_growth_survive() {
     cut_after(EXT4, true, &[Step::Receive(1, false), Step::EnterPool, Step::GrowPool, Step::Write(5, 2)]);
+}
+
+#[test]
+fn two_growths_in_a_row_survive() {
+    let machine = Machine::new(EXT4);
+    let volumes = machine.open();
+    let first = Step::Receive(1, true);
+    first.run(&volumes).unwrap();
+    // Empties the journal: older records would keep that of the first growth in it.
+    for option in ["--freeze", "--unfreeze"] {
+        run(Command::new("fsfreeze").arg(option).arg(machine.path("state/pool")));
+    }
+    let mut state = first.apply(&State::new(), true);
+    for step in [Step::GrowPool, Step::GrowPool, Step::Write(0, 2), Step::Write(1, 3), Step::Create] {
+        step.run(&volumes).unwrap();
+        state = step.apply(&state, true);
+    }
+    machine.cut_power();
+    assert_eq!(recover(&machine, &machine.boot()), state);
 }
 
 #[test]
