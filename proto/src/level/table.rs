@@ -186,8 +186,13 @@ pub static TABLE: &[Row] = &[
     harmless(3, "VolumeOptions.needs_lease"),
     harmless(3, "VolumeOptions.needs_reflinks"),
     // 0.3.0
+    setting(4, "ClusterSpec.user_namespaces_required"),
+    setting(4, "Privileges.userns_required"),
+    setting(4, "Service.stack_scoped"),
     harmless(4, "ClusterSpec.sender_level"),
     harmless(4, "NodeDescription.is_shutting_down"),
+    harmless(4, "Service.login_routes"),
+    harmless(4, "Service.opened_by_rollback"),
     harmless(4, "ServiceSpec.sender_level"),
     harmless(4, "SnapshotChunk.level"),
     harmless(4, "VolumeBackupPolicy.extended_schedule"),

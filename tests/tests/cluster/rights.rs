@@ -312,7 +312,7 @@ async fn a_viewer_reads_no_credential() {
     let mut admin = cluster.any().control();
     let request = v1::CreateServiceRequest { spec: Some(with_credentials("web:1")) };
     let service_id = admin.create_service(request).await.unwrap().into_inner().service_id;
-    let task = eventually("it has a task and a previous spec", || async {
+    let task = Box::pin(eventually("it has a task and a previous spec", || async {
         let mut admin = cluster.any().control();
         let request = v1::GetServiceRequest { reference: service_id.clone() };
         let stored = admin.get_service(request).await.unwrap().into_inner().entry.unwrap().service.unwrap();
@@ -322,7 +322,7 @@ async fn a_viewer_reads_no_credential() {
         admin.update_service(request).await.map_err(|e| e.to_string())?;
         let mut tasks = admin.list_tasks(v1::ListTasksRequest::default()).await.unwrap().into_inner().tasks;
         tasks.pop().map(|task| task.id).ok_or("no task".to_owned())
-    })
+    }))
     .await;
     let follower = cluster.follower().await;
     let names = ["", "shop_web", "shop_data", "ingress", &task];

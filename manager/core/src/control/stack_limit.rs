@@ -19,9 +19,10 @@ use swarm_types::meta::{Annotations, STACK_LABEL};
 use swarm_types::network::Network;
 use swarm_types::rights::Rights;
 use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::user_namespace::REQUIRED_LEVEL;
 use swarm_types::volume::Volume;
 
-use super::{Denied, label_domain, registry_login, resolve, user_namespace};
+use super::{Denied, all_managers_know, label_domain, registry_login, resolve, user_namespace};
 use crate::store::{Change, Draft, Key, View};
 
 pub use allow_list::forbidden;
@@ -68,8 +69,10 @@ pub fn is_visible(view: &View, rights: &Rights, kind: Kind, reference: &str) -> 
 
 /// Confines the services that a user who is limited to stacks has written in a draft. New templates require a user namespace, and
 /// new middlewares and aliases count only within the stack.
+///
+/// Waits until all managers can store that: until then, every deploy of such a user would be refused.
 pub fn mark(draft: &mut Draft) {
-    if !draft.is_by_stack_user() {
+    if !draft.is_by_stack_user() || all_managers_know(draft, REQUIRED_LEVEL).is_err() {
         return;
     }
     let written = |change: &Change| if let Change::PutService(put, _) = change { Some(put.id) } else { None };

@@ -97,7 +97,7 @@ fn set(spec: &mut ServiceSpec, value: Userns) {
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::cluster::Cluster;
+    use swarm_types::cluster::{Cluster, ClusterSpec};
     use swarm_types::id::{IdSource, Seed, ServiceId};
     use swarm_types::testing;
     use swarm_types::time::Timestamp;

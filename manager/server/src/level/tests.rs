@@ -51,7 +51,8 @@ fn a_new_setting_needs_all_managers() {
 
 #[test]
 fn the_settings_of_the_cluster_count_only_when_they_are_on() {
-    let settings: [(u32, fn(&mut Cluster)); 5] = [
+    type Setting = fn(&mut Cluster);
+    let settings: [(u32, Setting); 5] = [
         (0, |cluster| cluster.spec.user_namespaces = Some(false)),
         (2, |cluster| cluster.spec.autolock = true),
         (3, |cluster| cluster.spec.user_namespaces = Some(true)),
