@@ -39,7 +39,7 @@ mod step_list;
 mod steps;
 mod stubs;
 mod user_namespace;
-mod view;
+pub(crate) mod view;
 
 use std::collections::BTreeSet;
 use std::fs;

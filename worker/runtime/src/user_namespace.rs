@@ -1,8 +1,8 @@
 //! User namespaces of containers: which container gets one, and with which ids.
 //!
-//! The supervisor finds further obstacles when it starts a container: mounts that cannot map owners, and names of users whose
-//! ids are above the range.
+//! The supervisor finds further obstacles when it starts a container: mounts that cannot map owners.
 
+mod image_ids;
 mod obstacle;
 mod ranges;
 
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use swarm_worker_agent::executor::NewNamespace;
 use swarm_worker_shim::user_namespace::create_network;
 
+pub(crate) use image_ids::{extra_ids, mounts_accounts};
 pub(crate) use obstacle::{Linux, obstacle};
 pub(crate) use ranges::{OF_BUILDS, OF_CONTAINERS, Ranges};
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use support::build::Node;
 use support::{Place, bind, within};
-use swarm_types::container::ContainerNetwork;
+use swarm_types::container::{ContainerNetwork, Mount as SpecMount, MountKind, VolumeMount};
 use swarm_types::data::{DataKind, DataObject, DataReference};
 use swarm_types::isolation::Ipc;
 use swarm_types::task::{ContainerStatus, STANDALONE, Task, TaskSpec};
@@ -213,9 +213,10 @@ async fn obstacles_that_show_during_the_start_cost_only_the_user_namespace() {
     fs::create_dir(&foreign).expect("mkdir");
     chown(&foreign, Some(100_000), None).expect("chown");
     let plain = || mapped(place.shell(ROOT_ID));
+    let high = || ContainerConfig { user: "high".into(), ..plain() };
     let with_bind = |source: &Path| ContainerConfig { mounts: vec![bind(source, "/m", true)], ..plain() };
     for (id, config, why) in [
-        ("a", ContainerConfig { user: "high".into(), ..plain() }, "its user 100000 is above 65535"),
+        ("a", ContainerConfig { has_unknown_ids: true, ..high() }, "its user 100000 is above 65535"),
         ("b", with_bind(Path::new("/proc/sys")), "the mount at /m cannot map owners"),
         ("c", with_bind(&foreign), "the owner of the mount at /m is above 65535"),
     ] {
@@ -223,6 +224,11 @@ async fn obstacles_that_show_during_the_start_cost_only_the_user_namespace() {
         let found = place.containers.config(id).expect("it exists").user_namespace;
         assert_eq!(found, UserNamespace::RuledOut(why.into()));
     }
+    // An image that hides a user from the daemon.
+    place.containers.create("d", high()).await.expect("create");
+    let failure = place.containers.start("d").await;
+    let Err(StartError::Failed { message, .. }) = failure else { panic!("{failure:?}") };
+    assert!(message.ends_with("above 65535: create the container with --userns=host"), "{message}");
 }
 
 #[tokio::test]
@@ -290,6 +296,32 @@ async fn a_container_that_requires_a_user_namespace_does_not_start_without() {
     let failure = place.containers.start("late").await;
     let Err(StartError::Failed { message, .. }) = failure else { panic!("{failure:?}") };
     assert!(message.contains("requires a user namespace, but its user 70000"), "{message}");
+}
+
+#[tokio::test]
+async fn the_high_ids_of_an_image_are_mapped() {
+    let place = Place::default();
+    fs::write(place.path("image/etc/passwd"), "high:x:100000:0::/:/bin/sh\nother:x:200000:0::/:/bin/sh\n")
+        .expect("write");
+    fs::write(place.path("image/etc/group"), "many:x:4000000000:high\n").expect("write");
+    fs::create_dir_all(place.path("image/seed/below")).expect("mkdir");
+    chown(place.path("image/seed"), Some(100_000), None).expect("chown");
+    chown(place.path("image/seed/below"), Some(300_000), Some(300_001)).expect("chown");
+    let executor = daemon(&place).await;
+    let script =
+        format!("id -u; id -G; touch /seed/a; stat -c %u:%g /seed/a /seed/below; {ROOT_ID} | head -n 1");
+    let task = container("high", &script, |spec| {
+        spec.container.user = "high".into();
+        let kind = MountKind::Volume(VolumeMount::default());
+        spec.container.mounts =
+            vec![SpecMount { kind, source: "seed".into(), target: "/seed".into(), read_only: false }];
+    });
+    let root = IdRange::nth(0).expect("a range").root();
+    assert_eq!(run(&executor, &task).await, format!("100000\n0 4000000000\n100000:0\n300000:300001\n{root}"));
+    assert_eq!(run(&executor, &container("other", "su other -c 'id -u'", |_| {})).await, "200000");
+    for id in ["high", "other"] {
+        executor.remove(id.into()).await.expect("remove");
+    }
 }
 
 fn namespace(status: &ContainerStatus) -> String {

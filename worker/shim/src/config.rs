@@ -31,7 +31,7 @@ pub(crate) use log::{JOURNAL, SYSLOG};
 pub use log::{LogSettings, LogTarget};
 pub use mount::{FileMount, Mount, Propagation};
 pub use security_label::SecurityLabels;
-pub use user_namespace::{IdRange, UserNamespace};
+pub use user_namespace::{IdMap, IdRange, UserNamespace};
 
 /// Version that this code writes. From 2 on, a container may join a network namespace.
 pub const CONFIG_VERSION: u32 = 2;
@@ -99,6 +99,13 @@ pub struct ContainerConfig {
     /// True if the start fails instead.
     #[serde(skip_serializing_if = "is_false")]
     pub requires_user_namespace: bool,
+    /// See [`IdMap::extra`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub extra_ids: Vec<u32>,
+    /// True if the container may need ids that the daemon could not map. Only then does its user, or a file for a new
+    /// volume, rule the user namespace out; otherwise an image could do that.
+    #[serde(skip_serializing_if = "is_false")]
+    pub has_unknown_ids: bool,
     /// Kernel settings of the container's own namespaces, by name (`net.core.somaxconn`).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sysctls: BTreeMap<String, String>,
@@ -260,6 +267,11 @@ impl Device {
 }
 
 impl ContainerConfig {
+    /// Returns the ids of the container's user namespace; `None` for the host's.
+    pub fn id_map(&self) -> Option<IdMap> {
+        self.user_namespace.range().map(|range| IdMap { range, extra: self.extra_ids.clone() })
+    }
+
     /// Returns the configuration of a container as far as it depends on nothing but the spec. The runtime adds what
     /// comes from the image, the networks and the node.
     pub fn of(spec: &ContainerSpec) -> Self {
@@ -294,6 +306,8 @@ impl ContainerConfig {
             network: Network::None,
             user_namespace: UserNamespace::Host,
             requires_user_namespace: privileges.userns == swarm_types::user_namespace::Userns::Required,
+            extra_ids: Vec::new(),
+            has_unknown_ids: false,
             sysctls: spec.sysctls.clone(),
             masked_paths: paths(MASKED),
             read_only_paths: paths(READ_ONLY),
@@ -415,6 +429,8 @@ mod tests {
         for newer in [
             "sysctls",
             "user_namespace",
+            "extra_ids",
+            "has_unknown_ids",
             "init",
             "swap_bytes",
             "domain_name",

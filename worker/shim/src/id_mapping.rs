@@ -24,7 +24,7 @@ use nix::unistd::{Gid, Uid};
 use swarm_sys::file::if_exists;
 
 use crate::bundle::Bundle;
-use crate::config::{ContainerConfig, FileMount, IdRange, Mount, Network, UserNamespace};
+use crate::config::{ContainerConfig, FileMount, IdMap, IdRange, Mount, Network, UserNamespace};
 use crate::exec::reason;
 use crate::mounts::Prepared;
 use crate::record::{self, Durability, Process, StartFailure};
@@ -79,7 +79,7 @@ fn step(what: &str, done: io::Result<()>) -> Done {
 /// Open user namespace of a container.
 pub(crate) struct IdMapping {
     namespace: File,
-    range: IdRange,
+    ids: IdMap,
     /// Network namespace of a container that has only a loopback interface.
     network: Option<File>,
 }
@@ -87,8 +87,8 @@ pub(crate) struct IdMapping {
 impl IdMapping {
     /// Opens or creates the namespace of a container that starts, and replaces the ids in its settings with the host's.
     pub(crate) fn for_start(config: &mut ContainerConfig) -> Result<Option<Self>, StartFailure> {
-        let Some(range) = config.user_namespace.range() else { return Ok(None) };
-        shift_settings(config, range)?;
+        let Some(ids) = config.id_map() else { return Ok(None) };
+        shift_settings(config, &ids)?;
         // `ENOSPC` stands for `user.max_user_namespaces`, with which hosts turn them off.
         let failed = |e: io::Error| match is_refusal(&e) || e.raw_os_error() == Some(libc::ENOSPC) {
             true => ruled_out(format!("the node cannot create one: {}", reason(&e))),
@@ -100,7 +100,7 @@ impl IdMapping {
                 File::open(path).and_then(|network| sys::owner_of_namespace(network.as_fd())).map(File::from)
             }
             (Network::None, Some(other)) => user_namespace::of_process(other),
-            (Network::None, None) => user_namespace::create(range),
+            (Network::None, None) => user_namespace::create(&ids),
         };
         let namespace = namespace.map_err(failed)?;
         if user_namespace::is_own(&namespace).map_err(failed)? {
@@ -108,13 +108,13 @@ impl IdMapping {
         }
         let network = (config.network == Network::None).then(|| user_namespace::create_network(&namespace));
         let network = network.transpose().map_err(failed)?;
-        Ok(Some(Self { namespace, range, network }))
+        Ok(Some(Self { namespace, ids, network }))
     }
 
     /// Opens the namespace of a running container, if it has one.
     pub(crate) fn of_running(config: &ContainerConfig, first: Process) -> io::Result<Option<Self>> {
-        let Some(range) = config.user_namespace.range() else { return Ok(None) };
-        Ok(Some(Self { namespace: user_namespace::of_process(first)?, range, network: None }))
+        let Some(ids) = config.id_map() else { return Ok(None) };
+        Ok(Some(Self { namespace: user_namespace::of_process(first)?, ids, network: None }))
     }
 
     /// Returns the descriptor of the namespace.
@@ -130,7 +130,7 @@ impl IdMapping {
 
     /// Maps the owners of all that the container mounts. Files that this process creates afterwards belong to its root.
     pub(crate) fn map_mounts(&self, bundle: &Bundle, config: &ContainerConfig, binds: &[Prepared]) -> Done {
-        let given = change_secret_owners(&config.files, |id| self.range.to_host(id));
+        let given = change_secret_owners(&config.files, |id| self.ids.to_host(id));
         step("give secrets to the container's users", given)?;
         for (target, tree) in binds.iter().filter_map(Prepared::bind) {
             self.map_bind(target, tree)?;
@@ -146,8 +146,8 @@ impl IdMapping {
     fn map_bind(&self, target: &Path, tree: BorrowedFd<'_>) -> Done {
         let at = target.display();
         let owners = || fstat(tree).into_iter().flat_map(|about| [about.st_uid, about.st_gid]);
-        let is_mapped = |id: u32| self.range.to_container(id).is_some();
-        if owners().any(|id| id >= IdRange::SIZE && !is_mapped(id)) {
+        let is_mapped = |id: u32| self.ids.to_container(id).is_some();
+        if owners().any(|id| self.ids.to_host(id).is_none() && !is_mapped(id)) {
             return Err(ruled_out(format!("the owner of the mount at {at} is above {}", IdRange::SIZE - 1)));
         }
         let is_secret = fstatfs(tree).is_ok_and(|about| about.filesystem_type() == RAMFS);
@@ -177,8 +177,8 @@ impl IdMapping {
     /// with the ids of the process that has mounted it, which an idmapped mount refuses for the host's root.
     pub(crate) fn create_as_root(&self) -> io::Result<()> {
         let signal = get_pdeathsig()?;
-        nix::unistd::setfsgid(Gid::from_raw(self.range.root()));
-        nix::unistd::setfsuid(Uid::from_raw(self.range.root()));
+        nix::unistd::setfsgid(Gid::from_raw(self.ids.range.root()));
+        nix::unistd::setfsuid(Uid::from_raw(self.ids.range.root()));
         // The change has reset these three.
         sys::set_capabilities(u64::MAX)?;
         sys::prctl(libc::PR_SET_DUMPABLE, 0)?;
@@ -188,7 +188,7 @@ impl IdMapping {
     /// Gives the terminals and the message queues in `/dev` the container's ids. Must precede the user's mounts.
     pub(crate) fn map_dev(&self) -> Done {
         let map = || -> io::Result<()> {
-            let (none, root) = (None::<&str>, self.range.root());
+            let (none, root) = (None::<&str>, self.ids.range.root());
             let options = format!("ptmxmode=0666,mode=0620,gid={}", root + TTY_GROUP);
             let flags = MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
             mount(none, "/dev/pts", none, flags, Some(options.as_str()))?;
@@ -201,7 +201,7 @@ impl IdMapping {
     /// Gives the pipes or the terminal of this process to the user, so that `/dev/stdout` can be opened, and enters the
     /// namespace. The process then has all capabilities in it and none on the host, and has to change its ids next.
     pub(crate) fn enter_for(self, user: &User) -> Done {
-        let to_host = |what: &str, id: u32| self.range.to_host(id).ok_or_else(|| above_range(what, id));
+        let to_host = |what: &str, id: u32| self.ids.to_host(id).ok_or_else(|| above_range(what, id));
         let (uid, gid) = (to_host("its user", user.uid)?, to_host("its group", user.gid)?);
         user.groups.iter().try_for_each(|id| to_host("its group", *id).map(drop))?;
         let (input, output, errors) = (io::stdin(), io::stdout(), io::stderr());
@@ -247,6 +247,11 @@ pub(crate) fn with_remedy(failure: StartFailure) -> StartFailure {
     ))
 }
 
+/// Keeps a failure that the content of the image has caused from costing the container its user namespace.
+pub(crate) fn caused_by_image(config: &ContainerConfig, failure: StartFailure) -> StartFailure {
+    if config.has_unknown_ids || config.requires_user_namespace { failure } else { with_remedy(failure) }
+}
+
 /// Records that the container runs in a user namespace, if it does.
 pub(crate) fn note_start(bundle: &Bundle, config: &ContainerConfig) -> Done {
     if config.user_namespace.range().is_none() {
@@ -274,8 +279,8 @@ pub(crate) fn fall_back(bundle: &Bundle, failure: StartFailure) -> Done {
         return Err(StartFailure::setup(swarm_types::user_namespace::refusal(&failure.message)));
     }
     let reset = || -> io::Result<()> {
-        if let Some(range) = config.user_namespace.range() {
-            change_secret_owners(&config.files, |id| range.to_container(id))?;
+        if let Some(ids) = config.id_map() {
+            change_secret_owners(&config.files, |id| ids.to_container(id))?;
         }
         // The kernel refuses the work directory of an overlay that was mounted with `volatile`.
         bundle.clear_work()?;
@@ -295,19 +300,19 @@ fn change_secret_owners(files: &[FileMount], change: impl Fn(u32) -> Option<u32>
 }
 
 /// Replaces the ids in settings that are applied from outside of the namespace.
-fn shift_settings(config: &mut ContainerConfig, range: IdRange) -> Done {
+fn shift_settings(config: &mut ContainerConfig, ids: &IdMap) -> Done {
     for mount in &mut config.mounts {
         let Mount::Tmpfs { options, .. } = mount else { continue };
         for option in options {
             let Some((name @ ("uid" | "gid"), id)) = option.split_once('=') else { continue };
             let Ok(id) = id.parse::<u32>() else { continue };
-            let id = range.to_host(id).ok_or_else(|| above_range("the tmpfs owner", id))?;
+            let id = ids.to_host(id).ok_or_else(|| above_range("the tmpfs owner", id))?;
             *option = format!("{name}={id}");
         }
     }
     for (_, value) in config.sysctls.iter_mut().filter(|(name, _)| name.replace('/', ".") == PING_GROUPS) {
         let shift = |word: &str| {
-            let id = word.parse::<u32>().ok().and_then(|id| range.to_host(id.min(IdRange::SIZE - 1)));
+            let id = word.parse::<u32>().ok().and_then(|id| ids.to_host(id.min(IdRange::SIZE - 1)));
             id.map_or_else(|| word.to_owned(), |id| id.to_string())
         };
         *value = value.split_whitespace().map(shift).collect::<Vec<_>>().join(" ");
@@ -341,14 +346,14 @@ mod tests {
 
     #[test]
     fn ids_in_settings_become_those_of_the_host() {
-        let range = IdRange::nth(0).unwrap();
+        let ids = IdMap::from(IdRange::nth(0).unwrap());
         let mut config = with_tmpfs(&["exec", "uid=1000", "gid=0", "nr_inodes=5"]);
         config.sysctls.insert(PING_GROUPS.into(), "1 2147483647".into());
-        shift_settings(&mut config, range).unwrap();
+        shift_settings(&mut config, &ids).unwrap();
         let shifted = with_tmpfs(&["exec", "uid=1073742824", "gid=1073741824", "nr_inodes=5"]);
         assert_eq!(config.mounts, shifted.mounts);
         assert_eq!(config.sysctls[PING_GROUPS], "1073741825 1073807359");
-        let failure = shift_settings(&mut with_tmpfs(&["uid=65536"]), range).unwrap_err();
+        let failure = shift_settings(&mut with_tmpfs(&["uid=65536"]), &ids).unwrap_err();
         assert_eq!(failure, ruled_out("the tmpfs owner 65536 is above 65535".into()));
     }
 }

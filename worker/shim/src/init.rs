@@ -23,7 +23,7 @@ use crate::cgroup::Doors;
 use crate::config::{ContainerConfig, Network, Rlimit};
 use crate::exec::{self, reason};
 use crate::hooks::Turn;
-use crate::id_mapping::IdMapping;
+use crate::id_mapping::{self, IdMapping};
 use crate::record::StartFailure;
 use crate::terminal::Terminal;
 use crate::user::{self, User};
@@ -138,7 +138,8 @@ fn prepare(
     // Resolved again, because a path that was made read-only is a new mount.
     let change = root::find(Path::new(cwd)).and_then(|dir| nix::unistd::fchdir(dir).map_err(Into::into));
     step(&format!("change to working directory {cwd}"), change)?;
-    mapping.map_or(Ok(()), |mapping| mapping.enter_for(&user))?;
+    let entered = mapping.map_or(Ok(()), |mapping| mapping.enter_for(&user));
+    entered.map_err(|failure| id_mapping::caused_by_image(config, failure))?;
     let install = || filter.as_deref().map_or(Ok(()), sys::install_filter);
     if !config.no_new_privileges {
         step("install the system call filter", install())?;

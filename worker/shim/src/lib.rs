@@ -73,4 +73,4 @@ mod rootfs;
 mod security_label;
 mod sys;
 mod terminal;
-mod user;
+pub mod user;

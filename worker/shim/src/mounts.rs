@@ -210,9 +210,9 @@ pub(crate) fn fill(prepared: &mut [Prepared], config: &ContainerConfig) -> Done 
         if read_only.is_some() {
             filled = filled.and_then(|()| sys::make_tree_read_only(source.tree.as_fd(), true));
         }
-        // In a user namespace, files with owners above its range cannot be copied.
+        // In a user namespace, files whose owners are not mapped cannot be copied.
         let what = format!("fill the new volume at {}", target.display());
-        filled.map_err(|e| id_mapping::failure_of(config, &what, &e))
+        filled.map_err(|e| id_mapping::caused_by_image(config, id_mapping::failure_of(config, &what, &e)))
     })
 }
 

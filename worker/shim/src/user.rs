@@ -101,6 +101,14 @@ pub(crate) fn resolve(spec: &str, extra: &[String], passwd: &str, group: &str) -
     Ok(User { uid, gid, groups, home })
 }
 
+/// Returns the ids of `user[:group]` and of the groups `extra`, and all ids in the two files.
+pub fn ids(spec: &str, extra: &[String], passwd: &str, group: &str) -> (Vec<u32>, Vec<u32>) {
+    let own = resolve(spec, extra, passwd, group).into_iter();
+    let own = own.flat_map(|user| [user.uid].into_iter().chain(user.groups));
+    let users = passwd_entries(passwd).flat_map(|entry| [entry.uid, entry.gid]);
+    (own.collect(), users.chain(group_entries(group).map(|entry| entry.gid)).collect())
+}
+
 fn find_group(name: &str, group: &str) -> Result<u32, String> {
     given_id(name, "group")?
         .or_else(|| group_entries(group).find(|g| g.name == name).map(|g| g.gid))

@@ -14,7 +14,7 @@ use nix::sys::stat::Mode;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
-use crate::config::IdRange;
+use crate::config::{IdMap, IdRange};
 use crate::record::Process;
 use crate::{namespace, sys};
 
@@ -31,9 +31,9 @@ impl Drop for Zombie {
 ///
 /// # Errors
 /// The kernel has no user namespaces, or has reached `user.max_user_namespaces`.
-pub fn create(range: IdRange) -> io::Result<File> {
+pub fn create(ids: &IdMap) -> io::Result<File> {
     let child = Zombie(sys::vfork(libc::CLONE_NEWUSER, &mut || {})?);
-    let map = format!("0 {} {}", range.root(), IdRange::SIZE);
+    let map = ids.text();
     for name in ["uid_map", "gid_map"] {
         fs::write(format!("/proc/{}/{name}", child.0), &map)?;
     }
@@ -86,7 +86,7 @@ mod tests {
         if !nix::unistd::geteuid().is_root() {
             return;
         }
-        let users = create(IdRange::nth(0).unwrap()).unwrap();
+        let users = create(&IdRange::nth(0).unwrap().into()).unwrap();
         let network = create_network(&users).unwrap();
         let owner = File::from(sys::owner_of_namespace(network.as_fd()).unwrap());
         assert_eq!(owner.metadata().unwrap().ino(), users.metadata().unwrap().ino());

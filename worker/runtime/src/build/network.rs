@@ -53,7 +53,7 @@ impl Builder {
             return Ok(StepNetwork { namespace: None, node: local, has_names: false });
         };
         let container = container(build, network)?;
-        let new = self.ranges.get(build).map(|range| network_in(move || create(range)));
+        let new = self.ranges.get(build).map(|range| network_in(move || create(&range.into())));
         networks.create_namespace_with(container.id, new);
         let links = networks.attach(&container).await.map_err(|e| {
             format!("connect the steps to the network: {}; --network host builds without it", chain(&e))

@@ -26,7 +26,9 @@ impl Builder {
     /// Puts a step into the user namespace of its build, unless it uses the host's network.
     pub(super) fn in_user_namespace(&self, build: &str, config: ContainerConfig) -> ContainerConfig {
         let range = self.ranges.get(build).filter(|_| config.network != Network::Host);
-        ContainerConfig { user_namespace: range.map_or(UserNamespace::Host, UserNamespace::Range), ..config }
+        let user_namespace = range.map_or(UserNamespace::Host, UserNamespace::Range);
+        // The namespace is older than the users that steps add.
+        ContainerConfig { user_namespace, has_unknown_ids: true, ..config }
     }
 
     /// Frees the range of a build, whose containers have been removed.

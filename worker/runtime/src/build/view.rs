@@ -20,13 +20,13 @@ const WHOLE_MAX: u64 = TEXT_MAX as u64;
 
 /// Layers, topmost first.
 #[derive(Debug, Clone, Default)]
-pub(super) struct View(Vec<PathBuf>);
+pub(crate) struct View(Vec<PathBuf>);
 
 /// A file of the view, with its real path.
 #[derive(Debug, Clone)]
-pub(super) struct Found {
+pub(crate) struct Found {
     pub(super) real: PathBuf,
-    pub(super) about: Metadata,
+    pub(crate) about: Metadata,
 }
 
 /// Result of the search for a path in one layer.
@@ -40,7 +40,7 @@ enum There {
 
 impl View {
     /// Returns the view of layers, given with the lowest first.
-    pub(super) fn of_layers(layers: &[PathBuf]) -> View {
+    pub(crate) fn of_layers(layers: &[PathBuf]) -> View {
         View(layers.iter().rev().cloned().collect())
     }
 
@@ -50,7 +50,7 @@ impl View {
     }
 
     /// Returns the file at a path, none of whose parents may be a symbolic link.
-    pub(super) fn find(&self, path: &Path) -> io::Result<Option<Found>> {
+    pub(crate) fn find(&self, path: &Path) -> io::Result<Option<Found>> {
         for layer in &self.0 {
             match look(layer, path)? {
                 There::It(found) => return Ok(Some(found)),
@@ -63,7 +63,7 @@ impl View {
     }
 
     /// Returns the entries of a directory by name.
-    pub(super) fn list(&self, dir: &Path) -> io::Result<BTreeMap<OsString, Found>> {
+    pub(crate) fn list(&self, dir: &Path) -> io::Result<BTreeMap<OsString, Found>> {
         let mut all: BTreeMap<OsString, Option<Found>> = BTreeMap::new();
         for layer in &self.0 {
             let here = match look(layer, dir)? {
@@ -85,7 +85,7 @@ impl View {
     }
 
     /// Resolves all symbolic links of a path. Parts that do not exist stay as they are.
-    pub(super) fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+    pub(crate) fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
         let mut open: Vec<OsString> = parts(path);
         open.reverse();
         let (mut at, mut links) = (PathBuf::new(), 0);
@@ -114,7 +114,7 @@ impl View {
     }
 
     /// Reads a small file as a whole; none if it does not exist. A large one is an error.
-    pub(super) fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
         match self.find(&self.resolve(Path::new(path))?)? {
             Some(found) if found.about.is_file() && found.about.len() > WHOLE_MAX => {
                 Err(io::Error::other(format!("it is larger than {} MiB", WHOLE_MAX >> 20)))

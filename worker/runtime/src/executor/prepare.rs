@@ -31,7 +31,7 @@ impl RuntimeExecutor {
         let process = merge(&plan, &wanted).map_err(fatal)?;
         let data = self.data.make(task, &self.facts(), &process.env)?;
         let volumes = self.volumes.prepare(&id, &plan, &wanted.volumes).await?;
-        let user_namespace = self.choose_user_namespace(task)?;
+        let user_namespace = self.choose_user_namespace(task, &image, &process.user, &volumes).await?;
         let attaching = self.networks.attach(task, &mut plan, shared);
         let (links, resolvers) = self.containers.work.time(Operation::Attach, attaching).await?;
         // Keeps the image until `remove` releases it.
@@ -40,7 +40,7 @@ impl RuntimeExecutor {
         let mut files = self.etc_files.make(&id, &plan, gateway, resolvers).map_err(temporary)?;
         files.extend(data);
         let mut config = config(&plan, process, &image, files, volumes, links).map_err(ExecError::Fatal)?;
-        config.user_namespace = user_namespace;
+        user_namespace.apply(&mut config);
         config.console = task.is_standalone();
         if !task.is_standalone() {
             lease::apply(&plan.mounts, &mut config);

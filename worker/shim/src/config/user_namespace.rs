@@ -1,5 +1,7 @@
 //! User namespace of a container, and the ids of the host that stand for its users and groups.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 /// User namespace in which the programs of a container run.
@@ -55,16 +57,77 @@ impl IdRange {
     pub fn root(self) -> u32 {
         self.0
     }
+}
 
-    /// Returns the host's id for an id of the container; `None` if that is above the range.
-    pub fn to_host(self, id: u32) -> Option<u32> {
-        self.0.checked_add(id).filter(|_| id < Self::SIZE)
+/// Ids that are mapped in a user namespace: those of its range, and single ones above it that an image needs.
+///
+/// Each of these takes the place of an id in [`Self::SPARE`]. Ids that the image needs there are listed too.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IdMap {
+    /// Ids of the host.
+    pub range: IdRange,
+    /// Ids of the container that are mapped one by one: a result of [`Self::extra_ids`].
+    pub extra: Vec<u32>,
+}
+
+impl From<IdRange> for IdMap {
+    fn from(range: IdRange) -> Self {
+        Self { range, extra: Vec::new() }
+    }
+}
+
+impl IdMap {
+    /// Ids that neither Debian nor systemd assigns. A map with more lines would not fit into the page that the kernel reads.
+    pub const SPARE: Range<u32> = 60_578..60_578 + 128;
+
+    /// Returns those of the `needed` ids that have to be mapped one by one. If there are too many, the first ones count.
+    pub fn extra_ids(needed: impl IntoIterator<Item = u32>) -> Vec<u32> {
+        let mut extra = Vec::new();
+        for id in needed.into_iter().filter(|id| Self::may_be_extra(*id)) {
+            if extra.len() < Self::SPARE.len() && !extra.contains(&id) {
+                extra.push(id);
+            }
+        }
+        if extra.iter().any(|id| *id >= IdRange::SIZE) { extra } else { Vec::new() }
     }
 
-    /// Returns the container's id for an id of the host; `None` if that is not in the range.
-    pub fn to_container(self, host_id: u32) -> Option<u32> {
-        host_id.checked_sub(self.0).filter(|id| *id < Self::SIZE)
+    /// False for the ids that every map has, and for the highest number, which is no id.
+    pub fn may_be_extra(id: u32) -> bool {
+        Self::SPARE.contains(&id) || (IdRange::SIZE..u32::MAX).contains(&id)
     }
+
+    /// Returns the first id in the container, the first one on the host, and the length of each mapped run of ids.
+    fn runs(&self) -> Vec<[u32; 3]> {
+        let (root, Range { start, end }) = (self.range.root(), Self::SPARE);
+        if self.extra.is_empty() {
+            return vec![[0, root, IdRange::SIZE]];
+        }
+        let extra = self.extra.iter().zip(Self::SPARE).map(|(id, place)| [*id, root + place, 1]);
+        [[0, root, start], [end, root + end, IdRange::SIZE - end]].into_iter().chain(extra).collect()
+    }
+
+    /// Returns the content of `uid_map` and `gid_map`.
+    pub fn text(&self) -> String {
+        self.runs()
+            .iter()
+            .map(|[id, host_id, count]| format!("{id} {host_id} {count}"))
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+
+    /// Returns the host's id for an id of the container; `None` if that is not mapped.
+    pub fn to_host(&self, id: u32) -> Option<u32> {
+        self.runs().into_iter().find_map(|[first, on_host, count]| shift(id, first, on_host, count))
+    }
+
+    /// Returns the container's id for an id of the host; `None` if that is not mapped.
+    pub fn to_container(&self, host_id: u32) -> Option<u32> {
+        self.runs().into_iter().find_map(|[first, on_host, count]| shift(host_id, on_host, first, count))
+    }
+}
+
+fn shift(id: u32, from: u32, to: u32, count: u32) -> Option<u32> {
+    id.checked_sub(from).filter(|offset| *offset < count).map(|offset| to + offset)
 }
 
 #[cfg(test)]
@@ -72,13 +135,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn extra_ids_stay_within_the_range_and_share_no_id_of_the_host() {
+        let range = IdRange::nth(IdRange::COUNT - 1).unwrap();
+        let spare = IdMap::SPARE.start;
+        assert_eq!(IdMap::extra_ids([0, 33, spare, u32::MAX]), [0_u32; 0]);
+        let extra =
+            IdMap::extra_ids([100_000, 5, spare, 100_000].into_iter().chain(u32::MAX - 500..=u32::MAX));
+        assert_eq!((&extra[..2], extra.len()), (&[100_000, spare][..], 128));
+        let map = IdMap { range, extra };
+        assert!(map.text().len() < 4096);
+        for id in (0..spare).step_by(97).chain([65_535]).chain(map.extra.iter().copied()) {
+            let on_host = map.to_host(id).unwrap();
+            assert_eq!((IdRange::containing(on_host), map.to_container(on_host)), (Some(range), Some(id)));
+        }
+        assert_eq!((map.to_host(100_001), map.to_host(spare + 1)), (None, None));
+    }
+
+    #[test]
     fn ranges_follow_each_other_without_a_gap() {
         let [first, second] = [0, 1].map(|number| IdRange::nth(number).unwrap());
-        assert_eq!((first.root(), first.to_host(65_535)), (1 << 30, Some(second.root() - 1)));
-        assert_eq!((first.to_host(65_536), first.to_container(second.root())), (None, None));
-        assert_eq!((second.to_container(second.root() + 33), second.to_container(33)), (Some(33), None));
+        let [of_first, of_second] = [first, second].map(IdMap::from);
+        assert_eq!((first.root(), of_first.to_host(65_535)), (1 << 30, Some(second.root() - 1)));
+        assert_eq!((of_first.to_host(65_536), of_first.to_container(second.root())), (None, None));
+        assert_eq!(
+            (of_second.to_container(second.root() + 33), of_second.to_container(33)),
+            (Some(33), None)
+        );
         assert_eq!((IdRange::containing(second.root() + 7), IdRange::containing(7)), (Some(second), None));
-        let last = IdRange::nth(IdRange::COUNT - 1).unwrap();
+        let last = IdMap::from(IdRange::nth(IdRange::COUNT - 1).unwrap());
         assert_eq!((last.to_host(65_535), IdRange::nth(IdRange::COUNT)), (Some(0x7ffd_ffff), None));
     }
 }

@@ -5,7 +5,6 @@ use std::fs;
 
 use swarm_sys::process::Stat;
 use swarm_worker_agent::executor::task_access::Process;
-use swarm_worker_shim::config::IdRange;
 
 /// Clock ticks per second in the kernel's files, the same on all supported machines.
 const TICKS: u64 = 100;
@@ -26,10 +25,11 @@ fn read(pid: i32, booted: u64) -> Option<Process> {
     let stat = Stat::read(pid).ok()?;
     let status = String::from_utf8_lossy(&file("status")?).into_owned();
     let command = file("cmdline").unwrap_or_default();
-    Some(described(pid, &stat, &status, &command, booted))
+    let id_map = String::from_utf8_lossy(&file("uid_map").unwrap_or_default()).into_owned();
+    Some(described(pid, &stat, &status, &id_map, &command, booted))
 }
 
-fn described(pid: i32, stat: &Stat, status: &str, command: &[u8], booted: u64) -> Process {
+fn described(pid: i32, stat: &Stat, status: &str, id_map: &str, command: &[u8], booted: u64) -> Process {
     let of_status =
         |name: &str| status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
     let words: Vec<_> = command.split(|byte| *byte == 0).map(String::from_utf8_lossy).collect();
@@ -37,7 +37,9 @@ fn described(pid: i32, stat: &Stat, status: &str, command: &[u8], booted: u64) -
     Process {
         pid,
         parent_pid: stat.parent,
-        user: of_status("Uid:").and_then(|id| id.parse().ok()).map_or_else(|| "?".to_owned(), user),
+        user: of_status("Uid:")
+            .and_then(|id| id.parse().ok())
+            .map_or_else(|| "?".to_owned(), |id| user(id_map, id)),
         started_at_ms: booted * 1000 + stat.start_ticks * 1000 / TICKS,
         cpu_ms: stat.cpu_ticks.iter().sum::<u64>() * 1000 / TICKS,
         memory_bytes: of_status("VmRSS:").and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) * 1024,
@@ -47,8 +49,10 @@ fn described(pid: i32, stat: &Stat, status: &str, command: &[u8], booted: u64) -
 }
 
 /// Returns the id that a user of the host has in its container.
-fn user(host_id: u32) -> String {
-    IdRange::containing(host_id).and_then(|range| range.to_container(host_id)).unwrap_or(host_id).to_string()
+fn user(id_map: &str, host_id: u64) -> String {
+    let numbers: Vec<u64> = id_map.split_whitespace().filter_map(|number| number.parse().ok()).collect();
+    let run = numbers.chunks_exact(3).find(|run| (run[1]..run[1] + run[2]).contains(&host_id));
+    run.map_or(host_id, |run| run[0] + host_id - run[1]).to_string()
 }
 
 /// Returns the name of a terminal, such as `pts/3`, from its device number.
@@ -71,7 +75,7 @@ mod tests {
         let stat = "17 (a) b (c) S 3 17 17 34818 17 0 0 0 0 0 150 50 0 0 20 0 1 0 500 0 0";
         let stat = Stat::parse(stat).unwrap();
         let status = "Name:\tx\nUid:\t1000\t1000\t1000\t1000\nVmRSS:\t     8 kB\n";
-        let process = described(17, &stat, status, b"sh\0-c\0sleep 1\0", 1000);
+        let process = described(17, &stat, status, "", b"sh\0-c\0sleep 1\0", 1000);
         let expected = Process {
             pid: 17,
             parent_pid: 3,
@@ -83,7 +87,8 @@ mod tests {
             command: "sh -c sleep 1".into(),
         };
         assert_eq!(process, expected);
-        assert_eq!(described(17, &stat, status, b"", 0).command, "[a) b (c]");
+        assert_eq!(described(17, &stat, status, "", b"", 0).command, "[a) b (c]");
+        assert_eq!(described(17, &stat, status, "0 2000 10\n70000 999 2\n", b"", 0).user, "70001");
     }
 
     #[test]
