@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::architecture::Architecture;
 use crate::machine::system::System;
-use crate::{dist, program};
+use crate::{dist, program, rings};
 use testbed::Testbed;
 
 const HELP: &str = "\
@@ -62,6 +62,7 @@ const PROOFS: &[Proof] = &[
         run: upgrade::run,
     },
     Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
+    Proof { name: "releases", about: "no release in SWARM_OLD_RELEASE can undo a setting", run: releases },
 ];
 
 /// The result of a long form that did not fail.
@@ -170,6 +171,13 @@ fn table(rows: &[Row]) -> String {
         format!("{:<20}{:>6} s  {result}\n", row.name, row.took.as_secs())
     };
     format!("{:<20}{:>8}  result\n{}", "name", "time", rows.iter().map(line).collect::<String>())
+}
+
+fn releases(_: &Options, _: &'static str) -> Result<Verdict> {
+    if std::env::var_os(upgrade::RELEASES).is_none_or(|dirs| dirs.is_empty()) {
+        return Ok(Verdict::Skipped(format!("{} names no directory with a release", upgrade::RELEASES)));
+    }
+    rings::run_long_form("upgrade::every_setting", "SWARM_TEST_ALL_RELEASES").map(|()| Verdict::Passed)
 }
 
 fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {

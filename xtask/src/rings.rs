@@ -258,6 +258,16 @@ fn with_cargo(ring: &str) -> Result<Vec<Vec<String>>> {
     Ok(runs)
 }
 
+/// Runs the tests of `hosts` whose names contain `filter`, with a variable that selects their long form.
+pub fn run_long_form(filter: &str, variable: &str) -> Result<()> {
+    compile()?;
+    let ring = RINGS.iter().find(|ring| ring.name == "hosts").context("the ring `hosts`")?;
+    let setting = format!("env.{variable}=\"1\"");
+    let args = words(&format!("--config {setting} test --workspace --test hosts -- {filter}"));
+    let mut count = Count::default();
+    run_tests(ring, &args, &mut count, &channel().0).and(found_tests(&count))
+}
+
 /// Runs cargo with the ring's time limit, prints its output and adds the numbers of tests to `total`. Sends to `started`
 /// when the tests of `hosts` start: until then cargo locks the folder in which the lints compile.
 fn run_tests(ring: &Ring, args: &[String], total: &mut Count, started: &Sender<()>) -> Result<()> {

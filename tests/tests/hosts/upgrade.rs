@@ -1,12 +1,14 @@
 //! Upgrade of a cluster from each release to the current programs, node by node and under load: see
 //! `docs/compatibility.md`.
 
+mod every_setting;
 mod level;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, Permissions};
+use std::ffi::OsStr;
+use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -21,6 +23,7 @@ use crate::network_update::{SERVER, address, head, vip};
 /// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
 const RELEASES: &str = "SWARM_OLD_RELEASE";
 const NAMES: [&str; 3] = ["swarmd", "swarmd-shim", "swarmctl"];
+const COPY: &str = r#"cat "$1""#;
 const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 
 /// Starts the daemon that belongs to the host on which it runs.
@@ -152,8 +155,7 @@ impl Programs {
     /// Creates a cluster with one worker, whose hosts run the programs that were installed for them.
     fn hosts(&self, managers: usize, swarmctl: PathBuf) -> Hosts {
         let daemon = self.folder.path().join("swarmd");
-        fs::write(&daemon, OWN_DAEMON).unwrap();
-        fs::set_permissions(&daemon, Permissions::from_mode(0o755)).unwrap();
+        write_program(r#"printf %s "$1""#, OWN_DAEMON.as_ref(), &daemon);
         let hosts = Hosts::up_with(managers, 1, |settings| {
             (settings.programs.swarmd, settings.programs.swarmctl) = (daemon, swarmctl);
         });
@@ -175,15 +177,19 @@ fn unpack(release: &Path, to: &Path) {
     for name in NAMES {
         let (packed, program) = (release.join(format!("{name}.xz")), to.join(name));
         if packed.exists() {
-            let out = File::create(&program).unwrap();
-            let status = Command::new("xz").arg("-dc").arg(&packed).stdout(out).status().unwrap();
-            assert!(status.success(), "unpack {}", packed.display());
+            write_program(r#"xz -dc "$1""#, packed.as_os_str(), &program);
         } else {
-            fs::copy(release.join(name), &program)
-                .unwrap_or_else(|e| panic!("{}: {name}: {e}", release.display()));
+            write_program(COPY, release.join(name).as_os_str(), &program);
         }
-        fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
     }
+}
+
+/// Writes the output of a script to an executable file. A child process does it: one that another thread starts meanwhile
+/// would inherit the open file, and running it would fail with "Text file busy".
+fn write_program(script: &str, argument: &OsStr, to: &Path) {
+    let script = format!(r#"{script} > "$2" && chmod 755 "$2""#);
+    let status = Command::new("sh").args(["-c", &script, "sh"]).arg(argument).arg(to).status().unwrap();
+    assert!(status.success(), "write {}", to.display());
 }
 
 /// Creates new files with the old names, like package managers, because the old programs may run.
@@ -191,7 +197,7 @@ fn install(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for name in &NAMES[..2] {
         let beside = to.join("next");
-        fs::copy(from.join(name), &beside).unwrap();
+        write_program(COPY, from.join(name).as_os_str(), &beside);
         fs::rename(&beside, to.join(name)).unwrap();
     }
 }

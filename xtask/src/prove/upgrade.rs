@@ -16,7 +16,7 @@ use crate::machine::{Machine, cache};
 use crate::{dist, program};
 
 /// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
-const RELEASES: &str = "SWARM_OLD_RELEASE";
+pub const RELEASES: &str = "SWARM_OLD_RELEASE";
 
 pub fn run(options: &Options, name: &'static str) -> Result<Verdict> {
     let mut verdict = Verdict::Skipped(format!("{RELEASES} names no directory with a release from 0.2.0 on"));

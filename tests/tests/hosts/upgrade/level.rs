@@ -113,7 +113,7 @@ fn only_a_node_at_the_level_becomes_a_manager(h: &mut Hosts, programs: &Programs
         return;
     }
     h.refused("m1", "node promote w1", "it runs swarmd ff0f340");
-    h.expect_log(&["cannot resume its role", "node maintenance"]);
+    h.expect_log(&["cannot take up its role again", "node maintenance"]);
     replace(h, programs, &programs.old());
     until("the release refuses the state", || h.ctl("m1", "node ls").to_string().contains("unknown field"));
     replace(h, programs, &programs.new);

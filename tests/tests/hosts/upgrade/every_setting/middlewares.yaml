@@ -1,0 +1,1 @@
+http: {middlewares: {gzip: {compress: {}}}}
