@@ -2,9 +2,12 @@
 //!
 //! Reads:   usage of the pool and of its disk, the node's snapshots.
 //! Writes:  nothing.
-//! Never:   takes the reserve of the disk, shrinks the pool, or selects a standby copy.
-//! Start:   [`Usage::grown`], [`to_remove`].
+//! Never:   takes the reserve of the disk, shrinks the pool, or selects a standby node's copy.
+//! Start:   [`Usage::grown`], [`to_remove`], [`standby_bases_to_remove`].
 
+use std::time::Duration;
+
+use swarm_types::standby::COPY_EVERY;
 use swarm_types::time::Timestamp;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 
@@ -17,6 +20,8 @@ pub const SMALLEST_BYTES: u64 = 512 * MIB;
 const FIRST_BYTES: u64 = 2 * GIB;
 /// A pool grows to a multiple of this, so that it does not grow with each write.
 const STEP_BYTES: u64 = 256 * MIB;
+/// Age of a snapshot at which the next standby copy has failed.
+const OVERDUE: Duration = COPY_EVERY.saturating_mul(2);
 
 /// Size and free space of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -41,6 +46,11 @@ impl Space {
     /// True if snapshots that are on this disk itself must make room.
     pub fn is_short(self) -> bool {
         self.free_bytes < self.reserve()
+    }
+
+    /// True if writes fail, or are about to.
+    pub fn is_full(self) -> bool {
+        self.free_bytes < 16 * MIB
     }
 
     /// Returns the size in bytes of a new pool on this disk; none if the disk has no room for one.
@@ -104,6 +114,20 @@ pub fn to_remove(snapshots: &[VolumeSnapshot], now: Timestamp, is_short: bool) -
         })
         .into_iter()
         .collect()
+}
+
+/// Returns the snapshots of a volume that its holder gives up on a [full](Space::is_full) file system, before it takes the next one
+/// for the standby copy at `now`.
+///
+/// The last one normally goes when the next has been copied. On a full file system that fails, and the last one would keep the
+/// blocks of deleted files forever. The holder has the newer data and the standby node the same, so it only saves a whole copy.
+pub fn standby_bases_to_remove(
+    of_volume: &[VolumeSnapshot],
+    now: Timestamp,
+) -> impl Iterator<Item = &VolumeSnapshot> {
+    let is_overdue =
+        move |one: &&VolumeSnapshot| one.kind == SnapshotKind::Standby && one.taken_at.plus(OVERDUE) <= now;
+    of_volume.iter().filter(is_overdue)
 }
 
 #[cfg(test)]

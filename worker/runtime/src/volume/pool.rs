@@ -231,7 +231,7 @@ fn is_empty(root: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-fn space(path: &Path) -> io::Result<Space> {
+pub(super) fn space(path: &Path) -> io::Result<Space> {
     let found = statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
     Ok(Space { size_bytes: bytes(found.blocks()), free_bytes: bytes(found.blocks_available()) })

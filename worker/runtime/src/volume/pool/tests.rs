@@ -122,6 +122,31 @@ async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
 }
 
 #[tokio::test]
+async fn the_holder_of_a_full_pool_gives_up_the_base_of_its_standby_copy() {
+    let disk = Disk::new(560);
+    let volumes = disk.open();
+    let data = volumes.ready("db", &pooled(), "").await.unwrap().data;
+    let has_base = |at: u64| {
+        // It may fail for lack of space.
+        drop(volumes.begin_snapshot(
+            "db",
+            SnapshotId::new(&format!("next{at}")),
+            SnapshotKind::Standby,
+            Timestamp(at),
+        ));
+        volumes.snapshots("db").unwrap().iter().any(|one| one.id.as_str() == "base")
+    };
+    volumes.take_snapshot("db", SnapshotId::new("base"), SnapshotKind::Standby, Timestamp(0)).unwrap();
+    assert!(has_base(60_000), "there is space");
+    let (table, mut end) = (File::create(data.join("table")).unwrap(), 0);
+    while fallocate(&table, FallocateFlags::empty(), end, 1 << 20).is_ok() {
+        end += 1 << 20;
+    }
+    assert!(has_base(4000), "the next copy has not failed yet");
+    assert!(!has_base(8000));
+}
+
+#[tokio::test]
 async fn a_pool_grows_and_a_full_one_loses_its_oldest_snapshot() {
     let disk = Disk::new(560);
     let volumes = disk.open();

@@ -8,8 +8,9 @@ use swarm_types::container_volume::DATA_DIR;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_worker_core::pool::standby_bases_to_remove;
 
-use super::super::{VolumeError, Volumes, disk};
+use super::super::{VolumeError, Volumes, disk, pool};
 use super::inode::Work;
 use super::pin::Pin;
 use super::tree::Tree;
@@ -58,6 +59,9 @@ impl Volumes {
     ) -> Result<Taking, VolumeError> {
         let begin = || -> io::Result<Taking> {
             let generation = self.check_for_snapshot(name)?;
+            if kind == SnapshotKind::Standby {
+                self.remove_standby_bases(name, taken_at)?;
+            }
             let exists = || io::Error::other(format!("it has a snapshot {} already", id.short()));
             let pin = self.create_snapshot_dir(name, &id)?.ok_or_else(exists)?;
             let data = pin.dir.join(DATA_DIR);
@@ -67,6 +71,18 @@ impl Volumes {
             Ok(Taking { volumes: self.clone(), pin, tree: Tree::new(data), about, generation })
         };
         begin().map_err(|source| failed(name, source))
+    }
+
+    /// Frees the blocks that earlier snapshots for the standby copy keep on a full file system.
+    fn remove_standby_bases(&self, name: &str, now: Timestamp) -> io::Result<()> {
+        let space = pool::space(&self.data(name))?;
+        if !space.is_full() {
+            return Ok(());
+        }
+        let mut snapshots = self.unpinned_snapshots()?;
+        snapshots.retain(|snapshot| snapshot.volume == name);
+        standby_bases_to_remove(&snapshots, now)
+            .try_for_each(|base| self.remove_snapshot(name, &base.id).map_err(io::Error::other))
     }
 
     /// Fails if a volume can have no snapshot. Returns its generation.
