@@ -1,7 +1,9 @@
-//! Times of day, such as `14:02`, as the user's clock shows them.
+//! Times of day, such as `14:02`, and dates, as the user's clock shows them.
 
 use swarm_types::time::Timestamp;
 use swarm_types::time_zone::TimeZone;
+
+use crate::flags::since;
 
 /// Returns the second of the day for `14:02` or `14:02:30`; none for any other text.
 pub(crate) fn parse(text: &str) -> Option<u64> {
@@ -25,10 +27,64 @@ pub(crate) fn last(second_of_day: u64, zone: &TimeZone, now: Timestamp) -> Resul
     start.map(|start| Timestamp(start.0 + 999)).ok_or_else(missing)
 }
 
+/// Returns the end of the second that a date without an offset means, such as `2026-12-26 15:25:55 CET` or `2026-12-26T15:25`;
+/// none for any other text. Of two such seconds, at the end of summer time, it is the earlier unless the text names the zone.
+pub(crate) fn dated(text: &str, zone: &TimeZone) -> Option<Result<Timestamp, String>> {
+    let (date, rest) = text.trim().split_at_checked(10)?;
+    let mut words = rest.strip_prefix('T').unwrap_or(rest).split_whitespace();
+    let second = words.next().map_or(Some(0), parse)?;
+    let abbreviation = words.collect::<Vec<_>>().join(" ").to_uppercase();
+    let as_utc = since::parse(&format!("{date}T00:00:00Z"), Timestamp::ZERO).ok()?.0 + second * 1000;
+    let utc = TimeZone::default();
+    let zone = if abbreviation == "UTC" { &utc } else { zone };
+    let local = utc.format(Timestamp(as_utc)).replace("UTC", &abbreviation);
+    let is_it = |at: &Timestamp| match abbreviation.is_empty() {
+        true => zone.format(*at).starts_with(&local),
+        false => zone.format(*at) == local,
+    };
+    // Zones differ from UTC by quarters of an hour, and by at most 14 hours.
+    let mut candidates =
+        (0..=112).map(|quarter| Timestamp((as_utc + quarter * 900_000).saturating_sub(14 * 3_600_000)));
+    let missing = || {
+        format!(
+            "`{text}` is not a time in this machine's time zone: add the offset, as in 2026-01-02T15:04:05+01:00"
+        )
+    };
+    Some(candidates.find(is_it).map(|start| Timestamp(start.0 + 999)).ok_or_else(missing))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::since;
+
+    #[test]
+    fn every_printed_time_is_read_again() {
+        for name in ["UTC", "Europe/Berlin", "Asia/Kathmandu", "Pacific/Kiritimati", "America/Sao_Paulo"] {
+            let zone = TimeZone::parse(name).unwrap();
+            // Around the end of summer time in Europe.
+            for at in (1_792_880_000_000..1_792_900_000_000).step_by(997_000) {
+                let printed = zone.format(Timestamp(at));
+                assert_eq!(dated(&printed, &zone), Some(Ok(Timestamp(at + 999))), "{printed}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_date_without_an_offset_is_local() {
+        let berlin = TimeZone::parse("Europe/Berlin").unwrap();
+        let read = |text| dated(text, &berlin).map(|at| at.map_or("refused".to_owned(), |at| at.to_string()));
+        for (text, expected) in [
+            ("2026-12-26T15:25", "2026-12-26T14:25:00.999Z"),
+            ("2026-12-26", "2026-12-25T23:00:00.999Z"),
+            ("2026-12-26 15:25:55 utc", "2026-12-26T15:25:55.999Z"),
+            ("2026-10-25 02:30", "2026-10-25T00:30:00.999Z"),
+            ("2026-03-29 02:30", "refused"),
+            ("2026-12-26 15:25:55 EST", "refused"),
+        ] {
+            assert_eq!(read(text).as_deref(), Some(expected), "{text}");
+        }
+        assert_eq!(["2026-12-26T15:25:55Z", "1700000000", "24h"].map(read), [None, None, None]);
+    }
 
     #[test]
     fn only_hours_minutes_and_seconds_are_read() {

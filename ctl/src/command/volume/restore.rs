@@ -93,10 +93,16 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 /// Parses the value of `--at`.
 fn time(text: &str) -> Result<Timestamp, String> {
     let now = crate::system::now();
-    match time_of_day::parse(text) {
-        Some(second) => time_of_day::last(second, &crate::system::time_zone()?, now),
-        None => since::parse(text, now),
+    if let Some(second) = time_of_day::parse(text) {
+        return time_of_day::last(second, &crate::system::time_zone()?, now);
     }
+    // As in `volume history`, which names the zone.
+    if let Some(local) = time_of_day::dated(text, &crate::system::time_zone().unwrap_or_default()) {
+        return local;
+    }
+    let at = since::parse(text, now)?;
+    // Lists show no milliseconds, so a date without them includes its whole second.
+    Ok(if text.contains(':') && !text.contains('.') { Timestamp(at.0 + 999) } else { at })
 }
 
 /// Returns the id of the newest backup that another cluster has made of a volume.
