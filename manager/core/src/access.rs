@@ -186,8 +186,12 @@ fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
         let place = || format!("domain {name}{path}");
         let is_same_service = |old: &&Entry<'_, Domain>| old.service.id == now.service.id;
         let before = old.route(name, path).filter(|old| old.place.rules.redirect.is_empty());
-        if let Some(same) = before.filter(|old| is_same_service(old) || old.place.clashes(&now.place)) {
-            return compare([same], now, place);
+        // Also if another service has answered there: both may run the same application.
+        let at_same_url = compare(before, now, place);
+        if at_same_url.is_some()
+            || before.is_some_and(|old| is_same_service(&old) || old.place.clashes(&now.place))
+        {
+            return at_same_url;
         }
         // Another name for tasks that had only restricted ones.
         restricted.get(&now.service.id)?;

@@ -163,6 +163,16 @@ proptest! {
 }
 
 #[test]
+fn a_path_that_an_open_service_takes_over_is_named() {
+    let mut world = world();
+    deploy(&mut world, spec("web", &["app.test"], None));
+    assert_eq!(deploy(&mut world, spec("admin", &["app.test/admin,from=10.0.0.0/8"], None)), NONE);
+    let below = deploy(&mut world, spec("web", &["app.test", "app.test/admin/public"], None));
+    assert_eq!(places(&below), ["domain app.test/admin/public"]);
+    assert_eq!(places(&remove(&mut world, "admin")), ["domain app.test/admin"]);
+}
+
+#[test]
 fn another_name_or_number_for_restricted_tasks_is_named() {
     let mut world = world();
     deploy(&mut world, spec("db", &["db.test,from=10.0.0.0/8"], Some("10.0.0.0/8")));
