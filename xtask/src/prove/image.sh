@@ -117,6 +117,7 @@ END
 }
 
 # Debian has no PostgREST. PHP's web server takes its place, with the same settings, port and response.
+# A warning in the response would make its status 200.
 postgrest() {
     begin
     php=$(cd root && echo usr/bin/php?.*) driver=$(cd root && echo usr/lib/php/*/pgsql.so)
@@ -132,7 +133,7 @@ $rows = $db ? pg_query($db, "set role $role; select coalesce(json_agg(t), '[]') 
 http_response_code($rows ? 200 : 503);
 echo $rows ? pg_fetch_result($rows, 0, 0) : '';
 END
-    finish '"Cmd": ["/'"$php"'", "-n", "-d", "extension=/'"$driver"'", "-S", "0.0.0.0:3000", "/api.php"], "User": "1000",
+    finish '"Cmd": ["/'"$php"'", "-n", "-d", "display_errors=0", "-d", "extension=/'"$driver"'", "-S", "0.0.0.0:3000", "/api.php"], "User": "1000",
         "ExposedPorts": {"3000/tcp": {}}, "StopSignal": "SIGINT"' postgrest/postgrest:v12.2.8 postgrest/postgrest:v12.2.12
 }
 

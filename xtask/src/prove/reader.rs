@@ -10,7 +10,8 @@ use crate::program;
 /// Returns the commands of a page of the repository.
 pub fn steps(path: &str) -> Result<Vec<Step>> {
     let text = std::fs::read_to_string(program::repository().join(path));
-    Ok(page::steps(&text.with_context(|| format!("read {path}"))?))
+    // Services get the digests of their images from a registry, and the machines reach none.
+    Ok(page::steps(&text.with_context(|| format!("read {path}"))?.replace("@sha256:…", "")))
 }
 
 /// Returns the index of the first command that starts with `start`.
