@@ -240,7 +240,8 @@ impl SnapshotReader {
         self.level = self.level.max(chunk.level);
         self.needed = self.needed.max(swarm_proto::level::needed::<v1::SnapshotChunk>(bytes));
         self.audit = chunk.audit.or(self.audit.take());
-        let objects = chunk.objects.into_iter().map(|o| self.object(o));
+        // The objects of the chunk with the level only keep out releases that cannot read it: see `write_view`.
+        let objects = chunk.objects.into_iter().filter(|_| chunk.level == 0).map(|o| self.object(o));
         Ok((chunk.version, Timestamp(chunk.newest_time_ms), objects.collect::<Result<_, _>>()?))
     }
 

@@ -20,8 +20,9 @@ pub(crate) fn supported(view: &View) -> u32 {
     oldest_manager(view).map_or(CURRENT, |(_, level)| level)
 }
 
-/// Denies changes that begin to use a setting which a manager would lose.
-pub(crate) fn check_changes(draft: &Draft) -> Result<(), Denied> {
+/// Denies changes that begin to use a setting which a manager would lose. Settings up to `needed`, the level of the cluster, are
+/// always accepted: a manager below it cannot take part anyway.
+pub(crate) fn check_changes(draft: &Draft, needed: u32) -> Result<(), Denied> {
     let Some((manager, level)) = oldest_manager(draft).filter(|(_, level)| *level < CURRENT) else {
         return Ok(());
     };
@@ -32,7 +33,8 @@ pub(crate) fn check_changes(draft: &Draft) -> Result<(), Denied> {
             continue;
         };
         let before = draft.base().get(&change.key());
-        let added = level::added(before.as_ref().map(encode).as_ref(), &encode(&after));
+        let mut added = level::added(before.as_ref().map(encode).as_ref(), &encode(&after));
+        added.retain(|row| row.level > needed);
         level::check(&added, manager, level).map_err(Denied::Precondition)?;
     }
     Ok(())

@@ -124,7 +124,7 @@ impl Shared {
     ) -> Result<T, Status> {
         let mut last = Status::aborted("the command was not carried out: try it again");
         for _ in 0..WRITE_ATTEMPTS {
-            let mut draft = crate::user_rights::draft(self.state.view(), self.now());
+            let mut draft = crate::user_rights::draft(&self.state, self.now());
             let mut ids = IdSource::new(self.new_seed());
             let mut context = Context { now: draft.now(), ids: &mut ids };
             let answer = decide(&mut draft, &mut context).map_err(|e| status::denied(&e))?;
@@ -132,7 +132,7 @@ impl Shared {
             if draft.is_empty() {
                 return Ok(answer);
             }
-            crate::level::check_changes(&draft).map_err(|e| status::denied(&e))?;
+            crate::level::check_changes(&draft, self.state.level()).map_err(|e| status::denied(&e))?;
             match self.propose(author::entry(draft)).await {
                 Ok(Ok(())) => return Ok(answer),
                 Ok(Err(Rejected::Refused(why))) => {

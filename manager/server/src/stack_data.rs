@@ -45,12 +45,12 @@ pub(crate) fn try_out<T>(
     shared: &Shared,
     decide: impl FnOnce(&mut Draft, &mut Context<'_>) -> Result<T, Denied>,
 ) -> Result<T, Status> {
-    let mut draft = user_rights::draft(shared.state.view(), shared.now());
+    let mut draft = user_rights::draft(&shared.state, shared.now());
     let mut ids = IdSource::new(shared.new_seed());
     let mut context = Context { now: draft.now(), ids: &mut ids };
     let answer = decide(&mut draft, &mut context).map_err(|e| denied(&e))?;
     check_changes(&mut draft)?;
-    crate::level::check_changes(&draft).map_err(|e| denied(&e))?;
+    crate::level::check_changes(&draft, shared.state.level()).map_err(|e| denied(&e))?;
     Ok(answer)
 }
 

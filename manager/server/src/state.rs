@@ -276,8 +276,11 @@ pub(crate) fn write_view(
     }
     // Readers take the version and the time from the last chunk, also those that skip the audit log.
     let (version, newest_time_ms) = (view.version(), view.newest_time().0);
+    // Releases up to 0.2.0 do not read the level, and would restore a backup without its newer settings. They refuse an
+    // empty object, and then name the version that has written the backup.
+    let objects = Vec::from_iter((needed >= level::LAST_UNREPORTED).then(v1::Object::default));
     let (audit, level) = (Some(audit.chunk()), level.unwrap_or(needed));
-    let last = v1::SnapshotChunk { version, newest_time_ms, objects: Vec::new(), audit, level };
+    let last = v1::SnapshotChunk { version, newest_time_ms, objects, audit, level };
     snapshot::write_chunk(&last.encode_to_vec(), out)?;
     snapshot::write_end(out)
 }

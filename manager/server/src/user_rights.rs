@@ -22,6 +22,7 @@ use crate::authorize::Membership;
 use crate::gate::{Keeper, Request, Response};
 use crate::peer::Peer;
 use crate::serve::Calls;
+use crate::state::ClusterState;
 use crate::task_access::first_message;
 pub(crate) use redact::without_arguments;
 
@@ -62,10 +63,10 @@ pub(crate) fn check_path(extensions: &Extensions, path: &str) -> Result<(), Stat
 }
 
 /// Returns an empty draft for the command that runs in this task.
-pub(crate) fn draft(view: View, now: Timestamp) -> Draft {
-    let mut draft = Draft::new(view, now);
+pub(crate) fn draft(state: &ClusterState, now: Timestamp) -> Draft {
+    let mut draft = Draft::new(state.view(), now);
     if STACKS.try_with(|_| ()).is_ok() {
-        draft.set_by_stack_user();
+        draft.set_by_stack_user(state.level());
     }
     draft
 }

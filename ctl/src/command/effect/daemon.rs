@@ -173,6 +173,15 @@ impl Daemon {
             ("GetUnlockKey", _) => {
                 framed(&v1::GetUnlockKeyResponse { unlock_key: "SWMKEY-1-a".into() }.encode_to_vec())
             }
+            // A leader that reports a feature level checks the settings itself.
+            ("GetCluster", _) => {
+                let recorded =
+                    v1::GetClusterResponse::decode(&self.recorded(method, &[]).unwrap()[5..]).unwrap();
+                framed(
+                    &v1::GetClusterResponse { level: Some(v1::ClusterLevel::default()), ..recorded }
+                        .encode_to_vec(),
+                )
+            }
             ("Logs", _) => log(&self.recorded("ListTasks", &[]).unwrap()),
             _ => self.recorded(method, &message).unwrap_or_else(|| framed(&[])),
         };

@@ -70,9 +70,11 @@ pub fn is_visible(view: &View, rights: &Rights, kind: Kind, reference: &str) -> 
 /// Confines the services that a user who is limited to stacks has written in a draft. New templates require a user namespace, and
 /// new middlewares and aliases count only within the stack.
 ///
-/// Waits until all managers can store that: until then, every deploy of such a user would be refused.
+/// Waits until all managers can store that: until then, every deploy of such a user would be refused. A manager below
+/// the feature level of the cluster does not count.
 pub fn mark(draft: &mut Draft) {
-    if !draft.is_by_stack_user() || all_managers_know(draft, REQUIRED_LEVEL).is_err() {
+    let can_store = |level| level >= REQUIRED_LEVEL || all_managers_know(draft, REQUIRED_LEVEL).is_ok();
+    if !draft.level_for_stack_user().is_some_and(can_store) {
         return;
     }
     let written = |change: &Change| if let Change::PutService(put, _) = change { Some(put.id) } else { None };

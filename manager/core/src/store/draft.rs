@@ -37,7 +37,7 @@ pub struct Draft {
     /// Object before each change.
     before: Vec<Option<Object>>,
     requires: BTreeSet<Key>,
-    is_by_stack_user: bool,
+    level_for_stack_user: Option<u32>,
 }
 
 /// Position in a draft to which [`Draft::rollback`] returns.
@@ -69,16 +69,17 @@ impl Draft {
             changes: Vec::new(),
             before: Vec::new(),
             requires: BTreeSet::new(),
-            is_by_stack_user: false,
+            level_for_stack_user: None,
         }
     }
-    /// Marks the draft as that of a user who is limited to stacks: see [`crate::control::stack_limit`].
-    pub fn set_by_stack_user(&mut self) {
-        self.is_by_stack_user = true;
+    /// Marks the draft as that of a user who is limited to stacks: see [`crate::control::stack_limit`]. `level` is the feature
+    /// level of the cluster.
+    pub fn set_by_stack_user(&mut self, level: u32) {
+        self.level_for_stack_user = Some(level);
     }
-    /// True after [`Draft::set_by_stack_user`].
-    pub fn is_by_stack_user(&self) -> bool {
-        self.is_by_stack_user
+    /// Returns the level of [`Draft::set_by_stack_user`]; none for other users.
+    pub fn level_for_stack_user(&self) -> Option<u32> {
+        self.level_for_stack_user
     }
     /// Returns the timestamp of the draft's changes.
     pub fn now(&self) -> Timestamp {
@@ -219,7 +220,7 @@ impl Draft {
 
     /// Returns the transaction: one change for each object, in an order in which each can be applied.
     pub fn into_transaction(self) -> Transaction {
-        let Draft { view, now, changes, before, mut requires, base, is_by_stack_user: _ } = self;
+        let Draft { view, now, changes, before, mut requires, base, level_for_stack_user: _ } = self;
         // By object, then in order: the first change has the original object, the last one the final one.
         let mut order: Vec<(Key, usize)> = changes.iter().map(Change::key).zip(0..).collect();
         order.sort_unstable();

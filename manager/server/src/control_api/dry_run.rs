@@ -54,11 +54,12 @@ pub(super) async fn run(
     let permit = Arc::clone(&shared.dry_runs).acquire_owned().await;
     let permit = permit.map_err(|_| Status::unavailable("this manager is stopping"))?;
     let (view, now, seed) = (shared.state.view(), shared.now(), shared.new_seed());
+    let level = shared.state.level();
     let (sender, receiver) = oneshot::channel();
     drop(tokio::task::spawn_blocking(move || {
         let until = Instant::now() + TIME_LIMIT;
         let may_continue = || !sender.is_closed() && Instant::now() < until;
-        let result = simulate(DryRun::new(view, now, seed), commands, &may_continue);
+        let result = simulate(DryRun::new(view, now, seed), commands, level, &may_continue);
         drop(permit);
         // The caller may have disconnected.
         let _gone = sender.send(result);
@@ -87,6 +88,7 @@ fn check_rights(request: &Request<v1::DryRunRequest>) -> Result<(), Status> {
 fn simulate(
     mut run: DryRun,
     commands: Vec<Command>,
+    level: u32,
     may_continue: &dyn Fn() -> bool,
 ) -> Result<v1::DryRunResponse, Status> {
     let mut response = v1::DryRunResponse::default();
@@ -100,7 +102,7 @@ fn simulate(
         }
         let warnings = run.write(|draft, context| {
             let warnings = write(draft, context, command)?;
-            crate::level::check_changes(draft).map(|()| warnings)
+            crate::level::check_changes(draft, level).map(|()| warnings)
         });
         response.warnings.extend(warnings.map_err(|e| denied(&e))?);
     }

@@ -35,7 +35,7 @@ fn a_new_setting_needs_all_managers() {
     let create = |level| {
         let mut draft = Draft::new(with_manager(level), Timestamp(2));
         draft.put_service(with_cpu_shares());
-        (check_changes(&draft).map_err(|e| e.to_string()), View::clone(&draft))
+        (check_changes(&draft, 0).map_err(|e| e.to_string()), View::clone(&draft))
     };
     assert_eq!(create(3).0, Ok(()));
     let (refused, stored) = create(2);
@@ -44,9 +44,12 @@ fn a_new_setting_needs_all_managers() {
         "the setting ContainerSpec.cpu_shares needs swarmd 0.2.0 (feature level 3), but manager m2 runs ff0f340 \
          (feature level 2): upgrade all managers first"
     );
+    let mut downgraded = Draft::new(with_manager(2), Timestamp(2));
+    downgraded.put_service(with_cpu_shares());
+    assert_eq!(check_changes(&downgraded, 3), Ok(()), "a manager below the level blocks nothing");
     let mut draft = Draft::new(stored, Timestamp(3));
     draft.put_service(Service { spec_version: 9, ..with_cpu_shares() });
-    assert_eq!(check_changes(&draft), Ok(()), "a service that has it already can be changed");
+    assert_eq!(check_changes(&draft, 0), Ok(()), "a service that has it already can be changed");
 }
 
 #[test]
@@ -67,7 +70,7 @@ fn the_settings_of_the_cluster_count_only_when_they_are_on() {
             set(&mut cluster);
             let mut draft = Draft::new(with_manager(level), Timestamp(2));
             draft.put_cluster(cluster);
-            assert_eq!(check_changes(&draft).is_ok(), level >= needed, "{needed} at {level}");
+            assert_eq!(check_changes(&draft, 0).is_ok(), level >= needed, "{needed} at {level}");
         }
     }
 }
@@ -131,4 +134,23 @@ fn the_level_rises_with_the_last_manager_and_outlasts_the_setting() {
     assert_eq!(restored(&mut machine).unwrap(), 3);
     state.raise_level(CURRENT + 1);
     assert!(restored(&mut machine).unwrap_err().0.contains("upgrade swarmd"));
+}
+
+#[test]
+fn releases_cannot_read_a_backup_with_settings_that_one_of_them_lacks() {
+    for (service, is_readable) in
+        [(Service { id: "s".into(), ..Service::default() }, true), (with_cpu_shares(), false)]
+    {
+        let mut draft = Draft::new(View::default(), Timestamp(1));
+        draft.put_service(service);
+        let (mut bytes, (state, mut machine)) = (Vec::new(), ClusterState::new());
+        crate::state::write_view(&draft, &state.audit.until(&draft), None, &mut bytes).unwrap();
+        machine.restore(&mut &bytes[..]).unwrap();
+        assert_eq!(state.view().services().count(), 1);
+        let mut rest = &bytes[..];
+        let chunks = std::iter::from_fn(|| swarm_proto::snapshot::read_chunk(&mut rest).unwrap());
+        let mut objects = chunks
+            .flat_map(|chunk| <v1::SnapshotChunk as prost::Message>::decode(&chunk[..]).unwrap().objects);
+        assert_eq!(objects.all(|one| one.object.is_some()), is_readable);
+    }
 }

@@ -123,7 +123,7 @@ impl World {
         let now = Timestamp(self.store.view().version() + 1);
         let mut draft = Draft::new(self.store.view(), now);
         if is_limited {
-            draft.set_by_stack_user();
+            draft.set_by_stack_user(0);
         }
         command(&mut draft, &mut Context { now, ids: &mut self.ids }).map_err(|e| e.to_string())?;
         mark(&mut draft);
