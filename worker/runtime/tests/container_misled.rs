@@ -279,6 +279,10 @@ async fn the_supervisors_file_cannot_be_changed_through_its_processes() {
     let program = ExecConfig { args: vec!["cat".into()], ..ExecConfig::default() };
     let entering = place.containers.enter("c", &program).expect("enter");
     for pid in [supervisor, i32::try_from(entering.id().expect("it runs")).expect("a pid")] {
+        // `vfork` returns a moment before the child has its own executable.
+        while fs::read_link(format!("/proc/{pid}/exe")).ok() == std::env::current_exe().ok() {
+            tokio::task::yield_now().await;
+        }
         let changed = fs::set_permissions(format!("/proc/{pid}/exe"), PermissionsExt::from_mode(0o755));
         assert_eq!(changed.expect_err("it is sealed").raw_os_error(), Some(libc::EROFS));
     }
