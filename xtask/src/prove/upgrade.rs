@@ -62,7 +62,7 @@ fn upgrade_from(bed: &Testbed, release: &Path) -> Result<()> {
 
     bed.step("exec in the containers that the release has started");
     for machine in [&manager, &worker] {
-        machine.ok("swarmctl exec $(swarmctl container ls -q) true")?;
+        machine.ok("ids=$(swarmctl container ls -q); test -n \"$ids\"; for id in $ids; do swarmctl exec $id true; done")?;
     }
     bed.step("reboot both machines");
     on_each([&manager, &worker], Machine::reboot)?;
