@@ -11,7 +11,7 @@ mod rollback;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::domain::Domain;
-use swarm_types::endpoint::Port;
+use swarm_types::endpoint::{Port, Protocol};
 use swarm_types::id::ServiceId;
 use swarm_types::port_source::PortSources;
 use swarm_types::service::Service;
@@ -68,6 +68,12 @@ impl<'a> Table<'a> {
 
     fn all_domains(&self) -> impl Iterator<Item = &Entry<'a, Domain>> {
         self.domains.values().flatten()
+    }
+
+    fn restricted_services(&self) -> BTreeSet<ServiceId> {
+        let of_ports = self.ports.iter().map(|entry| (entry.service.id, &entry.gate));
+        let gates = self.all_domains().map(|entry| (entry.service.id, &entry.gate)).chain(of_ports);
+        gates.filter(|(_, gate)| gate.is_restricted()).map(|(id, _)| id).collect()
     }
 
     /// Returns the domain that gets a request, as nodes choose it.
@@ -144,9 +150,9 @@ fn as_requested(view: &View) -> View {
 }
 
 /// Compares an entry with those by which the same clients or tasks were reached before; none if one of them admitted as many.
-fn compare<'e, 'a: 'e, T: 'e>(
+fn compare<'e, 'a: 'e, T: 'e, U>(
     before: impl IntoIterator<Item = &'e Entry<'a, T>>,
-    now: &Entry<'_, T>,
+    now: &Entry<'_, U>,
     place: impl FnOnce() -> String,
 ) -> Option<Widened> {
     let changes: Option<Vec<String>> =
@@ -155,8 +161,16 @@ fn compare<'e, 'a: 'e, T: 'e>(
     Some(Widened { service: now.service.id, place: place(), change })
 }
 
+/// True if a domain may lead to the same port of the tasks as a published one.
+fn leads_to(domain: &Domain, port: &Port) -> bool {
+    domain.rules.redirect.is_empty()
+        && port.protocol == Protocol::Tcp
+        && [0, port.target].contains(&domain.port)
+}
+
 fn ports(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
     let restricted: Vec<_> = old.ports.iter().filter(|entry| entry.gate.is_restricted()).collect();
+    let with_checks = old.restricted_services();
     let one = |now: &Entry<'_, Port>| {
         let port = &now.place;
         let is_same_target = |old: &&Entry<'_, Port>| {
@@ -170,16 +184,21 @@ fn ports(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
         if let Some(same) = restricted.iter().copied().find(|old| old.place.collides_with(port)) {
             return compare([same], now, name);
         }
+        with_checks.get(&now.service.id)?;
         // Another number for a port of the tasks that was restricted.
-        restricted.iter().copied().find(is_same_target)?;
-        compare(old.ports.iter().filter(is_same_target), now, name)
+        if old.ports.iter().any(|old| is_same_target(&old)) {
+            return compare(old.ports.iter().filter(is_same_target), now, name);
+        }
+        // The first port for tasks that had only restricted domains.
+        let to_tasks =
+            |old: &&Entry<'_, Domain>| old.service.id == now.service.id && leads_to(&old.place, port);
+        compare(old.all_domains().filter(to_tasks), now, name)
     };
     new.ports.iter().filter_map(one).collect()
 }
 
 fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
-    let restricted: BTreeSet<ServiceId> =
-        old.all_domains().filter(|entry| entry.gate.is_restricted()).map(|entry| entry.service.id).collect();
+    let restricted = old.restricted_services();
     // Requests change their route only at the beginning of a path.
     let one = |Domain { name, path, .. }: &Domain| {
         let now = new.route(name, path).filter(|now| now.place.rules.redirect.is_empty())?;
@@ -195,9 +214,17 @@ fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
         }
         // Another name for tasks that had only restricted ones.
         restricted.get(&now.service.id)?;
-        let to_tasks =
-            old.all_domains().filter(is_same_service).filter(|old| old.place.rules.redirect.is_empty());
-        compare(to_tasks, now, place)
+        let to_tasks: Vec<_> = old
+            .all_domains()
+            .filter(is_same_service)
+            .filter(|old| old.place.rules.redirect.is_empty())
+            .collect();
+        if !to_tasks.is_empty() {
+            return compare(to_tasks, now, place);
+        }
+        // The first name for tasks that had only restricted ports.
+        let ports = old.ports.iter().filter(|old| old.service.id == now.service.id);
+        compare(ports.filter(|old| leads_to(&now.place, &old.place)), now, place)
     };
     old.all_domains().chain(new.all_domains()).filter_map(|entry| one(&entry.place)).collect()
 }

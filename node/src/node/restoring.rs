@@ -12,7 +12,8 @@ use swarm_identity::role::Role as CertRole;
 use swarm_identity::tls::TlsIdentity;
 use swarm_manager_server::backup::{self, Loaded};
 use swarm_manager_server::restore::{
-    MissingVolume, former_managers, missing_volumes, node_addrs, nodes_back, valid_certificates, workers,
+    MissingVolume, former_managers, missing_volumes, node_addrs, nodes_back, older_restrictions,
+    valid_certificates, workers,
 };
 use swarm_manager_server::{Peers, Restoring, Start, own_backups};
 use swarm_proto::{Traffic, client, v1};
@@ -96,6 +97,7 @@ impl Node {
         let (made_at_ms, workers) = (loaded.made_at().0, workers(&loaded.view()));
         let cluster = loaded.view().cluster().cloned();
         let cluster = cluster.ok_or_else(|| Status::invalid_argument("the backup contains no cluster"))?;
+        let restrictions = older_restrictions(&loaded.view());
         let active = self.start_restored(loaded, &cluster, &place).await?;
         let node = active.record.node();
         let state = active.manager.as_ref().map(|role| Arc::clone(role.manager.state()));
@@ -112,6 +114,7 @@ impl Node {
                     .warning
                     .into_iter()
                     .chain(valid_certificates(&cluster, self.machine.clock.now()))
+                    .chain(restrictions)
                     .collect(),
             }),
             made_at_ms,

@@ -173,6 +173,18 @@ fn a_path_that_an_open_service_takes_over_is_named() {
 }
 
 #[test]
+fn a_port_beside_a_restricted_domain_is_named_and_the_reverse() {
+    let mut world = world();
+    deploy(&mut world, spec("db", &["db.test,user=ann:{SHA}x"], None));
+    let with_port = deploy(&mut world, spec("db", &["db.test,user=ann:{SHA}x"], Some("")));
+    assert_eq!(with_port, ["port 5432/tcp of service db no longer requires a password"]);
+    deploy(&mut world, spec("db", &[], Some("10.0.0.0/8")));
+    assert_eq!(deploy(&mut world, spec("db", &["db.test:81"], Some("10.0.0.0/8"))), NONE);
+    deploy(&mut world, spec("db", &[], Some("10.0.0.0/8")));
+    assert_eq!(places(&deploy(&mut world, spec("db", &["db.test"], Some("10.0.0.0/8")))), ["domain db.test"]);
+}
+
+#[test]
 fn another_name_or_number_for_restricted_tasks_is_named() {
     let mut world = world();
     deploy(&mut world, spec("db", &["db.test,from=10.0.0.0/8"], Some("10.0.0.0/8")));

@@ -209,6 +209,15 @@ pub fn valid_certificates(cluster: &Cluster, now: Timestamp) -> Option<String> {
     })
 }
 
+/// Returns a warning if the state in a backup has ports or domains. Their later restrictions are unknown, so none can be named.
+pub fn older_restrictions(view: &View) -> Option<String> {
+    let is_exposed =
+        view.services().any(|one| !one.spec.domains.is_empty() || !one.spec.endpoint.ports.is_empty());
+    is_exposed.then(|| {
+        "ports and domains admit the clients that they did at the time of the backup. Apply later restrictions again".to_owned()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use swarm_types::testing;

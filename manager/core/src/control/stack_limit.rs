@@ -18,7 +18,7 @@ use swarm_types::image_name::ImageName;
 use swarm_types::meta::{Annotations, STACK_LABEL};
 use swarm_types::network::Network;
 use swarm_types::rights::Rights;
-use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::service::{Service, ServiceSpec, UpdateState};
 use swarm_types::user_namespace::REQUIRED_LEVEL;
 use swarm_types::volume::Volume;
 
@@ -83,11 +83,19 @@ pub fn mark(draft: &mut Draft) {
         let old = draft.base().service(&id).cloned();
         let stored = old.as_ref().map(|old| &old.spec);
         let waiting = old.as_ref().and_then(|old| old.pending.as_deref()).map(|pending| &pending.spec);
+        // Tasks of the previous spec still run, so a rollback to it starts nothing new.
+        let is_unfinished = |old: &&Arc<Service>| {
+            old.update_status
+                .as_ref()
+                .is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::Paused))
+        };
+        let running = old.as_ref().filter(is_unfinished).and_then(|old| old.previous_spec.as_ref());
         let pending = new.pending.as_deref_mut().map(|pending| (&mut pending.spec, waiting));
         for (spec, waiting) in [(&mut new.spec, None)].into_iter().chain(pending) {
             let known = || stored.into_iter().chain(waiting);
             new.is_stack_scoped |= !known().any(|old| domain_rule::shares_the_same(old, spec));
-            if !known().any(|old| user_namespace::is_restart(&old.task, &spec.task)) {
+            let is_restart = known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
+            if !is_restart && running.is_none_or(|old| old.task != spec.task) {
                 user_namespace::require(draft, spec);
             }
         }

@@ -41,7 +41,7 @@ pub(super) fn name(
             .strip_prefix("*.")
             .is_some_and(|rest| name.split_once('.').is_some_and(|(_, parent)| parent == rest))
     };
-    let taken = names_of_others(draft, rights);
+    let taken = names_of_others(draft, rights, &new.annotations.name);
     let is_taken = |name: &&String| {
         taken.iter().any(|theirs| theirs == *name || covers(theirs, name) || covers(name, theirs))
     };
@@ -49,7 +49,14 @@ pub(super) fn name(
 }
 
 /// Returns the names that other stacks serve or have in routers, and those of the login services that they and the cluster name.
-fn names_of_others(view: &View, rights: &Rights) -> BTreeSet<String> {
+/// A login service's name at which only the service `own` has answered is left out: that one may take it back.
+fn names_of_others(view: &Draft, rights: &Rights, own: &str) -> BTreeSet<String> {
+    let was_own = |host: &str| {
+        // The command itself may have made it the one that answers.
+        let routes = view.base().services().flat_map(|service| &service.login_routes);
+        let meant: Vec<_> = routes.filter(|(url, _)| url.split('/').next() == Some(host)).collect();
+        !meant.is_empty() && meant.iter().all(|(_, route)| route.service == own)
+    };
     let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
     let specs: Vec<&ServiceSpec> = others
         .flat_map(|other| [Some(&other.spec), other.has_open_release().then(|| other.newest_spec())])
@@ -67,7 +74,7 @@ fn names_of_others(view: &View, rights: &Rights) -> BTreeSet<String> {
         .into_iter()
         .map(|(name, _)| name)
         .filter(|name| name != "*")
-        .chain(urls.map(|url| url.host))
+        .chain(urls.map(|url| url.host).filter(|host| !was_own(host)))
         .collect()
 }
 

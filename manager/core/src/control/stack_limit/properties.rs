@@ -327,3 +327,35 @@ fn a_tag_that_another_stack_runs_is_not_pulled() {
         [true, true, false, false]
     );
 }
+
+#[test]
+fn the_user_may_take_back_the_name_of_their_login_service() {
+    let mut world = World::new();
+    world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
+    let site: Setting = |spec, _| domain(spec, "next.test,forward-auth=https://shop.test/verify");
+    world.deploy(false, spec("office", "next", [site])).unwrap();
+    world.deploy(true, spec("shop", "web", [])).unwrap();
+    assert!(world.deploy(true, spec("shop", "other", [OWN[0]])).is_err());
+    assert_eq!(world.deploy(true, spec("shop", "web", [OWN[0]])), Ok(()));
+}
+
+#[test]
+fn the_user_can_undo_a_paused_update_but_not_a_finished_one_without_a_user_namespace() {
+    for (state, expected) in
+        [(UpdateState::Paused, Userns::Private), (UpdateState::Completed, Userns::Required)]
+    {
+        let mut world = World::new();
+        world.deploy(false, spec("shop", "web", [])).unwrap();
+        world.deploy(true, spec("shop", "web", [OWN[6]])).unwrap();
+        let mut web = Service::clone(world.store.view().service_by_name("shop_web").unwrap());
+        web.update_status = Some(swarm_types::service::UpdateStatus { state, ..Default::default() });
+        let pause = |draft: &mut Draft, _: &mut Context<'_>| {
+            draft.put_service(web);
+            Ok(())
+        };
+        world.run(false, pause).unwrap();
+        let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+        world.run(true, |draft, _| service::rollback(draft, &web.id, web.meta.version)).unwrap();
+        assert_eq!(world.userns("shop_web"), Some(expected), "{state:?}");
+    }
+}
