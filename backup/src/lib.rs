@@ -13,6 +13,10 @@ mod stream;
 pub use file::{About, Content, FORMAT, OpenError, Writer, about, create, open};
 pub use key::{Key, KeyError, keys};
 
+/// Follows the name of a service in a backup if a released client would restore it without some of its settings. That client
+/// then does not find the service, and shows this in the list of names. No valid name has it.
+pub const NEWER_SERVICE_SUFFIX: &str = " (needs swarmctl 0.3.0)";
+
 /// Warning about a key that is only in the cluster.
 pub const UNSEEN_KEY: &str = "the backups are encrypted, and their key is only in the cluster: `swarmctl backup key` shows it. \
                               Keep it elsewhere, or they cannot be opened when the cluster is lost";

@@ -251,7 +251,12 @@ impl SnapshotReader {
             Wire::Cluster(c) => Object::Cluster(Arc::new(c.try_into()?)),
             Wire::Node(n) => Object::Node(Arc::new(n.try_into()?)),
             Wire::Network(n) => Object::Network(Arc::new(n.try_into()?)),
-            Wire::Service(s) => Object::Service(Arc::new(s.try_into()?)),
+            Wire::Service(mut s) => {
+                for annotations in s.spec.iter_mut().flat_map(|spec| &mut spec.annotations) {
+                    annotations.name = annotations.name.replace(swarm_backup::NEWER_SERVICE_SUFFIX, "");
+                }
+                Object::Service(Arc::new(s.try_into()?))
+            }
             Wire::Task(t) => Object::Task(Arc::new(self.task(t)?)),
             Wire::Data(d) => Object::Data(Arc::new(d.try_into()?)),
             Wire::Volume(v) => Object::Volume(Arc::new(v.try_into()?)),

@@ -1,8 +1,10 @@
 //! The feature level of the cluster: no manager is below it, and no setting is above the oldest manager.
 
+use std::sync::Arc;
+
 use swarm_manager_core::control::Denied;
-use swarm_manager_core::store::{Draft, Object, View};
-use swarm_proto::level::{self, CURRENT, LAST_UNREPORTED, release};
+use swarm_manager_core::store::{Draft, Event, Object, View};
+use swarm_proto::level::{self, CURRENT, Kind, LAST_UNREPORTED, release};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Node, Role};
@@ -38,6 +40,26 @@ pub(crate) fn check_changes(draft: &Draft, needed: u32) -> Result<(), Denied> {
         level::check(&added, manager, level).map_err(Denied::Precondition)?;
     }
     Ok(())
+}
+
+/// Renames a service for a backup if the `swarmctl restore service` of a release would drop one of its settings.
+pub(crate) fn hide_from_releases(mut object: Object) -> Object {
+    if let Object::Service(service) = &mut object {
+        let used = level::added(None, &v1::ServiceSpec::from(&service.spec));
+        if used.iter().any(|row| row.kind == Kind::Setting && row.level >= LAST_UNREPORTED) {
+            Arc::make_mut(service).spec.annotations.name += swarm_backup::NEWER_SERVICE_SUFFIX;
+        }
+    }
+    object
+}
+
+/// Returns the level of a node that an event makes a manager with a known level. Leaders up to 0.2.0 admitted any.
+pub(crate) fn of_new_manager(event: &Event) -> Option<u32> {
+    let as_manager = |object: Option<&Object>| match object? {
+        Object::Node(node) if node.role == Role::Manager => level::of_node(node),
+        _ => None,
+    };
+    as_manager(event.now()).filter(|_| as_manager(event.before()).is_none())
 }
 
 /// Refuses a node as a manager of a cluster at the level `needed`. `reported` is the level in its request.

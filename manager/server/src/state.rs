@@ -88,7 +88,7 @@ impl ClusterState {
         self.view.load().as_ref().clone()
     }
 
-    /// Returns the feature level of the cluster: the lowest that a manager must have. It never falls.
+    /// Returns the feature level of the cluster: the lowest that a manager must have.
     pub fn level(&self) -> u32 {
         *self.level.borrow()
     }
@@ -199,6 +199,12 @@ impl Machine {
         let at = tx.at;
         let events = self.store.apply_owned(index, tx)?;
         self.needed = self.needed.max(level::needed::<v1::Transaction>(data));
+        // Rejecting a manager that an earlier release has admitted could cost the quorum. The level rises again with its upgrade.
+        for admitted in events.iter().filter_map(crate::level::of_new_manager) {
+            self.state
+                .level
+                .send_if_modified(|level| std::mem::replace(level, admitted.min(*level)) > admitted);
+        }
         let applied = Applied { index, at, events, accesses };
         self.state.audit.add(&applied, &author, &self.store.view());
         self.applied.push(applied);
@@ -262,7 +268,8 @@ pub(crate) fn write_view(
 ) -> io::Result<()> {
     let mut needed = 0;
     let mut writer = SnapshotWriter::default();
-    let mut objects = records(view).map(|r| r.object).peekable();
+    let in_backup = |object| if level.is_none() { crate::level::hide_from_releases(object) } else { object };
+    let mut objects = records(view).map(|r| in_backup(r.object)).peekable();
     // At least one chunk, because it contains the version.
     loop {
         let chunk = writer.chunk(view.version(), view.newest_time(), &mut objects);

@@ -55,6 +55,12 @@ fn objects(content: &mut dyn Read) -> io::Result<Vec<Object>> {
         let chunk = SnapshotChunk::decode(&chunk[..]).map_err(io::Error::other)?;
         objects.extend(chunk.objects.into_iter().filter_map(|object| object.object));
     }
+    for object in &mut objects {
+        let Object::Service(service) = object else { continue };
+        for annotations in service.spec.iter_mut().flat_map(|spec| &mut spec.annotations) {
+            annotations.name = annotations.name.replace(swarm_backup::NEWER_SERVICE_SUFFIX, "");
+        }
+    }
     // The end is verified too.
     io::copy(content, &mut io::sink())?;
     Ok(objects)

@@ -68,6 +68,7 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
             args.from.display()
         ))
     })?;
+    crate::level::check(client, crate::level::added(None, &spec)).await?;
     let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
     let mut control = client.control();
     let (is_new, warnings) = match control

@@ -125,6 +125,9 @@ fn the_level_rises_with_the_last_manager_and_outlasts_the_setting() {
     assert_eq!(apply(&|draft| draft.put_service(with_cpu_shares())), 2, "a member is never locked out");
     assert_eq!(apply(&|draft| draft.put_node(at_level(testing::manager("m1"), CURRENT))), 3);
     assert_eq!(apply(&|draft| draft.delete_service(&"s".into())), 3);
+    assert_eq!(apply(&|draft| draft.put_node(at_level(testing::manager("m2"), 2))), 2, "admitted by 0.2.0");
+    assert_eq!(apply(&|draft| draft.put_node(at_level(testing::manager("m2"), CURRENT))), 3);
+    assert_eq!(apply(&|draft| draft.put_node(at_level(testing::manager("m2"), 2))), 3, "downgraded");
     let restored = |machine: &mut Machine| {
         let mut bytes = Vec::new();
         machine.snapshot().write_to(&mut bytes).unwrap();
@@ -146,7 +149,9 @@ fn releases_cannot_read_a_backup_with_settings_that_one_of_them_lacks() {
         let (mut bytes, (state, mut machine)) = (Vec::new(), ClusterState::new());
         crate::state::write_view(&draft, &state.audit.until(&draft), None, &mut bytes).unwrap();
         machine.restore(&mut &bytes[..]).unwrap();
-        assert_eq!(state.view().services().count(), 1);
+        assert_eq!(state.view().service(&"s".into()).unwrap().spec, draft.service(&"s".into()).unwrap().spec);
+        let is_renamed = String::from_utf8_lossy(&bytes).contains(swarm_backup::NEWER_SERVICE_SUFFIX);
+        assert_eq!(is_renamed, !is_readable);
         let mut rest = &bytes[..];
         let chunks = std::iter::from_fn(|| swarm_proto::snapshot::read_chunk(&mut rest).unwrap());
         let mut objects = chunks

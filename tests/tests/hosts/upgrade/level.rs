@@ -32,6 +32,7 @@ fn a_release_cannot_undo_newer_settings() {
         change_everything(&hosts, programs.is_0_1());
         hosts.use_swarmctl(programs.new.join("swarmctl"));
         assert_eq!(settings(&hosts), before);
+        only_a_new_client_restores_the_job(&mut hosts, &programs);
         only_a_node_at_the_level_becomes_a_manager(&mut hosts, &programs);
         assert_eq!(settings(&hosts), before);
         hosts.end();
@@ -92,6 +93,17 @@ fn change_everything(h: &Hosts, is_0_1: bool) {
     }
     h.ok("m1", "service scale -d db=0 site=0 shop_app=0");
     h.ok("m1", "update --task-history-limit 4");
+}
+
+fn only_a_new_client_restores_the_job(h: &mut Hosts, programs: &Programs) {
+    let backup = h.scratch().join("cluster.swb").display().to_string();
+    h.ok("m1", &format!("backup create {backup}"));
+    h.ok("m1", "service rm purge");
+    let restore = format!("restore service purge -d --from {backup}");
+    h.use_swarmctl(programs.old().join("swarmctl"));
+    h.refused("m1", &restore, "purge (needs swarmctl 0.3.0)");
+    h.use_swarmctl(programs.new.join("swarmctl"));
+    h.ok("m1", &restore);
 }
 
 fn only_a_node_at_the_level_becomes_a_manager(h: &mut Hosts, programs: &Programs) {
