@@ -2,6 +2,7 @@
 //!
 //! The supervisor finds further obstacles when it starts a container: mounts that cannot map owners.
 
+mod core_sysctl;
 mod image_ids;
 mod obstacle;
 mod ranges;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use swarm_worker_agent::executor::NewNamespace;
 use swarm_worker_shim::user_namespace::create_network;
 
+pub(crate) use core_sysctl::hidden_core_sysctl;
 pub(crate) use image_ids::{extra_ids, mounts_accounts};
 pub(crate) use obstacle::{Linux, obstacle};
 pub(crate) use ranges::{OF_BUILDS, OF_CONTAINERS, Ranges};

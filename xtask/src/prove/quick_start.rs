@@ -41,6 +41,10 @@ pub fn run(bed: &Testbed) -> Result<()> {
     bed.step("exec");
     let cgroup = machine.ok("swarmctl exec web cat /proc/self/cgroup")?;
     ensure!(cgroup == "0::/\n", "the process is not in the container's cgroup and its namespace: {cgroup}");
+    bed.step("a sysctl that this kernel hides in a user namespace");
+    let set = machine
+        .ok("swarmctl run --rm --sysctl net.core.somaxconn=77 nginx:1 cat /proc/sys/net/core/somaxconn")?;
+    ensure!(set == "77\n", "the sysctl is {set}");
     bed.step("a health check and a restart");
     machine.ok(CHECKED_SERVICE)?;
     machine.until_ok(CHECKED_RESPONDS)?;

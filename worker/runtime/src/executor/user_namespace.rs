@@ -13,7 +13,7 @@ use swarm_worker_shim::user_namespace::{create, of_process};
 use super::volumes::VolumeMounts;
 use super::{RuntimeExecutor, blocking};
 use crate::image::Image;
-use crate::user_namespace::{Linux, extra_ids, mounts_accounts, network_in, obstacle};
+use crate::user_namespace::{Linux, extra_ids, hidden_core_sysctl, mounts_accounts, network_in, obstacle};
 
 /// User namespace of a container, with the fields of its [`ContainerConfig`] that depend on it.
 #[derive(Default)]
@@ -53,7 +53,8 @@ impl RuntimeExecutor {
         // Other steps report a container that does not run.
         let others: Vec<_> = joined(&task.spec).filter_map(|other| self.running_config(other)).collect();
         let namespaces: Vec<_> = others.iter().map(|(_, config)| config.user_namespace.clone()).collect();
-        if let Some(why) = obstacle(&task.spec, &namespaces, Linux::running()) {
+        let found = obstacle(&task.spec, &namespaces, Linux::running());
+        if let Some(why) = found.or_else(|| hidden_core_sysctl(&task.spec.container)) {
             return ruled_out(why);
         }
         let shared = others.into_iter().next().and_then(|(first, config)| Some((first, config.id_map()?)));
