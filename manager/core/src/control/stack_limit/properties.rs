@@ -23,6 +23,8 @@ use crate::store::Store;
 
 const LOGIN: &str = "traefik.http.middlewares.login.forwardauth.address";
 
+/// A domain, with the name of its certificate's secret.
+type Site = (Domain, Option<String>);
 type Setting = fn(&mut ServiceSpec, &mut TaskSpec);
 
 fn label(spec: &mut ServiceSpec, key: &str, value: &str) {
@@ -163,7 +165,7 @@ impl World {
     }
 
     /// Returns the specs of `office`, its domains as nodes get them, and their certificates.
-    fn office(&self) -> BTreeMap<String, (ServiceSpec, Vec<(Domain, Option<String>)>)> {
+    fn office(&self) -> BTreeMap<String, (ServiceSpec, Vec<Site>)> {
         let view = self.store.view();
         let (mut served, certificates) = (middleware::served(&view), certificate::stored(&view));
         let others = view.services().filter(|service| !rights().owns(&service.spec.annotations.labels));

@@ -130,7 +130,7 @@ async fn the_holder_of_a_full_pool_gives_up_the_base_of_its_standby_copy() {
         // It may fail for lack of space.
         drop(volumes.begin_snapshot(
             "db",
-            SnapshotId::new(&format!("next{at}")),
+            SnapshotId::new(format!("next{at}")),
             SnapshotKind::Standby,
             Timestamp(at),
         ));
