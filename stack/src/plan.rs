@@ -137,6 +137,7 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
             }
         }
     }
+    plan.notes.extend(volume::failover_notes(stack, cluster));
     for (kind, spec) in &stack.data {
         plan.steps.extend(data(*kind, spec, cluster));
     }

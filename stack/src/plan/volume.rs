@@ -1,11 +1,13 @@
 //! Changes of the settings of volumes. A deploy turns snapshots and standby copies on, never off.
 
+use swarm_types::container::{Follow, MountKind};
 use swarm_types::standby::{FAILOVER_AFTER, FAILOVER_LABEL, lease_for};
 use swarm_types::volume::{Volume, VolumeSpec};
 
-use super::Step;
 use super::fields::{self, Difference};
+use super::{Cluster, Step};
 use crate::extension::Extension;
+use crate::specs::StackSpec;
 
 /// Returns the step that gives an existing volume the settings of the files. Those that the files lack stay.
 pub(super) fn update(old: &VolumeSpec, new: &VolumeSpec) -> Option<Step> {
@@ -41,6 +43,40 @@ pub(super) fn notes(old: Option<&Volume>, new: &VolumeSpec) -> Vec<String> {
             "the data of volume {name} stays where it is: on a file system without reflinks it has no snapshots until \
              `swarmctl volume move {name} NODE`, also to its own node, has put it into a pool"
         ));
+    }
+    notes
+}
+
+/// Returns a warning for each volume without a standby copy that keeps a service from failing over.
+pub(super) fn failover_notes(stack: &StackSpec, cluster: &Cluster) -> Vec<String> {
+    let specs = |name: &str| {
+        let declared = stack.volumes.iter().find(|spec| spec.annotations.name == name);
+        [declared, cluster.volume_named(name).map(|volume| &volume.spec)].into_iter().flatten()
+    };
+    let has_standby = |name: &str| specs(name).any(|spec| spec.standby > 0);
+    let mut notes = Vec::new();
+    for service in stack.services.iter().map(|service| &service.spec) {
+        let mounts = || {
+            service.task.container.mounts.iter().filter_map(|mount| match &mount.kind {
+                MountKind::Volume(volume) if !mount.source.is_empty() => {
+                    Some((mount.source.as_str(), volume.follow))
+                }
+                _ => None,
+            })
+        };
+        if !mounts().any(|(name, _)| has_standby(name)) {
+            continue;
+        }
+        // Managers let new mounts wait for their data by default.
+        for (name, _) in mounts().filter(|(_, follow)| follow.waits() || *follow == Follow::Unset) {
+            if !has_standby(name) && !specs(name).any(VolumeSpec::is_shared) {
+                notes.push(format!(
+                    "service {} cannot fail over, because it also uses volume {name}, which has no standby copy: set \
+                     `x-standby: 1` there too",
+                    service.annotations.name
+                ));
+            }
+        }
     }
     notes
 }

@@ -270,6 +270,24 @@ fn snapshots_and_a_standby_copy_are_turned_on_and_never_off() {
 }
 
 #[test]
+fn a_volume_that_prevents_a_failover_is_named() {
+    for (dumps, is_named) in
+        [("", true), ("x-standby: 1", false), ("driver_opts: {type: nfs, device: ':/d', o: addr=nas}", false)]
+    {
+        let file = shop(&format!(
+            "services: {{db: {{image: db, volumes: ['data:/data', 'dumps:/dumps']}}}}\n\
+             volumes: {{data: {{x-standby: 1}}, dumps: {{{dumps}}}}}"
+        ));
+        let notes = deploy(&mut Cluster::default(), &file).notes.concat();
+        assert_eq!(
+            notes.contains("cannot fail over, because it also uses volume shop_dumps"),
+            is_named,
+            "{notes}"
+        );
+    }
+}
+
+#[test]
 fn external_volumes_need_not_exist() {
     let text = "services: {a: {image: x, volumes: [data:/v]}}\nvolumes: {data: {external: true}}\n";
     let plan = plan(&stack(text), &Cluster::default(), false).unwrap();
