@@ -6,6 +6,7 @@
 pub mod clock;
 pub mod command;
 pub mod containers;
+pub mod contents;
 pub mod disk;
 pub mod event;
 pub mod faults;
@@ -107,6 +108,7 @@ pub struct Sim {
     pub waits_for_volume: u64,
     pub faults: faults::Faults,
     pub leases: lease::NodeLeases,
+    pub contents: contents::Contents,
     /// Record the trace as text.
     pub is_told: bool,
     story: VecDeque<String>,
@@ -141,6 +143,7 @@ impl Sim {
             resyncs: 0,
             faults: faults::Faults::default(),
             leases: lease::NodeLeases::default(),
+            contents: contents::Contents::default(),
             is_told: false,
             story: VecDeque::new(),
             queue: BinaryHeap::new(),

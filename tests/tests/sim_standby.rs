@@ -140,7 +140,8 @@ fn the_task_starts_with_the_copy_soon_after_a_power_loss() {
     until(sim, "the failover", |sim| writer(sim).is_some());
     assert!((8000..=15_000).contains(&(sim.now_ms - lost_at)), "after {} ms", sim.now_ms - lost_at);
     let failover = volume(sim).failovers[&old].clone();
-    assert!(failover.missing.as_secs() <= 10 && failover.kept_as.is_none(), "{failover:?}");
+    // The age of the copy, and the lease: the leader cannot know that the task ended with the power.
+    assert!((8..=14).contains(&failover.missing.as_secs()) && failover.kept_as.is_none(), "{failover:?}");
     sim.boot(lost);
     let host = at_rest(sim);
     assert_eq!(sim.hosts[host].node, failover.to);

@@ -17,6 +17,10 @@ pub const FAILOVER_AFTER: Duration = Duration::from_secs(9);
 pub const FAILOVER_MIN: Duration = Duration::from_secs(4);
 /// Greatest value of [`FAILOVER_LABEL`], and longest extension.
 pub const FAILOVER_MAX: Duration = Duration::from_secs(3600);
+/// Label of a service with the greatest lag at which a standby copy takes over without a user's command.
+pub const MAX_LAG_LABEL: &str = "swarm.failover-max-lag";
+/// Default of [`MAX_LAG_LABEL`].
+pub const MAX_LAG: Duration = Duration::from_secs(60);
 /// Time between two renewals of a node's leases.
 pub const RENEW_EVERY: Duration = Duration::from_millis(500);
 /// Extension of all leases before a planned restart of managers.
@@ -46,8 +50,34 @@ pub struct Standby {
     pub copy: Option<StandbyCopy>,
     /// Time since which the volume has its present data, by a restore or a failover. Earlier snapshots do not become its copy.
     pub since: Timestamp,
-    /// Reason why the last copy has failed, for users; empty: it has not.
+    /// Reason why the last copy has failed, or else the obstacle, for users; empty: none.
     pub error: String,
+    /// Reason why a failover would not succeed, for users; empty: it would.
+    pub obstacle: String,
+    /// Present while the holder is shutting down or not ready.
+    pub absence: Option<HolderAbsence>,
+}
+
+/// What is known about a holder that is shutting down or not ready.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct HolderAbsence {
+    /// Last contact with the holder; zero: it is still ready.
+    pub last_contact: Timestamp,
+    /// True if the holder announced its shutdown. It is expected back, so only a copy with all writes takes over.
+    pub is_planned: bool,
+    /// The leader's estimate of the end of the holder's leases, for users; zero: unknown. No decision depends on it.
+    pub leases_end_at: Timestamp,
+    /// Failover that a user has requested, whatever it loses.
+    pub request: Option<FailoverRequest>,
+}
+
+/// A user's command to fail over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailoverRequest {
+    /// The failover waits for the end of the leases.
+    AfterLeases,
+    /// The user has confirmed that the host is powered off.
+    Immediately,
 }
 
 /// A snapshot on the standby node.
@@ -57,7 +87,7 @@ pub struct StandbyCopy {
     pub snapshot: SnapshotId,
     /// Time shortly before it was taken.
     pub taken_at: Timestamp,
-    /// True if no task has had the volume since.
+    /// True if nothing has written to the volume since: the final copy from a holder that is drained or shutting down.
     pub is_current: bool,
 }
 
@@ -75,7 +105,7 @@ pub struct Failover {
     pub to: NodeId,
     /// Time of the change.
     pub at: Timestamp,
-    /// Most time from the snapshot until the lost node fell silent.
+    /// Most time from the snapshot until the lost node stopped writing: the end of its last lease.
     pub missing: Duration,
     /// Volume of the lost node that has its newer data; empty: it had none. None: it has not returned, and gets no data of the volume.
     pub kept_as: Option<String>,
@@ -110,6 +140,18 @@ pub fn failover_after(labels: &Labels) -> Result<Duration, Invalid> {
     }
 }
 
+/// Returns the value of [`MAX_LAG_LABEL`] among the labels of a service, if it has one.
+///
+/// # Errors
+/// Fails if it is not a duration of at least [`MAX_AGE`].
+pub fn max_lag(labels: &Labels) -> Result<Option<Duration>, Invalid> {
+    let Some(text) = labels.get(MAX_LAG_LABEL) else { return Ok(None) };
+    match duration::parse(text, Units::Go) {
+        Ok(time) if time >= MAX_AGE => Ok(Some(time)),
+        _ => invalid(MAX_LAG_LABEL, format!("`{text}`: use a duration of at least 10s")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,6 +169,15 @@ mod tests {
         assert_eq!(read("1m30s"), Ok(Duration::from_secs(90)));
         for text in ["", "soon", "3s", "2h"] {
             assert_eq!(read(text).unwrap_err().field, FAILOVER_LABEL, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_lag_limit_admits_a_copy_that_is_on_time() {
+        let read = |text: &str| max_lag(&[(MAX_LAG_LABEL.to_owned(), text.to_owned())].into());
+        assert_eq!((max_lag(&Labels::new()), read("10s")), (Ok(None), Ok(Some(MAX_AGE))));
+        for text in ["", "long", "9s"] {
+            assert_eq!(read(text).unwrap_err().field, MAX_LAG_LABEL, "{text}");
         }
     }
 

@@ -104,6 +104,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     domain::domains(spec)?;
     crate::pre_deploy::check(spec)?;
     crate::standby::failover_after(&spec.annotations.labels)?;
+    crate::standby::max_lag(&spec.annotations.labels)?;
     endpoint::attachments(&spec.task, &spec.endpoint.ports)
 }
 

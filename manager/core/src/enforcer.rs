@@ -26,7 +26,6 @@ use swarm_types::volume::{MoveStep, VolumeMove};
 
 use crate::absence::{NODE_DOWN, is_lost};
 use crate::context::Context;
-use crate::control::standby;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::orchestrator::new_task::{Start, put_beside, replace, set_desired};
 use crate::orchestrator::slot::{Slot, key_of};
@@ -220,11 +219,9 @@ impl Enforcer {
     }
 }
 
-/// True if the task stays on an unfit node for the sake of its volumes. On a node that shuts down, a task with a standby
-/// copy is stopped by the node itself, and the end of its lease decides where it runs next.
+/// True if the task stays on a drained node while its volume is being moved.
 fn stays_for_data(view: &View, task: &Task, why: Unfit) -> bool {
-    (why == Unfit::Drained && is_copied(view, task))
-        || (why == Unfit::ShuttingDown && !standby::volumes_of(view, task).is_empty())
+    why == Unfit::Drained && is_copied(view, task)
 }
 
 /// True if the data of a task is being copied to another node: the task goes on until the rest can follow.
@@ -335,7 +332,8 @@ pub(crate) fn leave(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, wh
                 | Unfit::Constraints
                 | Unfit::Resources
                 | Unfit::VolumeMoves
-                | Unfit::NoLease => Start::After(ctx.now),
+                | Unfit::NoLease
+                | Unfit::Restored => Start::After(ctx.now),
             };
             let service = handover::proven(plan, task, service);
             replace(plan, ctx, &service, &old, start, task.attempt, reason);

@@ -13,15 +13,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::id::{NodeId, TaskId, VolumeId};
-use swarm_types::standby::{Lease, RENEW_EVERY, Standby, lease_for};
+use swarm_types::standby::{Lease, Standby, lease_for};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
 use crate::control::standby::failover::{self, FailoverJob};
+use crate::control::standby::group::Group;
 use crate::control::standby::{
     due_holder, edited, failover_time, is_ready, longest_needed, name_of, restored, volumes_of,
 };
 use crate::store::{Draft, View};
+
+/// Precision of the end of leases that users are shown.
+const ESTIMATE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Leases that may be valid, as far as the leader of one term can bound them.
 #[derive(Debug, Clone)]
@@ -50,7 +54,6 @@ struct Limit {
 #[derive(Debug, Clone, Copy)]
 struct Renewal {
     node: NodeId,
-    at: Timestamp,
     /// Extension that the lease has included.
     extended_until: Timestamp,
 }
@@ -99,7 +102,7 @@ impl Leases {
             let granted = self.volumes.entry(volume.id).or_default();
             let extended_until = volume.standby.as_ref().map_or(Timestamp::ZERO, |s| s.extended_until);
             granted.until = granted.until.max(uptime.saturating_add(time));
-            granted.last = Some(Renewal { node: *node, at: now, extended_until });
+            granted.last = Some(Renewal { node: *node, extended_until });
         }
         Some(Lease::For(lease_for(time)))
     }
@@ -148,10 +151,10 @@ impl Leases {
         })
     }
 
-    /// True if all leases for the volumes of a failover have ended.
+    /// True if all leases for the volumes of a failover have ended, or no task can be using them.
     pub fn have_ended(&self, view: &View, job: &FailoverJob, uptime: Duration) -> bool {
         let mut volumes = job.volumes.iter().filter_map(|name| view.volume_by_name(name));
-        volumes.all(|volume| self.end_within(volume, Duration::ZERO, uptime))
+        job.is_holder_stopped || volumes.all(|volume| self.end_within(volume, Duration::ZERO, uptime))
     }
 
     /// Carries out a failover whose snapshot the standby node has restored, and grants the lost node no more leases. Returns
@@ -162,15 +165,33 @@ impl Leases {
         }
         let known = job.volumes.iter().filter_map(|name| draft.volume_by_name(name));
         let volumes: Vec<Arc<Volume>> = known.cloned().collect();
-        let renewals = volumes.iter().filter_map(|volume| self.volumes.get(&volume.id)?.last);
-        let renewed_at = renewals.filter(|last| last.node == job.from).map(|last| last.at).max();
-        let lost_at = draft.node(&job.from).map_or(draft.now(), |node| node.status.since);
-        let silent_at = renewed_at.map_or(lost_at, |at| at.plus(RENEW_EVERY));
+        let stopped_at = self.stopped_at(draft, &volumes, job, uptime);
         for volume in volumes {
-            self.set_limit(&volume, Duration::ZERO);
-            failover::carry_out(draft, &volume, job, silent_at);
+            // A holder that is ready gets no lease either, because the copy is current.
+            if !job.is_planned {
+                self.set_limit(&volume, Duration::ZERO);
+            }
+            failover::carry_out(draft, &volume, job, stopped_at);
         }
         true
+    }
+
+    /// Returns the latest time at which the holder can have written. A task whose daemon is silent writes until its lease
+    /// ends; a standalone container has no lease, and counts until its node was found to be lost.
+    fn stopped_at(
+        &self,
+        draft: &Draft,
+        volumes: &[Arc<Volume>],
+        job: &FailoverJob,
+        uptime: Duration,
+    ) -> Timestamp {
+        let lost_at = draft.node(&job.from).map_or(draft.now(), |node| node.status.since);
+        let group = Group { holder: job.from, volumes: volumes.to_vec() };
+        if group.copy().is_some_and(|copy| group.has_task_writes(draft, &copy)) {
+            return lost_at;
+        }
+        let until = volumes.iter().filter_map(|volume| Some(self.volumes.get(&volume.id)?.until)).max();
+        lost_at.max(draft.now().minus(uptime.saturating_sub(until.unwrap_or_default())))
     }
 
     /// Makes the other changes that wait for the end of leases: a lost node ceases to hold the leases for data that a user
@@ -178,10 +199,22 @@ impl Leases {
     pub fn maintain(&mut self, draft: &mut Draft, uptime: Duration) {
         let volumes: Vec<Arc<Volume>> = draft.volumes().filter(|v| v.standby.is_some()).cloned().collect();
         for volume in volumes {
-            if let Some(changed) = self.maintained(draft, &volume, draft.now(), uptime) {
+            let (now, changed) = (draft.now(), self.maintained(draft, &volume, draft.now(), uptime));
+            if let Some(changed) = changed.or_else(|| self.with_estimate(&volume, now, uptime)) {
                 draft.put_volume(changed);
             }
         }
+    }
+
+    /// Returns the volume with the time at which the leases of its lost holder end, if it shows another one.
+    fn with_estimate(&self, volume: &Volume, now: Timestamp, uptime: Duration) -> Option<Volume> {
+        let mut absence =
+            volume.standby.as_ref()?.absence.filter(|absence| !absence.last_contact.is_zero())?;
+        let rest = self.volumes.get(&volume.id)?.until.saturating_sub(uptime);
+        let (shown, end) = (absence.leases_end_at, now.plus(rest));
+        absence.leases_end_at = end;
+        let differs = rest > ESTIMATE_WITHIN && end.since(shown).max(shown.since(end)) > ESTIMATE_WITHIN;
+        differs.then(|| edited(volume, |standby| standby.absence = Some(absence)))
     }
 
     fn maintained(

@@ -40,6 +40,8 @@ pub enum Unfit {
     NoLease,
     /// The node was lost, and the standby copy of a volume of the task has taken the place of its data.
     FailedOver,
+    /// The cluster was restored, and the task gets no lease until a user has chosen the data of its volume.
+    Restored,
 }
 
 impl fmt::Display for Unfit {
@@ -55,6 +57,9 @@ impl fmt::Display for Unfit {
             Unfit::VolumeMoves => "its volume is being moved, saved or restored",
             Unfit::NoLease => "its volume has got a standby copy, so it needs a lease",
             Unfit::FailedOver => "node was lost, and its volume has failed over to the standby copy",
+            Unfit::Restored => {
+                "the cluster was restored, and its volume may have failed over since the backup"
+            }
         })
     }
 }
@@ -65,7 +70,7 @@ impl Unfit {
         match self {
             Unfit::Removed => Reason::NodeGone,
             Unfit::Down | Unfit::Left | Unfit::FailedOver => Reason::NodeDown,
-            Unfit::NoLease => Reason::NeedsLease,
+            Unfit::NoLease | Unfit::Restored => Reason::NeedsLease,
             Unfit::ShuttingDown => Reason::NodeShutDown,
             Unfit::Drained => Reason::NodeDrained,
             Unfit::Constraints | Unfit::Resources => Reason::NodeUnfit,

@@ -13,6 +13,7 @@ use swarm_types::container::MountKind;
 use swarm_types::id::{NodeId, VolumeId};
 use swarm_types::policy::RestartCondition;
 use swarm_types::pre_deploy::Step;
+use swarm_types::resources::Resources;
 use swarm_types::standby::Standby;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
@@ -20,7 +21,10 @@ use swarm_types::volume::Volume;
 
 use crate::context::Context;
 use crate::control::standby::group::{self, Group};
-use crate::control::standby::{due_holder, edited, failover, is_ready, longest_needed, name_of, restored};
+use crate::control::standby::{
+    absence, change_holder, due_holder, edited, failover, is_ready, longest_needed, name_of, obstacle,
+    restored, switchover,
+};
 use crate::control::volume::users;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::enforcer::leave;
@@ -50,11 +54,15 @@ impl ControlLoop for Standbys {
                 self.is_dirty = true;
             }
             Object::Task(task) => {
-                let mut mounts = task.spec.container.mounts.iter();
-                self.is_dirty |= mounts.any(|mount| matches!(mount.kind, MountKind::Volume(_)));
+                let spec = &task.spec;
+                // Other tasks matter if they can use up a standby node.
+                self.is_dirty |= spec.container.mounts.iter().any(|m| matches!(m.kind, MountKind::Volume(_)))
+                    || spec.resources.reservations != Resources::default()
+                    || !spec.host_ports.is_empty()
+                    || !spec.generic.is_empty();
             }
-            Object::Node(_) | Object::Service(_) => self.is_dirty = true,
-            Object::Cluster(_) | Object::Network(_) | Object::Data(_) => {}
+            Object::Node(_) | Object::Service(_) | Object::Network(_) => self.is_dirty = true,
+            Object::Cluster(_) | Object::Data(_) => {}
         }
     }
 
@@ -100,16 +108,18 @@ fn updated(view: &View, volume: &Volume, now: Timestamp) -> Volume {
         }
         standby.unleased.retain(|id| users.iter().any(|task| task.id == *id));
         standby.longest = standby.longest.max(longest_needed(view, name_of(volume)));
-        if let Some(copy) = &mut standby.copy {
-            copy.is_current &= users.is_empty();
-        }
         let holder = standby.holder;
+        if let Some(copy) = &mut standby.copy {
+            let is_away = !is_ready(view, &holder) || switchover::is_leaving(view, &holder);
+            copy.is_current &= users.is_empty() && is_away;
+        }
         let is_free = !restored::waits(view, volume)
             && (holder.is_empty()
                 || (is_ready(view, &holder) && users.iter().all(|task| task.node != holder)));
         if let Some(node) = due_holder(view, volume).filter(|node| is_free && *node != holder) {
-            (standby.holder, standby.since) = (node, standby.since.max(now));
+            change_holder(standby, node, now);
         }
+        standby.absence = absence::updated(view, standby, now);
         if standby.node == standby.holder {
             (standby.node, standby.copy) = (NodeId::default(), None);
         }
@@ -138,6 +148,8 @@ fn replace_tasks(plan: &mut Plan, ctx: &mut Context<'_>, volume: &Volume) -> boo
         let is_unleased = volume.standby.as_ref().is_some_and(|standby| standby.unleased.contains(&id));
         let why = if failover::is_superseded(volume, &task) {
             Unfit::FailedOver
+        } else if restored::waits(plan, volume) && !is_unleased {
+            Unfit::Restored
         } else if is_unleased && is_replaceable(&task) {
             Unfit::NoLease
         } else {
@@ -163,41 +175,20 @@ fn place(plan: &mut Plan, group: &Group) {
         }))
     };
     let group = Group { holder: group.holder, volumes: group.volumes.iter().map(with_node).collect() };
-    let (obstacle, is_reachable) = (obstacle(plan, &group), is_ready(plan, &group.holder));
+    let obstacle = obstacle::of(plan, &group).unwrap_or_default();
+    let is_lost = !is_ready(plan, &group.holder);
     for volume in &group.volumes {
-        let with_error = |standby: &mut Standby| {
-            if let Some(obstacle) = &obstacle {
-                standby.error.clone_from(obstacle);
-            } else if is_reachable && standby.copy.is_some_and(|copy| copy.is_current) {
-                // No further copy is made, which would clear it.
-                standby.error.clear();
+        let with_obstacle = |standby: &mut Standby| {
+            // The error of a copy stays until the next one succeeds.
+            if standby.error.is_empty()
+                || standby.error == standby.obstacle
+                || (is_lost && !obstacle.is_empty())
+            {
+                standby.error.clone_from(&obstacle);
             }
+            standby.obstacle.clone_from(&obstacle);
         };
-        plan.put_volume(edited(volume, with_error), Reason::Standby);
-    }
-}
-
-fn obstacle(view: &View, group: &Group) -> Option<String> {
-    if let Some(advice) = group.volumes.iter().find_map(|volume| restored::advice(view, volume)) {
-        return Some(advice);
-    }
-    if let Some(job) = failover::job(view, group) {
-        return job
-            .err()
-            .map(|why| format!("no failover from node {}: {why}", view.node_name(&group.holder)));
-    }
-    if let Some(task) = group.states().flat_map(|standby| &standby.unleased).find_map(|id| view.task(id)) {
-        return Some(format!(
-            "no copy is made until task {} has ended: it runs without a lease",
-            task.name()
-        ));
-    }
-    match group.node().and_then(|node| view.node(&node)) {
-        None => Some("no other node is ready, active, new enough and allowed by the constraints".into()),
-        Some(node) if group.fits(view, node) => None,
-        Some(node) => {
-            Some(format!("node {} with the standby copy cannot take its tasks", node.display_name()))
-        }
+        plan.put_volume(edited(volume, with_obstacle), Reason::Standby);
     }
 }
 

@@ -20,6 +20,8 @@ mod task;
 mod volume;
 mod why;
 
+pub(crate) use volume::find_on as find_volume_on;
+
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;

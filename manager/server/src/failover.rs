@@ -1,4 +1,4 @@
-//! Lets the tasks of a lost node continue with standby copies, and has the node rename its data when it is back.
+//! Lets the tasks of a lost or leaving node continue with standby copies, and has a lost node rename its data when it is back.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use v1::node_api_client::NodeApiClient;
 
 use crate::lease;
 use crate::shared::Shared;
+use crate::standby_choice::restore;
 
 /// Time between two checks while a volume has a standby copy.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -99,11 +100,15 @@ async fn maintain(shared: &Shared) -> Calls {
 
 async fn fail_over(shared: &Shared, job: &FailoverJob) {
     let names = job.volumes.join(", ");
-    let done = match try_join_all(job.volumes.iter().map(|name| restore(shared, job, name))).await {
+    let restores = job.volumes.iter().map(|name| restore(shared, job.to, name, job.snapshot.to_string()));
+    let done = match try_join_all(restores).await {
         Ok(_) => change_holder(shared, job).await,
         Err(e) => Err(e),
     };
     match done {
+        Ok(true) if job.is_planned => {
+            tracing::info!(volume.name = names, node.id = %job.from, standby.node.id = %job.to, "volume switched over");
+        }
         Ok(true) => tracing::warn!(
             volume.name = names,
             node.id = %job.from,
@@ -124,23 +129,6 @@ async fn fail_over(shared: &Shared, job: &FailoverJob) {
             tokio::time::sleep(AGAIN).await;
         }
     }
-}
-
-/// Lets the standby node make a volume of its snapshot.
-async fn restore(shared: &Shared, job: &FailoverJob, name: &str) -> Result<(), Status> {
-    let volume = shared.state.view().volume_by_name(name).cloned();
-    let volume = volume.ok_or_else(|| Status::not_found(format!("volume {name} was removed")))?;
-    let request = v1::RestoreOwnSnapshotRequest {
-        volume: name.to_owned(),
-        snapshot_id: job.snapshot.to_string(),
-        name: name.to_owned(),
-        labels: volume.spec.annotations.labels.clone(),
-        generation: volume.generation,
-        replaced_id: shared.new_id(),
-        replaced_at_ms: shared.now().as_millis(),
-    };
-    let mut client = NodeApiClient::new(shared.node_channel(job.to).await?);
-    client.restore_own_snapshot(request).await.map(drop)
 }
 
 /// Waits for the end of the leases and writes the failover. Returns false if it has ceased to be due.

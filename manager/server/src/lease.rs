@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use swarm_manager_core::control::standby::{extend, volumes_of};
+use swarm_manager_core::control::standby::{extend, switchover, volumes_of};
 use swarm_manager_core::control::volume::users;
 use swarm_manager_core::lease::Leases;
 use swarm_manager_core::store::View;
@@ -64,7 +64,8 @@ pub(crate) async fn renew(
     shared.barrier().await?;
     let now = shared.now();
     let response = with(shared, |leases, view, uptime| {
-        let mut response = v1::RenewLeasesResponse::default();
+        let switchover_pending = switchover::is_pending(view, &node);
+        let mut response = v1::RenewLeasesResponse { switchover_pending, ..Default::default() };
         for task in &tasks {
             if let Some(lease) = leases.renew(view, &node, task, now, uptime) {
                 response.leases.insert(task.to_string(), lease.into());

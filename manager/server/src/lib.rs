@@ -54,6 +54,7 @@ pub mod serve;
 mod sessions;
 mod shared;
 mod stack_data;
+mod standby_choice;
 mod standby_copy;
 mod start;
 pub mod state;

@@ -2,13 +2,14 @@
 //! their changes to the standby nodes.
 
 mod removal;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_manager_core::control::standby::{self, CopyJob};
+use swarm_manager_core::control::standby::{self, CopyJob, switchover};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, SnapshotId};
@@ -16,16 +17,19 @@ use swarm_types::node::NodeState;
 use swarm_types::standby::COPY_EVERY;
 use swarm_types::volume_snapshot::{LEVEL, SnapshotKind};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 use crate::volume_move::{Route, lost, pulls};
 use crate::volume_snapshot;
+use usage::Usage;
 
 /// Shortest time between two looks at the store.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Time between two checks whether a final copy is due, for which tasks are stopped.
+const FINAL_LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Longest pause after failed copies.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Pause after an image could not be pulled.
@@ -121,12 +125,14 @@ fn pause(failures: u32) -> Duration {
 
 async fn copy_repeatedly(shared: &Shared, group: &CopyJob) {
     let is_group = |job: &CopyJob| (&job.volumes, job.from, job.to) == (&group.volumes, group.from, group.to);
-    let (mut route, mut failures) = (None, 0u32);
+    let due = || standby::due(&shared.state.view()).into_iter().find(is_group);
+    let is_final_due =
+        || switchover::is_leaving(&shared.state.view(), &group.from) && due().is_some_and(|job| job.is_final);
+    let (mut route, mut last, mut failures) = (None, None, 0u32);
     loop {
-        let due = standby::due(&shared.state.view());
-        let Some(job) = due.into_iter().find(is_group) else { return };
+        let Some(job) = due() else { return };
         let began = Instant::now();
-        match Box::pin(copy(shared, &job, &mut route)).await {
+        match Box::pin(copy(shared, &job, &mut route, &mut last)).await {
             Ok(()) => failures = 0,
             Err(e) => {
                 failures = failures.saturating_add(1);
@@ -138,7 +144,9 @@ async fn copy_repeatedly(shared: &Shared, group: &CopyJob) {
             places.extend([(name.clone(), job.from), (name, job.to)]);
         }
         Box::pin(removal::remove_on_all(shared, places)).await;
-        sleep_until(began + pause(failures)).await;
+        while began.elapsed() < pause(failures) && (job.is_final || !is_final_due()) {
+            sleep(FINAL_LOOK_EVERY).await;
+        }
     }
 }
 
@@ -154,7 +162,22 @@ async fn record_failure(shared: &Shared, job: &CopyJob, why: &str) {
 }
 
 /// Makes one copy of all volumes of a group, and records it. `kept`: the connections, which are reused unless this fails.
-async fn copy(shared: &Shared, job: &CopyJob, kept: &mut Option<Route>) -> Result<(), Status> {
+/// `last`: the last snapshot that was taken without tasks, and the use of the volumes before it.
+async fn copy(
+    shared: &Shared,
+    job: &CopyJob,
+    kept: &mut Option<Route>,
+    last: &mut Option<(SnapshotId, Usage)>,
+) -> Result<(), Status> {
+    let (checked_at, before) = (shared.now(), Box::pin(Usage::of(shared, job)).await?);
+    if let Some(((snapshot, earlier), now)) = last.as_ref().zip(before.as_ref())
+        && job.base == Some(*snapshot)
+        && !job.is_final
+        && now.is_unchanged_since(earlier)
+    {
+        // The copy is as recent as this check.
+        return shared.write(|draft, _| standby::copied(draft, job, *snapshot, checked_at)).await;
+    }
     let route = match kept.take() {
         Some(route) => route,
         None => Box::pin(Route::open(shared, job.from, job.to)).await?,
@@ -170,8 +193,21 @@ async fn copy(shared: &Shared, job: &CopyJob, kept: &mut Option<Route>) -> Resul
         transfers.push(Box::pin(send(shared, &route, name, taken.id, job.base)));
     }
     join_all(transfers).await.into_iter().collect::<Result<(), Status>>()?;
-    shared.write(|draft, _| standby::copied(draft, job, taken.id, taken.taken_at)).await?;
-    *kept = Some(route);
+    let after = if job.is_final { Box::pin(Usage::of(shared, job)).await? } else { None };
+    let is_final =
+        after.as_ref().zip(before.as_ref()).is_some_and(|(after, before)| after.is_unchanged_since(before));
+    let (job, containers) =
+        (CopyJob { is_final, ..job.clone() }, after.unwrap_or_default().containers.join(", "));
+    let written = shared.write(|draft, _| {
+        standby::copied(draft, &job, taken.id, taken.taken_at)?;
+        if !containers.is_empty() {
+            let why = format!("standalone container {containers} can still write to the volume: remove it");
+            standby::copy_failed(draft, &job, &why);
+        }
+        Ok(())
+    });
+    written.await?;
+    (*kept, *last) = (Some(route), before.map(|usage| (taken.id, usage)));
     Ok(())
 }
 

@@ -22,15 +22,16 @@ use crate::manager_role::ManagerRole;
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time that a manager without which there is no quorum waits for the replacements of its tasks.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest wait for the final copies of volumes, and for their switchover to the standby nodes.
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(60);
 const LEADER_DELAY: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Member {
     /// Announces the shutdown, and waits until the managers have taken the tasks out of the load balancers and stopped
-    /// them. The agent and the manager must still run.
+    /// them, and until volumes with a standby copy have switched over. The agent and the manager must still run.
     pub(crate) async fn hand_over_tasks(&self, machine: &Machine) {
-        let services: BTreeSet<ServiceId> =
-            self.tasks_to_hand_over(machine).iter().map(|task| task.service).collect();
+        let services: BTreeSet<ServiceId> = self.live_tasks().iter().map(|task| task.service).collect();
         self.agent.announce_shutdown();
         let mut status = self.agent.status();
         let is_confirmed =
@@ -40,32 +41,37 @@ impl Member {
             return;
         }
         tracing::info!("system is shutting down: moving tasks to other nodes");
-        let tasks = || self.tasks_to_hand_over(machine);
+        let tasks = || self.live_tasks();
         let limit = SHUTDOWN_HANDOVER + WITHDRAW_PATIENCE + MANAGER_TIMEOUT;
         // Without a session, as when the other managers shut down too, no further decision can arrive.
         let mut connected_at = tokio::time::Instant::now();
-        wait_until(limit, || {
+        let mut is_cut_off = || {
             if status.borrow().session.is_some() {
                 connected_at = tokio::time::Instant::now();
             }
-            connected_at.elapsed() > MANAGER_TIMEOUT || !tasks().iter().any(|task| task.is_wanted())
-        })
-        .await;
+            connected_at.elapsed() > MANAGER_TIMEOUT
+        };
+        wait_until(limit, || is_cut_off() || !tasks().iter().any(|task| task.is_wanted())).await;
         let grace = |task: &Arc<Task>| task.spec.container.stop_grace_period.unwrap_or(STOP_GRACE_PERIOD);
         let longest = tasks().iter().map(grace).max().unwrap_or_default();
         wait_until(longest + MANAGER_TIMEOUT, || tasks().iter().all(|task| task.is_wanted())).await;
         wait_until(MANAGER_TIMEOUT, || status.borrow().owed == 0 || status.borrow().session.is_none()).await;
+        if machine.executor.leases().is_some() {
+            tokio::select! {
+                () = self.agent.until_switched_over() => {}
+                () = wait_until(SWITCHOVER_TIMEOUT, is_cut_off) => {
+                    tracing::info!("no manager confirmed that all standby copies are up to date");
+                }
+            }
+        }
         if let Some(role) = self.manager.as_ref().filter(|role| is_needed_for_quorum(role)) {
             wait_for_replacements(role, &services, machine).await;
         }
     }
 
-    /// Returns the tasks that have not ended, except those with a lease, which the managers leave in place.
-    fn tasks_to_hand_over(&self, machine: &Machine) -> Vec<Arc<Task>> {
-        let leased =
-            machine.executor.leases().map(|leases| leases.tasks().borrow().clone()).unwrap_or_default();
+    fn live_tasks(&self) -> Vec<Arc<Task>> {
         let mut tasks = self.agent.tasks();
-        tasks.retain(|task| task.is_live() && !leased.contains(&task.id));
+        tasks.retain(|task| task.is_live());
         tasks
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_types::id::{NodeId, TaskId};
-use swarm_types::standby::{Failover, Lease, Standby, StandbyCopy};
+use swarm_types::standby::{Failover, FailoverRequest, HolderAbsence, Lease, Standby, StandbyCopy};
 use swarm_types::time::Timestamp;
 
 use super::{Malformed, id, ms};
@@ -24,6 +24,29 @@ pub(super) fn standby_out(s: &Standby) -> v1::VolumeStandby {
         copy: s.copy.map(copy),
         since_ms: s.since.0,
         error: s.error.clone(),
+        obstacle: s.obstacle.clone(),
+        absence: s.absence.map(absence_out),
+    }
+}
+
+fn absence_out(absence: HolderAbsence) -> v1::HolderAbsence {
+    v1::HolderAbsence {
+        last_contact_ms: absence.last_contact.0,
+        planned: absence.is_planned,
+        leases_end_at_ms: absence.leases_end_at.0,
+        failover_requested: absence.request.is_some(),
+        powered_off: absence.request == Some(FailoverRequest::Immediately),
+    }
+}
+
+fn absence_in(absence: v1::HolderAbsence) -> HolderAbsence {
+    let request =
+        if absence.powered_off { FailoverRequest::Immediately } else { FailoverRequest::AfterLeases };
+    HolderAbsence {
+        last_contact: Timestamp(absence.last_contact_ms),
+        is_planned: absence.planned,
+        leases_end_at: Timestamp(absence.leases_end_at_ms),
+        request: absence.failover_requested.then_some(request),
     }
 }
 
@@ -38,6 +61,8 @@ pub(super) fn standby_in(s: v1::VolumeStandby) -> Result<Standby, Malformed> {
         copy: s.copy.as_ref().map(copy_in).transpose()?,
         since: Timestamp(s.since_ms),
         error: s.error,
+        obstacle: s.obstacle,
+        absence: s.absence.map(absence_in),
     })
 }
 

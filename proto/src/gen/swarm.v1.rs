@@ -2845,6 +2845,30 @@ pub struct VolumeStandby {
     /// Why the last copy has failed; empty: it has not.
     #[prost(string, tag = "8")]
     pub error: ::prost::alloc::string::String,
+    /// Why a failover would not succeed; empty: it would.
+    #[prost(string, tag = "500")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// Absent: the holder is ready, and is not shutting down.
+    #[prost(message, optional, tag = "501")]
+    pub absence: ::core::option::Option<HolderAbsence>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HolderAbsence {
+    /// 0: the holder is still ready.
+    #[prost(uint64, tag = "1")]
+    pub last_contact_ms: u64,
+    /// The holder announced its shutdown.
+    #[prost(bool, tag = "2")]
+    pub planned: bool,
+    /// The leader's estimate, for users; 0: unknown.
+    #[prost(uint64, tag = "3")]
+    pub leases_end_at_ms: u64,
+    /// A user requested the failover, whatever it loses.
+    #[prost(bool, tag = "4")]
+    pub failover_requested: bool,
+    /// A user confirmed that the host is powered off.
+    #[prost(bool, tag = "5")]
+    pub powered_off: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StandbyCopy {
@@ -2852,7 +2876,7 @@ pub struct StandbyCopy {
     pub snapshot_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub taken_at_ms: u64,
-    /// No task has had the volume since.
+    /// Nothing has written to the volume since.
     #[prost(bool, tag = "3")]
     pub current: bool,
 }
@@ -2864,7 +2888,7 @@ pub struct VolumeFailover {
     pub to_node_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
-    /// Most time from the snapshot until the lost node fell silent.
+    /// Most time from the snapshot until the lost node stopped writing.
     #[prost(uint64, tag = "4")]
     pub missing_ms: u64,
     /// The volume of the lost node that has its newer data; empty: it had none. Absent: it has not returned.
@@ -5257,9 +5281,16 @@ pub struct UseVolumeRequest {
     /// The node whose copy is used; empty: none, the volume begins anew.
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
+    /// The host that lost the volume is powered off: the failover to `node` does not wait for its leases.
+    #[prost(bool, tag = "500")]
+    pub holder_powered_off: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UseVolumeResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UseVolumeResponse {
+    /// Which standby copy is used, for users; empty: none.
+    #[prost(string, tag = "500")]
+    pub notice: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveVolumeRequest {
     #[prost(string, tag = "1")]
@@ -18376,6 +18407,9 @@ pub struct RenewLeasesResponse {
         ::prost::alloc::string::String,
         TaskLease,
     >,
+    /// The node is shutting down, and its volumes have not reached their standby nodes yet.
+    #[prost(bool, tag = "500")]
+    pub switchover_pending: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskLease {

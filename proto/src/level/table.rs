@@ -196,6 +196,8 @@ pub static TABLE: &[Row] = &[
     harmless(4, "ServiceSpec.sender_level"),
     harmless(4, "SnapshotChunk.level"),
     harmless(4, "VolumeBackupPolicy.extended_schedule"),
+    harmless(4, "VolumeStandby.absence"),
+    harmless(4, "VolumeStandby.obstacle"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

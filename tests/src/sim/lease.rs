@@ -67,6 +67,8 @@ impl Sim {
                 self.note(|| format!("{host} kills {}: its lease has ended", task.short()));
                 self.leases.kills += 1;
                 self.container_exits(host, task, Exit { code: 137, ..Exit::default() });
+            } else if self.is_running(host, &task) && !self.hosts[host].asleep {
+                self.write_data(host);
             }
         }
         for host in 0..self.hosts.len() {

@@ -1,5 +1,6 @@
 //! Graceful shutdown of a host, as `node/src/member/handover.rs` performs it.
 
+use swarm_manager_core::control::standby::switchover;
 use swarm_worker_core::agent::LostReason;
 use swarm_worker_core::observed::Exit;
 
@@ -25,10 +26,15 @@ impl Sim {
         self.after(POLL_MS, What::ShuttingDown { host, life, until_ms, off_ms });
     }
 
-    /// Turns the host off if its containers have stopped or the time is over.
+    /// Turns the host off if its containers have stopped and its volumes have switched over, or the time is over.
     pub(super) fn continue_shutdown(&mut self, host: Host, until_ms: u64, off_ms: Option<u64>) {
+        let (view, node) = (self.view(), self.hosts[host].node);
+        let is_confirmed = view.node(&node).is_some_and(|node| node.description.is_shutting_down);
+        let is_pending = view.volumes().any(|volume| volume.standby.is_some())
+            && (!is_confirmed || switchover::is_pending(view, &node));
         let state = &mut self.hosts[host];
-        if state.worker.journal.values().any(|task| task.is_live()) && self.now_ms < until_ms {
+        if (is_pending || state.worker.journal.values().any(|task| task.is_live())) && self.now_ms < until_ms
+        {
             let life = state.life;
             return self.after(POLL_MS, What::ShuttingDown { host, life, until_ms, off_ms });
         }

@@ -52,7 +52,7 @@ fn a_shutdown_loses_no_request_and_uses_no_restart_attempt() {
     h.end();
 }
 
-fn shut_down(h: &Hosts, host: &str) {
+pub(super) fn shut_down(h: &Hosts, host: &str) {
     kill(Pid::from_raw(h.cluster.daemon_pid(host).unwrap()), Signal::SIGTERM).unwrap();
     until("the daemon has ended", || h.cluster.daemon_pid(host).is_none());
     assert_eq!(h.live_containers(host), [""; 0]);

@@ -1,5 +1,6 @@
-//! Snapshots of volumes: the standby copy after a power loss, and the rollback of a release with its data.
+//! Snapshots of volumes: the standby copy after a power loss and in planned work, and the rollback of a release with its data.
 
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use swarm_tests::hosts::{Hosts, TaskRow, poll, until};
@@ -86,6 +87,70 @@ fn a_task_continues_with_the_standby_copy_after_a_power_loss() {
     // The log has whole seconds.
     assert!(lost <= 10 && lost <= named + 1, "{lost} s are lost:\n{shown}");
     assert_eq!((h.running("m1", "db")[0].id.as_str(), found()), (next.id.as_str(), copied));
+
+    let command = line_of(&shown, " Return to it:").split_once("swarmctl ").unwrap().1;
+    let missing = h.ctl("m1", "volume restore -f --id db.before-2020-01-01T000000Z db");
+    assert!(missing.code == 1 && h.running("m1", "db")[0].id == next.id, "{missing}");
+    h.ok("m1", &format!("{} --force", command.replace("NEWER_VOLUME", kept)));
+    until("the task runs with the newer data", || {
+        let found = |task: &TaskRow| h.ctl("m1", &format!("exec {} cat /data/found", task.id)).out;
+        h.running("m1", "db").iter().any(|task| task.node == holder && found(task).trim() == written.trim())
+    });
+    h.ok("m1", "service rm db");
+    h.until_no_containers();
+    h.end();
+}
+
+#[test]
+fn a_drain_and_a_shutdown_switch_over_to_the_standby_copy_with_every_write() {
+    // Test hosts have no systemd.
+    let tools = tempfile::tempdir().unwrap();
+    let systemctl = tools.path().join("systemctl");
+    std::fs::write(&systemctl, "#!/bin/sh\necho stopping\nexit 1\n").unwrap();
+    std::fs::set_permissions(&systemctl, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", tools.path().display(), std::env::var("PATH").unwrap());
+    let h = Hosts::up_with(1, 2, |settings| {
+        settings.daemon_env.push(("PATH".into(), path));
+    });
+    h.ok("m1", "update --dispatcher-heartbeat 5s");
+    h.ok("m1", "volume create --standby 1 db");
+    let flags =
+        "--network none --failover-after 1m --constraint node.role==worker --mount source=db,target=/data";
+    let script = "trap \"echo stop >> /data/log; exit 0\" TERM; echo start >> /data/log; sleep 1000 & wait";
+    h.ok("m1", &format!("service create -d --name db {flags} demo:1 sh -c '{script}'"));
+    let first = h.until_running("m1", "db", 1).remove(0).node;
+    let (first, second) = if first == "w1" { ("w1", "w2") } else { ("w2", "w1") };
+    let until_ready = |node: &str, standby: &str, stops: usize| {
+        let expected = format!("{}start\n", "start\nstop\n".repeat(stops));
+        until("the task has every write", || {
+            let log = |task: &TaskRow| h.ctl("m1", &format!("exec {} cat /data/log", task.id)).out;
+            h.running("m1", "db").iter().any(|task| task.node == node && log(task) == expected)
+        });
+        // A copy in the other direction, after the task has started.
+        let snapshot = || h.inspect("m1", "volume inspect db")["Standby"]["TakenAt"].to_string();
+        let before = snapshot();
+        until("the other node has a new copy", || {
+            snapshot() != before
+                && h.rows("m1", "volume ls")[0]["Standby"] == format!("{standby}, at most 10s")
+        });
+    };
+    until_ready(first, second, 0);
+
+    let drained = h.ctl("m1", &format!("node update --availability drain {first}"));
+    assert!(drained.err.contains(&format!("switches over to {second}")), "{drained}");
+    until("the task has moved", || h.running("m1", "db").iter().any(|task| task.node == second));
+    h.ok("m1", &format!("node update --availability active {first}"));
+    until_ready(second, first, 1);
+
+    super::shutdown::shut_down(&h, second);
+    until("the task is back", || h.running("m1", "db").iter().any(|task| task.node == first));
+    h.cluster.start(second).unwrap();
+    until_ready(first, second, 2);
+
+    h.ok("m1", &format!("volume move db {second}"));
+    until_ready(second, first, 3);
+    let sheet = h.ok("m1", "volume inspect --pretty db");
+    assert!(!sheet.contains("Failover:") && !sheet.contains("Error:"), "{sheet}");
     h.ok("m1", "service rm db");
     h.until_no_containers();
     h.end();

@@ -96,8 +96,18 @@ impl Handle {
     /// Requests longer leases for the tasks of this node, because the daemon is about to stop while its containers go on.
     /// Returns when a manager has answered; the caller sets the timeout.
     pub async fn extend_leases(&self) {
+        self.until_answered(Extension::Requested).await;
+    }
+
+    /// Waits until the volumes of this node, which is shutting down, have reached their standby nodes, as far as that is
+    /// possible. The caller sets the timeout.
+    pub async fn until_switched_over(&self) {
+        self.until_answered(Extension::AwaitsSwitchover).await;
+    }
+
+    async fn until_answered(&self, request: Extension) {
         let mut state = self.extension.subscribe();
-        self.extension.send_replace(Extension::Requested);
+        self.extension.send_replace(request);
         // The channel cannot close: this handle has a sender.
         drop(state.wait_for(|state| *state == Extension::Answered).await);
     }

@@ -8,7 +8,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  swarmctl volume use --node w1 db     continue with the copy on w1\n  swarmctl volume use --empty cache    start empty; existing copies are kept"
+    after_help = "Examples:\n  swarmctl volume use --node w1 db     continue with the copy on w1, or fail over to it\n  swarmctl volume use --empty cache    start empty; existing copies are kept"
 )]
 pub(crate) struct Args {
     /// Node whose copy is used
@@ -17,6 +17,9 @@ pub(crate) struct Args {
     /// Start with an empty volume
     #[arg(long, conflicts_with = "node")]
     empty: bool,
+    /// Fail over to the standby node without waiting for leases; only if the lost host is powered off
+    #[arg(long, conflicts_with = "empty")]
+    force: bool,
     #[arg(value_name = "VOLUME")]
     volume: String,
 }
@@ -26,7 +29,11 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         Some(node) => client.node_reference(node).await?,
         None => String::new(),
     };
-    client.control().use_volume(UseVolumeRequest { reference: args.volume.clone(), node }).await?;
+    let request = UseVolumeRequest { reference: args.volume.clone(), node, holder_powered_off: args.force };
+    let notice = client.control().use_volume(request).await?.into_inner().notice;
+    if !notice.is_empty() {
+        output::warnings(&[notice]);
+    }
     output::line(&args.volume);
     Ok(())
 }

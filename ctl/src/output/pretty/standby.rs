@@ -16,7 +16,9 @@ fn name(nodes: &[Node], id: NodeId) -> String {
 /// Returns the node with the standby copy, and the most that a failover would lose; empty if the volume is to have none.
 pub(crate) fn standby_copy(volume: &Volume, nodes: &[Node], now: Timestamp) -> String {
     let copy = volume.standby.as_deref().and_then(|standby| Some((standby.node, standby.copy?)));
+    let is_blocked = volume.standby.as_ref().is_some_and(|standby| !standby.obstacle.is_empty());
     match copy {
+        Some((node, _)) if is_blocked => format!("{}, no failover", name(nodes, node)),
         // The age of a copy that is on time changes each second, so its limit is shown.
         Some((node, copy)) => {
             let seconds = copy.lag(now).max(MAX_AGE).as_millis().div_ceil(1000);
@@ -41,6 +43,9 @@ pub(crate) fn volume_states(volume: &Volume, nodes: &[Node], now: Timestamp) -> 
     out.some("Standby:", &standby_copy(volume, nodes, now));
     if let Some(standby) = &volume.standby {
         out.some(" Error:", &standby.error);
+        if standby.obstacle != standby.error {
+            out.some(" No failover:", &standby.obstacle);
+        }
         if standby.extended_until > now {
             out.line(" Leases extended to:", standby.extended_until);
         }
@@ -58,6 +63,10 @@ pub(crate) fn volume_states(volume: &Volume, nodes: &[Node], now: Timestamp) -> 
             Some(kept) => format!("volume {kept} on {from}"),
         };
         out.line(" Newer data:", newer);
+        if failover.kept_as.as_deref().is_some_and(|kept| !kept.is_empty()) {
+            let name = &volume.spec.annotations.name;
+            out.line(" Return to it:", format!("swarmctl volume restore --id NEWER_VOLUME {name}"));
+        }
     }
     out.0
 }
@@ -87,6 +96,8 @@ mod tests {
             volume.standby.as_mut().unwrap().copy = Some(copy);
             assert_eq!(standby_copy(&volume, std::slice::from_ref(&node), Timestamp(now)), expected);
         }
+        volume.standby.as_mut().unwrap().obstacle = "full".into();
+        assert_eq!(standby_copy(&volume, &[node], Timestamp(0)), "w2, no failover");
     }
 
     #[test]
@@ -97,10 +108,12 @@ mod tests {
         let failover =
             Failover { to: "w2".into(), at: Timestamp(1000), missing, kept_as: Some("db.x".into()) };
         volume.failovers.insert("w1".into(), failover);
+        volume.spec.annotations.name = "db".into();
         assert_eq!(
             volume_states(&volume, &[], Timestamp(0)),
             "Failover:               from w1 to w2 at 1970-01-01T00:00:01.000Z, at most 4s are missing\n \
-             Newer data:            volume db.x on w1\n"
+             Newer data:            volume db.x on w1\n \
+             Return to it:          swarmctl volume restore --id NEWER_VOLUME db\n"
         );
     }
 }

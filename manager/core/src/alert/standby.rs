@@ -75,7 +75,10 @@ fn of_pool(pool: &Pool) -> Option<String> {
 fn late(view: &View, volume: &Volume, now: Timestamp) -> Option<String> {
     let standby = volume.standby.as_deref().filter(|_| volume.newest().is_some())?;
     let state = match standby.copy.map(|copy| copy.lag(now)) {
-        Some(lag) if lag <= MAX_AGE => return None,
+        Some(lag) if lag <= MAX_AGE => {
+            return (!standby.obstacle.is_empty())
+                .then(|| format!("it cannot fail over: {}", standby.obstacle));
+        }
         Some(lag) => {
             format!("its standby copy on {} is {} s old", view.node_name(&standby.node), seconds(lag))
         }
@@ -148,6 +151,14 @@ mod tests {
         assert_eq!(texts(with(Some(copy)), 11), ["its standby copy on w2 is 11 s old: full"]);
         assert!(texts(with(Some(StandbyCopy { is_current: true, ..copy })), 99).is_empty());
         assert_eq!(texts(with(None), 1), ["it has no standby copy on w2 yet: full"]);
+    }
+
+    #[test]
+    fn an_obstacle_is_an_alert_although_the_copy_is_on_time() {
+        let standby =
+            Standby { copy: Some(StandbyCopy::default()), obstacle: "full".into(), ..Standby::default() };
+        let volume = Volume { standby: Some(Box::new(standby)), ..Volume::default() };
+        assert_eq!(texts(volume, 1), ["it cannot fail over: full"]);
     }
 
     #[test]

@@ -5,11 +5,17 @@
 //! Never:   copies data; changes the holder of the leases: see [`crate::standby`] and [`crate::lease`].
 //! Start:   [`update`], [`due`], [`copied`].
 
+pub mod absence;
 pub mod failover;
+mod fit;
 pub(crate) mod group;
-pub(crate) mod restored;
+pub(crate) mod obstacle;
+pub mod removal;
+pub mod restored;
 mod setting;
+pub mod switchover;
 mod unfit_service;
+pub mod unrecorded;
 
 pub use setting::{Settings, update};
 pub(super) use unfit_service::check_service;
@@ -43,29 +49,36 @@ pub struct CopyJob {
     pub base: Option<SnapshotId>,
     /// True if no task has one of them.
     pub is_unused: bool,
+    /// True if the holder is leaving, and its tasks have ended. The driver clears it if a standalone container may write.
+    pub is_final: bool,
 }
 
-/// Returns the copies that can be made now, and are not current.
+/// Returns the copies that can be made now. Volumes without tasks are copied too: standalone containers can write to them.
 pub fn due(view: &View) -> Vec<CopyJob> {
     group::all(view).iter().filter_map(|group| copy_job(view, group)).collect()
 }
 
 fn copy_job(view: &View, group: &group::Group) -> Option<CopyJob> {
     let (from, to, base) = (group.holder, group.node()?, group.copy());
-    let is_stopped =
-        |volume: &Arc<Volume>| volume.moving.is_some_and(|moving| moving.step != MoveStep::Copying);
-    let is_current = |standby: &Standby| standby.copy.is_some_and(|copy| copy.is_current);
-    if !is_ready(view, &from)
-        || !is_ready(view, &to)
-        || group.volumes.iter().any(|volume| is_stopped(volume) || restored::waits(view, volume))
-        || group.states().any(|standby| !standby.unleased.is_empty())
-        || (base.is_some() && group.states().all(is_current))
-    {
-        return None;
-    }
     let volumes: Vec<String> = group.names().map(str::to_owned).collect();
     let is_unused = volumes.iter().all(|name| users(view, name).is_empty());
-    Some(CopyJob { volumes, from, to, base: base.map(|copy| copy.snapshot), is_unused })
+    let is_final = is_unused && switchover::needs_final_copy(view, group);
+    if !can_be_copied(view, group) || (is_final && base.is_some_and(|copy| copy.is_current)) {
+        return None;
+    }
+    Some(CopyJob { volumes, from, to, base: base.map(|copy| copy.snapshot), is_unused, is_final })
+}
+
+fn can_be_copied(view: &View, group: &group::Group) -> bool {
+    is_ready(view, &group.holder)
+        && group.node().is_some_and(|to| is_ready(view, &to))
+        && !group.volumes.iter().any(|volume| is_stopped(volume) || restored::waits(view, volume))
+        && group.states().all(|standby| standby.unleased.is_empty())
+}
+
+/// True if the tasks of a volume are stopped for a move, a backup or a restore, or are starting after a move.
+fn is_stopped(volume: &Volume) -> bool {
+    volume.moving.is_some_and(|moving| moving.step != MoveStep::Copying)
 }
 
 /// Records that a snapshot of all volumes of the job is on the disk of the standby node.
@@ -93,10 +106,10 @@ pub fn copied(
                 "the data or the standby node of volume {name} has changed during the copy"
             )));
         };
-        let is_current = job.is_unused && !is_used_since(draft, volume, &job.from, taken_at);
+        let is_current = job.is_final && !is_used_since(draft, volume, &job.from, taken_at);
         changed.push(edited(volume, |standby| {
             standby.copy = Some(StandbyCopy { snapshot, taken_at, is_current });
-            standby.error.clear();
+            standby.error.clone_from(&standby.obstacle);
         }));
     }
     for volume in changed {
@@ -134,6 +147,16 @@ pub fn data_replaced(volume: &mut Volume, now: Timestamp) {
         standby.since = standby.since.max(now);
         standby.copy = None;
     }
+}
+
+/// Makes `node` the holder. If it was the standby node, the two change roles: both have the snapshot of the last copy.
+pub(crate) fn change_holder(standby: &mut Standby, node: NodeId, now: Timestamp) {
+    if standby.node == node {
+        standby.node = standby.holder;
+        let copy = standby.copy.filter(|_| !standby.holder.is_empty());
+        standby.copy = copy.map(|copy| StandbyCopy { is_current: false, ..copy });
+    }
+    (standby.holder, standby.since, standby.absence) = (node, standby.since.max(now), None);
 }
 
 /// Lets the leases for a volume last `duration` from now, for a planned restart.

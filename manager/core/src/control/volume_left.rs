@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId, VolumeId};
-use swarm_types::node::{Availability, Node};
+use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeMove};
 
+use super::standby::group::{self, Group};
 use super::volume::{services_with, users};
 use super::volume_move::{begin, destination};
 use crate::scheduler::advice::about;
@@ -108,7 +109,12 @@ pub fn take_along(draft: &mut Draft, node: &NodeId) -> Vec<(VolumeId, VolumeMove
 /// it. `before`: the view without the change.
 pub fn effects(before: &View, node: &NodeId, change: Change, now: Timestamp) -> Vec<String> {
     let left = left_behind(before, node);
-    let Some(known) = before.node(node).filter(|_| !left.is_empty()) else { return Vec::new() };
+    let Some(known) = before.node(node) else { return Vec::new() };
+    let is_standby = |group: &Group| change == Change::Drain && group.node() == Some(*node);
+    let standby_for: Vec<Group> = group::all(before).into_iter().filter(is_standby).collect();
+    if left.is_empty() && standby_for.is_empty() {
+        return Vec::new();
+    }
     let mut draft = Draft::new(before.clone(), now);
     match change {
         Change::Drain => {
@@ -126,13 +132,46 @@ pub fn effects(before: &View, node: &NodeId, change: Change, now: Timestamp) -> 
         draft.put_task(task);
     }
     let mut outlook = Outlook::new(&draft, now);
-    let mut effects = Vec::new();
+    let mut effects: Vec<String> = standby_for.iter().map(|group| standby_effect(&draft, group)).collect();
     for (volume, services) in left {
-        effects.extend(effect(&draft, &mut outlook, &volume.id, &services));
+        match takeover(&draft, &volume, &services) {
+            Some(takeover) => effects.push(takeover),
+            None => effects.extend(effect(&draft, &mut outlook, &volume.id, &services)),
+        }
     }
     // A removed node has no name any more.
     let name = before.node_name(node);
     effects.into_iter().map(|effect| effect.replace(node.as_str(), &name)).collect()
+}
+
+/// Returns the effect for a group whose standby node is drained.
+fn standby_effect(after: &View, group: &Group) -> String {
+    let (names, next) = (group.names().collect::<Vec<_>>().join(", "), group.choose_node(after));
+    match next.is_empty() || Some(next) == group.node() {
+        true => format!("volume {names} cannot fail over: no other node can take its standby copy"),
+        false => format!(
+            "volume {names} cannot fail over until it has a new standby copy on {}",
+            after.node_name(&next)
+        ),
+    }
+}
+
+/// Returns the effect for the services of a volume whose standby copy takes over.
+fn takeover(after: &View, volume: &Volume, services: &[String]) -> Option<String> {
+    let standby = volume.standby.as_deref().filter(|standby| standby.obstacle.is_empty())?;
+    let (name, services) = (&volume.spec.annotations.name, services.join(", "));
+    let to = after.node(&standby.node).filter(|_| volume.moving.is_none())?.display_name();
+    match after.node(&standby.holder) {
+        Some(node) if node.status.state == NodeState::Ready => {
+            Some(format!("service {services} switches over to {to} with all data of volume {name}"))
+        }
+        Some(_) | None => standby.copy.map(|copy| {
+            let time = copy.taken_at;
+            format!(
+                "service {services} fails over to {to}, and loses the writes to volume {name} after {time}"
+            )
+        }),
+    }
 }
 
 /// Returns the effects for the services that use one volume.

@@ -139,7 +139,7 @@ pub(super) fn services_allow(view: &View, name: &str, to: &NodeId) -> Result<(),
 }
 
 /// Returns the name of a service that follows the data of a volume but may not run on the node.
-fn excluded(view: &View, name: &str, node: &NodeId) -> Option<String> {
+pub(super) fn excluded(view: &View, name: &str, node: &NodeId) -> Option<String> {
     let node = view.node(node)?;
     let mut services = view.services().filter(|service| {
         let mode = &service.spec.mode;
@@ -150,9 +150,12 @@ fn excluded(view: &View, name: &str, node: &NodeId) -> Option<String> {
     Some(service.spec.annotations.name.clone())
 }
 
-/// Returns the name of the node with the fewest tasks to which a volume could be moved.
+/// Returns the name of a node to which a volume could be moved: its standby node, which needs only the last changes, or the
+/// one with the fewest tasks.
 pub(super) fn destination(view: &View, name: &str, from: &NodeId) -> Option<String> {
-    free_node(view, name, from).map(|node| view.node_name(&node))
+    let standby = view.volume_by_name(name).and_then(|volume| view.node(&volume.standby.as_ref()?.node));
+    let standby = standby.filter(|node| node.takes_tasks() && excluded(view, name, &node.id).is_none());
+    standby.map(|node| node.id).or_else(|| free_node(view, name, from)).map(|node| view.node_name(&node))
 }
 
 /// Returns the node with the fewest tasks on which a volume could be, except `from`.

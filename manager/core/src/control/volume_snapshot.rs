@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
+use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeMove};
 use swarm_types::volume_snapshot::{LEVEL, VolumeSnapshot};
@@ -85,6 +86,21 @@ pub fn holders(view: &View, volume: &Volume) -> BTreeSet<NodeId> {
     let known = volume.nodes.iter().chain(volume.copies.keys()).chain(volume.failovers.keys());
     let supports = |id: &NodeId| view.node(id).is_some_and(|node| node.description.container_level >= LEVEL);
     known.copied().filter(supports).collect()
+}
+
+/// Returns the other volumes of the tasks that would start again after a restore of this volume, each with its service.
+pub fn used_beside(view: &View, name: &str) -> BTreeMap<String, String> {
+    let mut others = BTreeMap::new();
+    for service in view.services().filter(|service| service.spec.uses_volume(&service.id, name)) {
+        for task in view.tasks_of_service(&service.id).filter(|task| task.is_wanted() && task.is_live()) {
+            let own: Vec<_> = volumes(&task.spec, Owner::of(task)).collect();
+            if own.iter().any(|volume| volume.name == name && !volume.read_only) {
+                let written = own.iter().filter(|volume| volume.name != name && !volume.read_only);
+                others.extend(written.map(|v| (v.name.to_string(), service.spec.annotations.name.clone())));
+            }
+        }
+    }
+    others
 }
 
 /// Returns the newest snapshot whose id begins with `id`, and that is not later than `until` unless that is zero.

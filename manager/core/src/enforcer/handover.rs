@@ -98,6 +98,7 @@ pub(super) fn next_step(view: &View, task: &Task, why: Option<Unfit>, now: Times
             | Unfit::Resources
             | Unfit::VolumeMoves
             | Unfit::NoLease
+            | Unfit::Restored
             | Unfit::FailedOver => Step::Leave(why),
         },
     }

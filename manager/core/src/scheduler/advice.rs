@@ -15,7 +15,7 @@ use swarm_types::volume::{Purpose, Volume};
 use super::needs::Needs;
 use super::volume::{Home, home};
 use crate::control::stack_data::failed;
-use crate::control::standby::restored;
+use crate::control::standby::{absence, restored};
 use crate::store::View;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
         let (from, to) = (view.node_name(&moving.from), view.node_name(&moving.to));
         return Some(format!("volume {name} is on its way from {from} to {to}"));
     }
-    if let Some(advice) = restored::advice(view, volume) {
+    if let Some(advice) = restored::advice(view, volume).or_else(|| absence::advice(view, volume)) {
         return Some(advice);
     }
     let empty = format!("start empty with `swarmctl volume use --empty {name}`");

@@ -27,6 +27,8 @@ use crate::scheduler::needs::Needs;
 use crate::store::Draft;
 use crate::testbed::Testbed;
 
+mod takeover;
+
 const SECOND: Duration = Duration::from_secs(1);
 const GRANTED: Option<Lease> = Some(Lease::For(Duration::from_secs(8)));
 
@@ -115,7 +117,7 @@ fn the_copy_takes_over_when_the_lease_has_ended() {
         let new = world.task("w2");
         assert_eq!(
             new.notice,
-            "started with the standby copy of volume data from w1: at most 4 s are missing"
+            "started with the standby copy of volume data from w1: at most 12 s are missing"
         );
         assert_eq!((world.renew(&old), world.renew(&new)), (Some(Lease::Refused), GRANTED));
         assert_eq!(world.state().node, "w3".into());
@@ -143,6 +145,7 @@ fn a_new_leader_waits_for_an_extension_and_then_lowers_the_bound() {
     assert_eq!(world.renew(&task), Some(Lease::For(285 * SECOND)));
     assert!(world.leases.is_extended(&world.volume()));
     world.bed.settle(100 * SECOND);
+    world.copy();
     world.leases = Leases::new(&world.bed.view(), world.uptime());
     world.bed.set_state("w1", NodeState::Down);
     for (wait, longest) in [(290, 300), (1, 9), (8, 9)] {
@@ -232,19 +235,6 @@ fn an_empty_volume_elsewhere_waits_for_the_lease_too() {
     world.bed.settle(8 * SECOND);
     world.drive();
     assert_eq!((world.renew(&old), world.renew(&new)), (Some(Lease::Refused), GRANTED));
-}
-
-#[test]
-fn the_copy_of_an_unused_volume_is_current_until_a_task_gets_it() {
-    let mut world = World::new(&[("data", 1)]);
-    world.bed.service(with_volumes("db", &["data"]).replicas(0).build());
-    world.bed.settle(SECOND);
-    world.copy();
-    world.bed.settle(SECOND);
-    assert!(world.state().copy.unwrap().is_current && standby::due(&world.bed.view()).is_empty());
-    world.bed.service(with_volumes("db", &["data"]).build());
-    world.bed.settle(SECOND);
-    assert_eq!(standby::due(&world.bed.view())[0].base, Some("s1".into()));
 }
 
 #[test]

@@ -12,14 +12,15 @@ use swarm_proto::level::released_clients::hide_schedule;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
+use swarm_types::standby::FailoverRequest;
 use swarm_types::volume::{Volume, VolumeSpec};
 use swarm_types::volume_backup::PolicyChange;
 use tonic::Status;
 use v1::node_api_client::NodeApiClient;
 
-use crate::removed_volumes;
 use crate::shared::Shared;
 use crate::status::{denied, malformed};
+use crate::{removed_volumes, standby_choice};
 
 /// Longest wait for the answer of a node on whether a volume has reflinks.
 const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
@@ -151,9 +152,13 @@ async fn holders(shared: &Shared, view: &View, name: &str) -> Result<BTreeSet<No
 }
 
 /// Returns the copy of a volume on a node; none if the node has none.
-async fn find_on(shared: &Shared, node: NodeId, name: &str) -> Result<Option<v1::OwnVolume>, Status> {
+pub(crate) async fn find_on(
+    shared: &Shared,
+    node: NodeId,
+    name: &str,
+) -> Result<Option<v1::OwnVolume>, Status> {
     let mut client = NodeApiClient::new(shared.node_channel(node).await?);
-    let request = v1::ListOwnVolumesRequest { name: name.to_owned(), ..Default::default() };
+    let request = v1::ListOwnVolumesRequest { name: name.to_owned(), without_sizes: true };
     let volumes = client.list_own_volumes(request).await?.into_inner().volumes;
     // A node of an older release returns all its volumes, whatever the requested name.
     Ok(volumes.into_iter().find(|own| own.name == name))
@@ -199,6 +204,25 @@ pub(super) async fn use_copy(
         "" => Choice::Empty,
         node => Choice::Of(control::volume::holder(&view, &volume, node).map_err(|e| denied(&e))?),
     };
+    let name = &volume.spec.annotations.name;
+    if let Choice::Of(node) = choice
+        && volume.standby.is_some()
+    {
+        let when = if request.holder_powered_off {
+            FailoverRequest::Immediately
+        } else {
+            FailoverRequest::AfterLeases
+        };
+        if let Some(notice) = Box::pin(standby_choice::take(shared, &volume, node, when)).await? {
+            tracing::info!(volume.name = name, node.id = %node, "standby copy selected for its tasks");
+            return Ok(v1::UseVolumeResponse { notice });
+        }
+    }
+    if request.holder_powered_off {
+        return Err(Status::failed_precondition(format!(
+            "--force applies only to a failover, when the node of volume {name} is not ready and --node names its standby node"
+        )));
+    }
     // A node stays in the volume's list after an interrupted move to it. Without this check, a task would start there
     // with an empty volume, which would then be the newest copy.
     let mut found = None;
@@ -228,7 +252,7 @@ pub(super) async fn use_copy(
         node.name = request.node,
         "volume copy selected for its tasks"
     );
-    Ok(v1::UseVolumeResponse {})
+    Ok(v1::UseVolumeResponse::default())
 }
 
 pub(super) async fn set_backup(

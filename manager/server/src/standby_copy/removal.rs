@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use swarm_manager_core::control::standby::removal::removable;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
-use swarm_types::standby::Standby;
+use swarm_types::volume_snapshot::VolumeSnapshot;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use v1::node_api_client::NodeApiClient;
 
 use super::{LOOK_EVERY, is_usable};
 use crate::shared::Shared;
+use crate::status::malformed;
 
 /// Time for the calls about one volume on one node.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -107,7 +109,7 @@ pub(super) async fn run(shared: &Shared) {
     }
 }
 
-/// Removes the useless snapshots at these places, and returns those at which it has succeeded.
+/// Removes the useless snapshots at these places, and returns those at which none is left.
 pub(super) async fn remove_on_all(shared: &Shared, places: Vec<Place>) -> BTreeSet<Place> {
     let mut removals = Vec::new();
     for place in places {
@@ -124,69 +126,28 @@ async fn remove_in_time(shared: &Shared, (name, node): Place) -> Option<Place> {
             tracing::debug!(volume.name = name, node.id = %node, error = e.message(), "old standby copies cannot be removed yet");
             None
         }
-        _ => Some((name, node)),
+        Ok(false) => None,
+        Ok(true) | Err(_) => Some((name, node)),
     }
 }
 
-async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<(), Status> {
+/// Returns true if the node has no standby snapshot of the volume any more.
+async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<bool, Status> {
     let mut client = NodeApiClient::new(shared.node_channel(node).await?);
     let request = v1::ListOwnSnapshotsRequest { volume: name.to_owned(), changes_since: String::new() };
     let snapshots = client.list_own_snapshots(request).await?.into_inner().snapshots;
+    let copies = snapshots.into_iter().filter(|snapshot| snapshot.kind() == v1::SnapshotKind::Standby);
+    let copies = copies.map(VolumeSnapshot::try_from).collect::<Result<Vec<_>, _>>().map_err(malformed)?;
     // After the list: a former leader, whose view is old, must not remove the copy that its successor has recorded.
     shared.barrier().await?;
-    let standby = shared.state.view().volume_by_name(name).and_then(|volume| volume.standby.clone());
-    let snapshot_ids = useless(standby.as_deref(), node, snapshots);
-    if !snapshot_ids.is_empty() {
-        client
-            .remove_own_snapshots(v1::RemoveOwnSnapshotsRequest { volume: name.to_owned(), snapshot_ids })
-            .await?;
-    }
-    Ok(())
-}
-
-/// Returns the ids to remove among the snapshots of a node, which come newest first. The holder and the standby node keep the
-/// recorded copy, and the newest snapshot, whose record may still be committed.
-fn useless(standby: Option<&Standby>, node: NodeId, snapshots: Vec<v1::VolumeSnapshot>) -> Vec<String> {
-    let standby = standby.filter(|standby| standby.holder == node || standby.node == node);
-    let recorded = standby.and_then(|standby| standby.copy).map(|copy| copy.snapshot.to_string());
-    let copies = snapshots.into_iter().filter(|snapshot| snapshot.kind() == v1::SnapshotKind::Standby);
-    let ids = copies.skip(usize::from(standby.is_some())).map(|snapshot| snapshot.id);
-    ids.filter(|id| Some(id) != recorded.as_ref()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use swarm_types::standby::StandbyCopy;
-
-    use super::*;
-
-    #[test]
-    fn the_recorded_copy_and_the_newest_stay_on_both_nodes() {
-        let snapshot = |id: &str, kind: v1::SnapshotKind| v1::VolumeSnapshot {
-            id: id.into(),
-            kind: kind.into(),
-            ..Default::default()
-        };
-        let mut all = vec![snapshot("users", v1::SnapshotKind::Requested)];
-        all.extend(["d", "c", "b", "a"].map(|id| snapshot(id, v1::SnapshotKind::Standby)));
-        let standby = |id: &str| Standby {
-            holder: "w1".into(),
-            node: "w2".into(),
-            copy: Some(StandbyCopy { snapshot: id.into(), ..StandbyCopy::default() }),
-            ..Standby::default()
-        };
-        for (standby, node, expected) in [
-            (Some(standby("d")), "w1", "cba"),
-            (Some(standby("b")), "w1", "ca"),
-            (Some(standby("b")), "w2", "ca"),
-            (Some(standby("b")), "w3", "dcba"),
-            (None, "w2", "dcba"),
-        ] {
-            assert_eq!(
-                useless(standby.as_ref(), node.into(), all.clone()).concat(),
-                expected,
-                "{standby:?} {node}"
-            );
+    let ids = removable(&shared.state.view(), name, &node, &copies);
+    if !ids.is_empty() {
+        let snapshot_ids = ids.iter().map(ToString::to_string).collect();
+        let request = v1::RemoveOwnSnapshotsRequest { volume: name.to_owned(), snapshot_ids };
+        client.remove_own_snapshots(request).await?;
+        if ids.len() == copies.len() {
+            tracing::info!(volume.name = name, node.id = %node, "standby copy removed from a node that no longer needs it");
         }
     }
+    Ok(ids.len() == copies.len())
 }

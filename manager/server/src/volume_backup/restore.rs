@@ -18,6 +18,7 @@ use v1::volume_backup_progress::Step;
 
 use super::snapshot::{self, Source};
 use super::{BackupStream, Report, copies, followed, message, next, repository, unused};
+use crate::control_api::find_volume_on;
 use crate::shared::Shared;
 use crate::status::denied;
 use crate::volume_move::{AGAIN, connect, outdated};
@@ -65,6 +66,12 @@ pub(crate) async fn check(
         "" => None,
         node => Some(resolve::node(&shared.state.view(), node).map_err(|e| denied(&e))?.id),
     };
+    let node = match replaced_at(&request.snapshot_id) {
+        Some(_) if request.new_name.is_empty() => {
+            Some(Box::pin(node_with_replaced(shared, &request, node)).await?)
+        }
+        Some(_) | None => node,
+    };
     let (source, warnings) = Box::pin(snapshot::find(shared, &request, node)).await?;
     let (name, is_new) = match request.new_name.is_empty() {
         true => (request.volume, false),
@@ -87,6 +94,31 @@ pub(crate) async fn check(
     }
     has_room(shared, &name, node, &copy).await?;
     Ok(CheckedRestore { name, node, is_new, source: Source::Backup(copy), warnings })
+}
+
+/// Returns the node that has the data which a failover or a restore has set aside. `wanted`: the one that the user has named.
+async fn node_with_replaced(
+    shared: &Shared,
+    request: &v1::RestoreVolumeRequest,
+    wanted: Option<NodeId>,
+) -> Result<NodeId, Status> {
+    let (view, name, kept) = (shared.state.view(), &request.volume, &request.snapshot_id);
+    let lost = view.volume_by_name(name).and_then(|volume| {
+        volume
+            .failovers
+            .iter()
+            .find(|(_, failover)| failover.kept_as.as_ref() == Some(kept))
+            .map(|(node, _)| *node)
+    });
+    let node = volume_backup::place(&view, name, wanted.or(lost)).map_err(|e| denied(&e))?;
+    // If the node does not answer, the restore reports that.
+    if matches!(find_volume_on(shared, node, kept).await, Ok(None)) {
+        return Err(Status::not_found(format!(
+            "node {} has no volume {kept}: `swarmctl volume ls --size` lists the volumes of all nodes",
+            view.node_name(&node)
+        )));
+    }
+    Ok(node)
 }
 
 /// Returns the copy that a user has named, or the newest one of this cluster.
@@ -239,7 +271,11 @@ async fn fetch(
     let labels = view.volume(&restore.id).map(|volume| volume.spec.annotations.labels.clone());
     let by_default = view.cluster().is_some_and(|cluster| cluster.spec.volume_pool == Some(true));
     let request = v1::RestoreSavedVolumeRequest {
-        repository: Some(repository(&view)?),
+        // Data that was set aside is on the node already.
+        repository: Some(match replaced_at(&copy.snapshot_id) {
+            Some(_) => v1::Repository::default(),
+            None => repository(&view)?,
+        }),
         snapshot_id: copy.snapshot_id.clone(),
         name: name.to_owned(),
         labels: labels.unwrap_or_default(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control::volume_backup::{Restore, running_users};
-use swarm_manager_core::control::volume_snapshot::{Located, chosen};
+use swarm_manager_core::control::volume_snapshot::{Located, chosen, used_beside};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -14,7 +14,7 @@ use v1::volume_backup_progress::Step;
 use super::{Report, repository, restore, unused};
 use crate::shared::Shared;
 use crate::status::denied;
-use crate::volume_snapshot::{listed, restore_on};
+use crate::volume_snapshot::{list_on, listed, restore_on};
 
 /// Length of an id as tables show it. No backup begins with as many characters of a snapshot's id.
 const SHORT_ID: usize = 12;
@@ -82,7 +82,28 @@ pub(super) async fn find(
         let (holder, newest) = (view.node_name(&snapshot.0), view.node_name(&newest));
         warnings.push(on_other_node(name, &holder, &newest, is_ready).map_err(Status::failed_precondition)?);
     }
+    if request.new_name.is_empty() {
+        Box::pin(check_alone(shared, &snapshot)).await?;
+    }
     Ok((Source::Snapshot(snapshot), warnings))
+}
+
+/// Refuses to restore one of several volumes that were saved together while their task is running: it would start with
+/// data of two different times.
+async fn check_alone(shared: &Shared, (node, snapshot): &Located) -> Result<(), Status> {
+    let (name, id) = (&snapshot.volume, snapshot.id);
+    let others = used_beside(&shared.state.view(), name);
+    for (other, service) in others {
+        let (snapshots, _) =
+            list_on(shared, *node, &other, None).await.map_err(Status::failed_precondition)?;
+        if snapshots.iter().any(|one| one.id == id) {
+            return Err(Status::failed_precondition(format!(
+                "snapshot {id} also has volume {other}, and service {service} would start with an old {name} and a new \
+                 {other}: run `swarmctl service scale {service}=0`, restore each volume, then scale the service up again"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a snapshot on another node than the newest data, because `holder` would keep its own older copy as what was

@@ -270,6 +270,13 @@ fn full_standby() -> Standby {
         copy: Some(StandbyCopy { snapshot: "s".into(), taken_at: Timestamp(16), is_current: true }),
         since: Timestamp(17),
         error: "slow".into(),
+        obstacle: "full".into(),
+        absence: Some(swarm_types::standby::HolderAbsence {
+            last_contact: Timestamp(18),
+            is_planned: true,
+            leases_end_at: Timestamp(19),
+            request: Some(swarm_types::standby::FailoverRequest::Immediately),
+        }),
     }
 }
 

@@ -1,12 +1,17 @@
-//! Leases, standby copies and failovers of a leader, driven like in `manager/server`. Data needs no time to be copied.
+//! Leases, standby copies, failovers and moves of a leader, driven like in `manager/server`. Data needs no time to be copied.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_manager_core::control::standby::removal::removable;
 use swarm_manager_core::control::standby::{self, failover};
-use swarm_manager_core::store::Draft;
+use swarm_manager_core::control::volume_move::{self, Action};
+use swarm_manager_core::lease::Leases;
+use swarm_manager_core::store::{Draft, View};
 use swarm_manager_server::codec;
 use swarm_types::id::{NodeId, SessionId, SnapshotId, TaskId};
 use swarm_types::standby::{COPY_EVERY, FAILOVER_MAX};
+use swarm_types::volume::MoveStep;
 
 use super::Waiter;
 use crate::sim::Sim;
@@ -15,6 +20,9 @@ use crate::sim::net::Host;
 
 /// Offset that separates the read numbers of renewals from those of sessions.
 const RENEWAL: u64 = 1 << 62;
+
+/// Hosts of the nodes that a leader can call.
+type Reachable = BTreeMap<NodeId, Host>;
 
 /// Request for leases that waits until a majority has confirmed the leader.
 #[derive(Debug)]
@@ -90,42 +98,104 @@ impl Sim {
         }
     }
 
+    fn leases_of(&mut self, host: Host) -> Option<&mut Leases> {
+        Some(&mut self.running(host)?.leading.as_mut()?.leases)
+    }
+
+    fn reachable_from(&mut self, leader: Host) -> Reachable {
+        let mut reachable = Reachable::new();
+        for host in 0..self.hosts.len() {
+            let has_session = self.session_of(host).is_some_and(|(manager, ..)| manager == leader);
+            let state = &self.hosts[host];
+            if has_session
+                && !state.paused
+                && self.net.reaches(leader, host)
+                && self.net.reaches(host, leader)
+            {
+                reachable.insert(state.node, host);
+            }
+        }
+        reachable
+    }
+
     /// Lets a manager that leads take its next step for volumes with standby copies.
     pub fn drive_standby(&mut self, host: Host) {
         let now = self.manager_now(host);
         let skipped = if self.leases.skips_wait { FAILOVER_MAX } else { Duration::ZERO };
         let uptime = Duration::from_millis(self.now_ms) + skipped;
-        let snapshot = SnapshotId::new(format!("s{}", self.now_ms));
-        let answers = |to: &Host| {
-            let state = &self.hosts[*to];
-            state.up && !state.paused && self.net.reaches(host, *to) && self.net.reaches(*to, host)
-        };
-        let reachable: Vec<NodeId> =
-            (0..self.hosts.len()).filter(answers).map(|to| self.hosts[to].node).collect();
-        let Some(running) = self.running(host) else { return };
-        let view = running.store.view();
-        let Some(leading) = &mut running.leading else { return };
+        let Some(view) = self.running(host).map(|running| running.store.view()) else { return };
         let mut draft = Draft::new(view.clone(), now);
-        leading.leases.maintain(&mut draft, uptime);
+        let Some(leases) = self.leases_of(host) else { return };
+        leases.maintain(&mut draft, uptime);
+        let reachable = self.reachable_from(host);
         // One step for each draft, because the leases rely on the stored version of a volume.
         for job in failover::due(&view) {
-            if draft.is_empty() && reachable.contains(&job.to) {
-                leading.leases.fail_over(&mut draft, &job, uptime);
+            if let Some(&to) = reachable.get(&job.to)
+                && draft.is_empty()
+                && self.leases_of(host).is_some_and(|leases| leases.fail_over(&mut draft, &job, uptime))
+                && !self.contents.restore(to, job.snapshot, now)
+            {
+                self.broken(
+                    "newest_copy_is_kept",
+                    format!("host {to} lacks the recorded copy {}", job.snapshot),
+                );
             }
         }
         for data in failover::returned(&view) {
-            if draft.is_empty() && reachable.contains(&data.node) {
+            if let Some(&on) = reachable.get(&data.node).filter(|_| draft.is_empty()) {
+                self.contents.replace(on, None);
                 failover::set_aside(&mut draft, &data, "kept");
             }
         }
-        for job in standby::due(&view) {
-            let copy = view.volume_by_name(&job.volumes[0]).and_then(|volume| volume.standby.as_ref()?.copy);
-            let is_due = copy.is_none_or(|copy| now.since(copy.taken_at) >= COPY_EVERY);
-            if is_due && draft.is_empty() && reachable.contains(&job.from) && reachable.contains(&job.to) {
-                // A refused copy is made again at the next tick.
-                drop(standby::copied(&mut draft, &job, snapshot, now));
+        self.drive_moves(&view, &mut draft, &reachable);
+        self.drive_copies(&view, &mut draft, &reachable);
+        self.propose_draft(host, draft);
+    }
+
+    fn drive_moves(&mut self, view: &View, draft: &mut Draft, reachable: &Reachable) {
+        for volume in view.volumes() {
+            let Some(moving) = volume.moving.filter(|_| draft.is_empty()) else { continue };
+            let hosts = reachable.get(&moving.from).zip(reachable.get(&moving.to));
+            // A refused step is taken again at the next tick.
+            match (volume_move::next(view, volume, &moving, draft.now()), hosts) {
+                (Action::Copy, Some(_)) if moving.step == MoveStep::Copying => {
+                    drop(volume_move::stop(draft, &volume.id, &moving));
+                }
+                (Action::Copy, Some((from, to))) => {
+                    let data = self.contents.on(*from).data.clone();
+                    self.contents.replace(*to, data);
+                    drop(volume_move::arrive(draft, &volume.id, &moving));
+                }
+                (Action::GoBack(_), _) => drop(volume_move::go_back(draft, &volume.id, &moving)),
+                (Action::GiveUp(_) | Action::End, _) => volume_move::end(draft, &volume.id, &moving),
+                (Action::Copy | Action::Wait(_), _) => {}
             }
         }
-        self.propose_draft(host, draft);
+    }
+
+    /// Removes the snapshots that may go, and makes the copies that are due.
+    fn drive_copies(&mut self, view: &View, draft: &mut Draft, reachable: &Reachable) {
+        for volume in view.volumes() {
+            for (node, host) in reachable {
+                let snapshots = self.contents.on(*host).holdings().snapshots;
+                for id in removable(view, &volume.spec.annotations.name, node, &snapshots) {
+                    self.remove_snapshot(*host, id);
+                }
+            }
+        }
+        let (now, snapshot) = (draft.now(), SnapshotId::new(format!("s{}", self.now_ms)));
+        for job in standby::due(view) {
+            let Some((&from, &to)) = reachable.get(&job.from).zip(reachable.get(&job.to)) else { continue };
+            // Not the recorded copy: the real driver waits for the record before it makes the next one.
+            let last = self.contents.on(to).snapshots.first().map(|(about, _)| about.taken_at);
+            let pause = if job.is_final { COPY_EVERY / 8 } else { COPY_EVERY };
+            if last.is_none_or(|last| now.since(last) >= pause)
+                && draft.is_empty()
+                && self.contents.copy(from, to, snapshot, now)
+            {
+                // A refused copy is made again later.
+                drop(standby::copied(draft, &job, snapshot, now));
+            }
+        }
     }
 }

@@ -20,12 +20,15 @@ use crate::executor::{Executor, LeaseService};
 /// is noticed.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// State of the extension of leases for a daemon that stops.
+/// State of the request of a daemon that stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Extension {
     #[default]
     None,
+    /// The containers keep running, and need longer leases.
     Requested,
+    /// The host shuts down, and waits until its volumes have reached their standby nodes.
+    AwaitsSwitchover,
     Answered,
 }
 
@@ -45,12 +48,15 @@ impl Renewals {
         let mut has_failed = false;
         loop {
             let tasks: Vec<TaskId> = leased.borrow_and_update().iter().copied().collect();
-            let is_stopping = *extension.borrow_and_update() == Extension::Requested;
+            let state = *extension.borrow_and_update();
+            let is_idle = tasks.is_empty() && state != Extension::AwaitsSwitchover;
             let next = Instant::now() + RENEW_EVERY;
-            match self.renew(leases, &tasks, is_stopping).await {
-                Ok(()) => {
+            let is_stopping = state == Extension::Requested;
+            let renewed = if is_idle { Ok(false) } else { self.renew(leases, &tasks, is_stopping).await };
+            match renewed {
+                Ok(is_pending) => {
                     has_failed = false;
-                    if is_stopping {
+                    if is_stopping || (state == Extension::AwaitsSwitchover && !is_pending) {
                         self.extension.send_replace(Extension::Answered);
                     }
                 }
@@ -63,22 +69,20 @@ impl Renewals {
                 Err(error) => return error,
             }
             tokio::select! {
-                () = sleep_until(next), if !tasks.is_empty() => {}
+                () = sleep_until(next), if !is_idle => {}
                 Ok(()) = leased.changed() => {}
                 Ok(()) = extension.changed() => {}
             }
         }
     }
 
+    /// Returns true if a switchover from this node is pending.
     async fn renew(
         &mut self,
         leases: &dyn LeaseService,
         tasks: &[TaskId],
         is_stopping: bool,
-    ) -> Result<(), SessionError> {
-        if tasks.is_empty() {
-            return Ok(());
-        }
+    ) -> Result<bool, SessionError> {
         let call = "renew leases";
         let request = v1::RenewLeasesRequest {
             session_id: self.session.to_string(),
@@ -87,14 +91,16 @@ impl Renewals {
         };
         // Before the request, so that a late answer does not end later than the leader assumes.
         let requested_at = leases.now();
-        let mut answers = match timeout(RENEW_TIMEOUT, self.client.renew_leases(request)).await {
-            Ok(Ok(response)) => response.into_inner().leases,
+        let mut response = match timeout(RENEW_TIMEOUT, self.client.renew_leases(request)).await {
+            Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return Err(refused(call, &self.addr, status)),
             Err(_) => return Err(SessionError::CallTimeout { call, addr: self.addr.clone() }),
         };
-        let answers: Vec<(TaskId, Lease)> =
-            tasks.iter().filter_map(|task| Some((*task, answers.remove(task.as_str())?.into()))).collect();
+        let answers: Vec<(TaskId, Lease)> = tasks
+            .iter()
+            .filter_map(|task| Some((*task, response.leases.remove(task.as_str())?.into())))
+            .collect();
         leases.store(requested_at, answers).await;
-        Ok(())
+        Ok(response.switchover_pending)
     }
 }

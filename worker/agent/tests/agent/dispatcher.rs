@@ -259,7 +259,7 @@ impl Dispatcher for Manager {
         let leases = self.until("leases", |s| (!s.holds_leases).then(|| s.leases.clone())).await;
         let leases = leases.ok_or_else(|| Status::unimplemented("a manager of a released version"))?;
         let leases = leases.into_iter().map(|(task, lease)| (task.to_owned(), lease.into())).collect();
-        Ok(Response::new(v1::RenewLeasesResponse { leases }))
+        Ok(Response::new(v1::RenewLeasesResponse { leases, ..Default::default() }))
     }
 
     async fn update_task_status(

@@ -9,37 +9,44 @@ use std::sync::Arc;
 
 use swarm_types::id::{NodeId, SnapshotId, TaskId, VolumeId};
 use swarm_types::policy::RestartCondition;
-use swarm_types::standby::Failover;
+use swarm_types::standby::{Failover, FailoverRequest};
 use swarm_types::task::Task;
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Volume, VolumeCopy};
 
+use super::fit::misfit;
 use super::group::{self, Group};
-use super::{edited, is_ready, name_of, newest_node, set_error, uses};
+use super::{absence, edited, is_ready, name_of, newest_node, set_error, switchover};
 use crate::control::volume::users;
 use crate::control::volume_move::choose;
 use crate::store::{Draft, View};
 
-/// Volumes of a lost node whose tasks can continue with the standby copy.
+/// Volumes of a lost or leaving node whose tasks can continue with the standby copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailoverJob {
     /// Names of the volumes, sorted; not empty.
     pub volumes: Vec<String>,
-    /// Lost node.
+    /// Their holder.
     pub from: NodeId,
     /// Standby node.
     pub to: NodeId,
     /// Snapshot that the standby node has of all of them.
     pub snapshot: SnapshotId,
+    /// True for a [`switchover`]: the holder is ready, and the snapshot has all its data.
+    pub is_planned: bool,
+    /// True if no task can be running on the holder, so that its leases do not matter.
+    pub is_holder_stopped: bool,
 }
 
-/// Returns the failovers that only wait for the end of leases.
+/// Returns the switchovers that can be made now, and the failovers that only wait for the end of leases.
 pub fn due(view: &View) -> Vec<FailoverJob> {
-    let is_lost = |volume: &Arc<Volume>| {
-        volume.standby.as_ref().is_some_and(|standby| !is_ready(view, &standby.holder))
+    let may_be_due = |volume: &Arc<Volume>| {
+        volume.standby.as_ref().is_some_and(|standby| {
+            !is_ready(view, &standby.holder) || standby.copy.is_some_and(|copy| copy.is_current)
+        })
     };
-    if !view.volumes().any(is_lost) {
+    if !view.volumes().any(may_be_due) {
         return Vec::new();
     }
     group::all(view).iter().filter_map(|group| job(view, group)?.ok()).collect()
@@ -47,68 +54,94 @@ pub fn due(view: &View) -> Vec<FailoverJob> {
 
 /// Returns the failover of a group, or the reason why there can be none; none if the group needs none.
 pub(crate) fn job(view: &View, group: &Group) -> Option<Result<FailoverJob, String>> {
-    if is_ready(view, &group.holder) {
+    let is_planned = is_ready(view, &group.holder);
+    let (tasks, request) = (waiting_tasks(view, group), absence::requested(group));
+    let is_needed = match is_planned {
+        true => group.copy().is_some_and(|copy| copy.is_current) && switchover::is_wanted(view, group),
+        false => !tasks.is_empty() || request.is_some(),
+    };
+    if !is_needed {
         return None;
     }
-    let tasks = waiting_tasks(view, group);
-    (!tasks.is_empty()).then(|| check(view, group, &tasks))
+    let (Some(to), Some(copy)) = (group.node(), group.copy()) else {
+        return Some(Err("there is no complete standby copy".into()));
+    };
+    let why = busy(group).or_else(|| match request {
+        _ if is_planned => None,
+        Some(_) if is_ready(view, &to) => None,
+        Some(_) | None => {
+            blocker(view, group, &to, &tasks).or_else(|| absence::staleness(view, group, &copy))
+        }
+    });
+    let is_confirmed_off = !is_planned && request == Some(FailoverRequest::Immediately);
+    let job = FailoverJob {
+        volumes: group.names().map(str::to_owned).collect(),
+        from: group.holder,
+        to,
+        snapshot: copy.snapshot,
+        is_planned,
+        // No lease is granted while the copy is current.
+        is_holder_stopped: copy.is_current || is_confirmed_off,
+    };
+    Some(why.map_or(Ok(job), Err))
 }
 
 /// Returns the tasks that would run, or be replaced by ones that run, after a failover.
-fn waiting_tasks<'a>(view: &'a View, group: &Group) -> Vec<&'a Arc<Task>> {
-    let services = view
-        .services()
-        .filter(|service| group.names().any(|name| service.spec.uses_volume(&service.id, name)));
-    let tasks = services.flat_map(|service| view.tasks_of_service(&service.id));
+pub(super) fn waiting_tasks<'a>(view: &'a View, group: &Group) -> Vec<&'a Arc<Task>> {
+    let tasks = group.services(view).flat_map(|service| view.tasks_of_service(&service.id));
     let waits = |task: &&Arc<Task>| {
         task.is_wanted()
             && task.is_live()
             && (task.node.is_empty() || task.spec.restart.condition != RestartCondition::None)
-            && group.names().any(|name| uses(task, name))
+            && group.is_used_by(task)
     };
     tasks.filter(waits).collect()
 }
 
-fn check(view: &View, group: &Group, tasks: &[&Arc<Task>]) -> Result<FailoverJob, String> {
-    let (Some(to), Some(copy)) = (group.node(), group.copy()) else {
-        return Err("there is no complete standby copy".into());
-    };
-    if !view.node(&to).is_some_and(|node| group.fits(view, node)) {
-        return Err(format!("node {} with the standby copy cannot take its tasks", view.node_name(&to)));
-    }
-    for volume in &group.volumes {
-        if let Some(moving) = volume.moving.filter(|moving| moving.step != MoveStep::Copying) {
-            return Err(format!("volume {} is being {}", name_of(volume), moving.purpose.as_str()));
-        }
+/// Returns the work for which the tasks of a group are stopped.
+fn busy(group: &Group) -> Option<String> {
+    group.volumes.iter().find_map(|volume| {
+        let moving = volume.moving.filter(|moving| moving.step != MoveStep::Copying)?;
+        Some(format!("volume {} is being {}", name_of(volume), moving.purpose.as_str()))
+    })
+}
+
+/// Returns the reason why the tasks could not start on the standby node `to`.
+pub(super) fn blocker(view: &View, group: &Group, to: &NodeId, tasks: &[&Arc<Task>]) -> Option<String> {
+    let node = view.node_name(to);
+    if let Some(why) = view.node(to).map_or(Some("it was removed".into()), |to| misfit(view, group, to)) {
+        return Some(format!("node {node} with the standby copy cannot take its tasks: {why}"));
     }
     for task in tasks {
         for other in volumes(&task.spec, Owner::of(task)).filter(|other| !group.has(&other.name)) {
             let Some(known) = view.volume_by_name(&other.name) else { continue };
             let is_followed = other.mount.follow.waits() || known.standby.is_some();
-            if is_followed && !known.spec.is_shared() && newest_node(known).is_some_and(|node| node != to) {
-                let (task, node) = (task.name(), view.node_name(&to));
-                return Err(format!(
-                    "task {task} also waits for volume {}, which has no copy on {node}",
-                    other.name
+            if is_followed && !known.spec.is_shared() && newest_node(known).is_some_and(|node| node != *to) {
+                let (task, other) = (task.name(), &other.name);
+                return Some(format!(
+                    "task {task} also waits for volume {other}, which has no copy on {node}"
                 ));
             }
         }
     }
-    let volumes = group.names().map(str::to_owned).collect();
-    Ok(FailoverJob { volumes, from: group.holder, to, snapshot: copy.snapshot })
+    None
 }
 
-/// Makes the restored standby copy the newest data, and its node the holder. `silent_at`: when the lost node fell silent.
-pub(crate) fn carry_out(draft: &mut Draft, volume: &Volume, job: &FailoverJob, silent_at: Timestamp) {
+/// Makes the restored standby copy the newest data, and its node the holder. `stopped_at`: the latest time at which the
+/// former holder can have written.
+pub(crate) fn carry_out(draft: &mut Draft, volume: &Volume, job: &FailoverJob, stopped_at: Timestamp) {
     let copy = volume.standby.as_ref().and_then(|standby| standby.copy).unwrap_or_default();
     let now = draft.now();
     let mut volume = edited(volume, |standby| {
-        (standby.holder, standby.node, standby.copy) = (job.to, NodeId::default(), None);
-        (standby.since, standby.extended_until) = (now, Timestamp::ZERO);
+        super::change_holder(standby, job.to, now);
+        if !job.is_planned {
+            (standby.node, standby.copy) = (NodeId::default(), None);
+        }
+        standby.extended_until = Timestamp::ZERO;
         standby.error.clear();
     });
     if let Some(old) = volume.copies.get_mut(&job.from).filter(|old| old.ended_at.is_zero()) {
-        old.ended_at = silent_at.max(old.started_at);
+        old.ended_at = stopped_at.max(old.started_at);
     }
     // A move from the lost node cannot go on.
     volume.moving = None;
@@ -116,9 +149,11 @@ pub(crate) fn carry_out(draft: &mut Draft, volume: &Volume, job: &FailoverJob, s
     let restored = VolumeCopy { task: TaskId::default(), started_at: now, ended_at: copy.taken_at };
     choose(draft, &mut volume, job.to, restored);
     let at = volume.copies.get(&job.to).map_or(now, |copy| copy.started_at);
-    volume
-        .failovers
-        .insert(job.from, Failover { to: job.to, at, missing: copy.lag(silent_at), kept_as: None });
+    // After a switchover the former holder has nothing newer: its data stays as an older copy, as after a move.
+    if !job.is_planned {
+        let failover = Failover { to: job.to, at, missing: copy.lag(stopped_at), kept_as: None };
+        volume.failovers.insert(job.from, failover);
+    }
     draft.put_volume(volume);
 }
 

@@ -10,16 +10,15 @@ use std::sync::Arc;
 
 use swarm_types::container::MountKind;
 use swarm_types::id::NodeId;
-use swarm_types::node::{Availability, Node, NodeState};
+use swarm_types::node::{Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::standby::{Standby, StandbyCopy};
+use swarm_types::task::Task;
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::volume::Volume;
-use swarm_types::volume_snapshot::LEVEL;
 
-use super::failover::awaits_return;
-use super::{is_ready, name_of, newest_node};
-use crate::control::volume_move::services_allow;
+use super::fit::misfit;
+use super::{is_ready, is_used_since, name_of, newest_node};
 use crate::store::View;
 
 /// Volumes that are copied and fail over together.
@@ -50,6 +49,12 @@ pub(crate) fn all(view: &View) -> Vec<Group> {
     groups
 }
 
+/// Returns the group of a volume.
+pub(crate) fn of(view: &View, volume: &Volume) -> Option<Group> {
+    volume.standby.as_ref()?;
+    all(view).into_iter().find(|group| group.has(name_of(volume)))
+}
+
 /// Returns the names of the volumes of a service's template, and of each of its tasks, where there are several.
 fn used_together(view: &View, service: &Service) -> Vec<Vec<String>> {
     let mounts = service.spec.task.container.mounts.iter();
@@ -74,15 +79,6 @@ fn merged(groups: Vec<Group>, names: &[String]) -> Vec<Group> {
     others
 }
 
-/// True if a node can get a standby copy of the volume, and could run its tasks.
-pub(super) fn fits(view: &View, volume: &Volume, node: &Node) -> bool {
-    node.status.state == NodeState::Ready
-        && node.spec.availability == Availability::Active
-        && node.description.container_level >= LEVEL
-        && !awaits_return(volume, &node.id)
-        && services_allow(view, name_of(volume), &node.id).is_ok()
-}
-
 impl Group {
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.volumes.iter().map(|volume| name_of(volume))
@@ -96,6 +92,20 @@ impl Group {
         self.volumes.iter().filter_map(|volume| volume.standby.as_deref())
     }
 
+    /// Returns the services that mount one of the volumes.
+    pub(crate) fn services<'a>(&self, view: &'a View) -> impl Iterator<Item = &'a Arc<Service>> {
+        view.services().filter(|service| self.names().any(|name| service.spec.uses_volume(&service.id, name)))
+    }
+
+    pub(crate) fn is_used_by(&self, task: &Task) -> bool {
+        volumes(&task.spec, Owner::of(task)).any(|volume| self.has(&volume.name))
+    }
+
+    /// True if all tasks on the holder had ended before the copy was taken.
+    pub(crate) fn has_task_writes(&self, view: &View, copy: &StandbyCopy) -> bool {
+        !self.volumes.iter().any(|volume| is_used_since(view, volume, &self.holder, copy.taken_at))
+    }
+
     /// Returns the standby node, if all volumes have the same.
     pub(crate) fn node(&self) -> Option<NodeId> {
         let node = self.states().next()?.node;
@@ -106,12 +116,13 @@ impl Group {
     pub(crate) fn copy(&self) -> Option<StandbyCopy> {
         let first = self.node().and(self.states().next()?.copy)?;
         let is_same = |standby: &Standby| standby.copy.is_some_and(|copy| copy.snapshot == first.snapshot);
-        self.states().all(is_same).then_some(first)
+        let is_current = self.states().all(|standby| standby.copy.is_some_and(|copy| copy.is_current));
+        self.states().all(is_same).then_some(StandbyCopy { is_current, ..first })
     }
 
-    /// True if a node can get a standby copy of all volumes.
-    pub(crate) fn fits(&self, view: &View, node: &Node) -> bool {
-        node.id != self.holder && self.volumes.iter().all(|volume| fits(view, volume, node))
+    /// True if a node can get a standby copy of all volumes, and could run their tasks.
+    pub(crate) fn fits(&self, view: &View, node: &Arc<Node>) -> bool {
+        node.id != self.holder && misfit(view, self, node).is_none()
     }
 
     /// Returns the node that is to have the standby copy; empty: none fits.

@@ -3,7 +3,7 @@
 //! Reads:   Cluster: `restored_at`; volumes.
 //! Writes:  Volume.standby: `since` and `copy`.
 //! Never:   lets tasks start by itself: `volume use` and `volume restore` do, as they set a later `since`.
-//! Start:   [`mark`], [`waits`].
+//! Start:   [`mark`].
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::{edited, name_of, newest_node};
 use crate::store::{Draft, View};
 
 /// Lets all volumes with a standby copy wait for a user, in the transaction that restores the cluster.
-pub(crate) fn mark(draft: &mut Draft) {
+pub fn mark(draft: &mut Draft) {
     let now = draft.now();
     let volumes: Vec<Arc<Volume>> = draft.volumes().filter(|v| v.standby.is_some()).cloned().collect();
     for volume in volumes {
@@ -35,7 +35,7 @@ pub(crate) fn advice(view: &View, volume: &Volume) -> Option<String> {
     let node = newest_node(volume).filter(|_| waits(view, volume))?;
     let (name, node) = (name_of(volume), view.node_name(&node));
     Some(format!(
-        "volume {name} was on {node} at the backup of the cluster, and may have failed over since: `swarmctl volume ls \
-         --size` lists the copies, choose the newest with `swarmctl volume use --node NODE {name}`"
+        "volume {name} was on {node} at the backup of the cluster, and may have failed over since: `swarmctl volume \
+         history {name}` lists the copies, choose the newest with `swarmctl volume use --node NODE {name}`"
     ))
 }

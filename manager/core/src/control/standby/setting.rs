@@ -6,6 +6,7 @@
 //! Start:   [`update`].
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use swarm_types::id::VolumeId;
 use swarm_types::policy::RestartCondition;
@@ -16,7 +17,8 @@ use swarm_types::valid;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::LEVEL;
 
-use super::{failover_time, group, longest_needed, name_of, newest_node, unfit_service};
+use super::group::Group;
+use super::{failover_time, longest_needed, name_of, newest_node, unfit_service};
 use crate::control::volume::users;
 use crate::control::{Denied, all_managers_know};
 use crate::standby::is_replaceable;
@@ -88,7 +90,8 @@ fn consequences(view: &View, volume: &Volume) -> Vec<String> {
         });
     }
     let holder = newest_node(volume);
-    let others = view.nodes().filter(|node| Some(node.id) != holder && group::fits(view, volume, node));
+    let alone = Group { holder: holder.unwrap_or_default(), volumes: vec![Arc::new(volume.clone())] };
+    let others = view.nodes().filter(|node| alone.fits(view, node));
     // A volume without data needs a node for that too.
     if others.count() < if holder.is_some() { 1 } else { 2 } {
         warnings.push(format!("no second node can have the standby copy of volume {name} at present"));

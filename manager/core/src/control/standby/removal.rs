@@ -1,0 +1,51 @@
+//! Removal: the one rule that decides whether a snapshot of a standby copy may be deleted.
+//!
+//! Reads:   Cluster: `restored_at`; a volume, nodes; the snapshots that a node has listed.
+//! Writes:  nothing.
+//! Never:   gives up the newest snapshot of a node before newer data is known to be on ready nodes.
+//! Start:   [`removable`].
+
+use swarm_types::id::{NodeId, SnapshotId};
+use swarm_types::time::Timestamp;
+use swarm_types::volume::Volume;
+use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+
+use super::{is_ready, newest_node, restored};
+use crate::store::View;
+
+/// Returns the standby snapshots of the volume `name` that a node may delete. `snapshots`: the node's, the newest first.
+/// The view must be at least as new as that list.
+pub fn removable(view: &View, name: &str, node: &NodeId, snapshots: &[VolumeSnapshot]) -> Vec<SnapshotId> {
+    let copies: Vec<_> = snapshots.iter().filter(|one| one.kind == SnapshotKind::Standby).collect();
+    let volume = view.volume_by_name(name).map(|volume| &**volume);
+    let Some(newest) = copies.first() else { return Vec::new() };
+    let standby = volume.and_then(|volume| volume.standby.as_deref());
+    let ids = copies.iter().map(|one| one.id);
+    if volume.is_some_and(|volume| restored::waits(view, volume)) {
+        return Vec::new();
+    }
+    match standby.filter(|standby| standby.holder == *node || standby.node == *node) {
+        // The record of the newest one may still be committed.
+        Some(standby) => {
+            ids.skip(1).filter(|id| standby.copy.is_none_or(|copy| copy.snapshot != *id)).collect()
+        }
+        None if is_replaced(view, volume, newest.taken_at) => ids.collect(),
+        None => Vec::new(),
+    }
+}
+
+/// True if a snapshot of this time, on a node that is neither holder nor standby node, is not needed any more.
+fn is_replaced(view: &View, volume: Option<&Volume>, taken_at: Timestamp) -> bool {
+    let standby = volume.and_then(|volume| volume.standby.as_deref());
+    match (volume.and_then(newest_node), standby) {
+        (Some(holder), Some(standby)) => {
+            is_ready(view, &holder)
+                && is_ready(view, &standby.node)
+                && standby.copy.is_some_and(|copy| copy.taken_at >= taken_at)
+        }
+        (Some(holder), None) => is_ready(view, &holder),
+        (None, Some(_)) => false,
+        // A user has removed the volume, unless it is only missing from the backup that the cluster was restored from.
+        (None, None) => view.cluster().is_none_or(|cluster| cluster.restored_at <= taken_at),
+    }
+}
