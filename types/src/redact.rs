@@ -59,7 +59,10 @@ pub fn label(key: &str, value: &str) -> String {
 /// Returns the value of an option of a volume. `o` has the options of mount(8), with the password of a file server.
 pub fn volume_option(key: &str, value: &str) -> String {
     if key != "o" {
-        return if is_credential(key) || is_url_with_secret(value) { HIDDEN } else { value }.to_owned();
+        // CIFS takes `//USER:PASSWORD@HOST/SHARE`, without a scheme.
+        let has_password = value.split_once('@').is_some_and(|(user, _)| user.contains([':', '%']));
+        let is_secret = is_credential(key) || is_url_with_secret(value) || has_password;
+        return if is_secret { HIDDEN } else { value }.to_owned();
     }
     let mut shown = Vec::new();
     for option in value.split(',') {
@@ -127,6 +130,8 @@ mod tests {
         }
         assert_eq!(volume_option("o", "addr=192.0.2.1,password=a,,b"), "addr=192.0.2.1,password=(hidden)");
         assert_eq!(volume_option("o", "addr=192.0.2.1,rw"), "addr=192.0.2.1,rw");
+        assert_eq!(volume_option("device", "//ann:pw@192.0.2.1/share"), HIDDEN);
+        assert_eq!(volume_option("device", ":/export"), ":/export");
         assert_eq!(command("mysql -phunter2"), "mysql");
     }
 }

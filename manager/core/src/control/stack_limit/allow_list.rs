@@ -34,9 +34,10 @@ use crate::store::{Draft, View};
 /// Beginnings of the labels that swarmd defines. Traefik's have their rows in `traefik::word`.
 const RESERVED: [&str; 2] = ["swarm.", "swarmd."];
 /// Reserved labels, each with true if the user may set it. A key that ends with a dot stands for all that begin so.
-const LABELS: [(&str, bool); 9] = [
+const LABELS: [(&str, bool); 10] = [
     (port_source::LABEL_PREFIX, true),
     (standby::FAILOVER_LABEL, true),
+    (standby::MAX_LAG_LABEL, true),
     ("swarm.cronjob.", true),
     ("swarmd.stack.", true),
     (USERNS_LABEL, false),
