@@ -1,8 +1,9 @@
 //! The feature level of the cluster: its display, and the check of settings that a released leader would drop.
 
-use swarm_proto::level::{self, Kind, Row, Stored, release};
+use prost::Message;
+use swarm_proto::level::{self, CURRENT, Kind, Row, Stored, release};
 use swarm_proto::v1;
-use swarm_types::node::Node;
+use swarm_types::node::{Node, Role};
 use tonic::Code;
 
 use crate::client::Client;
@@ -33,6 +34,57 @@ pub(crate) async fn check(client: &Client, settings: Vec<&'static Row>) -> Outco
     let nodes: Vec<Node> = entries.into_iter().filter_map(|entry| entry.node?.try_into().ok()).collect();
     let Some((manager, level)) = level::oldest_manager(nodes.iter()) else { return Ok(()) };
     level::check(&settings, manager, level).map_err(Failure::Refused)
+}
+
+/// Returns the level that the stored settings need. It is computed here, because a released leader reports none.
+async fn needed(client: &Client) -> Outcome<u32> {
+    let mut control = client.control();
+    let answer = control.get_cluster(v1::GetClusterRequest {}).await?.into_inner();
+    let settings = answer.cluster.and_then(|cluster| cluster.spec).unwrap_or_default();
+    let services = control.list_services(v1::ListServicesRequest::default()).await?.into_inner().services;
+    let specs = services.into_iter().filter_map(|entry| entry.service?.spec);
+    let of_services = specs.map(|spec| level::needed::<v1::ServiceSpec>(&spec.encode_to_vec()));
+    let of_cluster = level::needed::<v1::ClusterSpec>(&settings.encode_to_vec());
+    Ok(of_services.fold(of_cluster, u32::max).max(answer.level.map_or(0, |cluster| cluster.level)))
+}
+
+/// A manager of an earlier release.
+pub(crate) struct OlderManager {
+    pub(crate) node: Node,
+    pub(crate) level: u32,
+    /// Level that the settings need. A released leader may have admitted a manager below it.
+    pub(crate) needed: u32,
+}
+
+impl OlderManager {
+    /// True if its copy of the state may lack settings. An upgrade does not restore them.
+    pub(crate) fn is_too_old(&self) -> bool {
+        self.level < self.needed
+    }
+}
+
+/// Returns the managers of earlier releases.
+pub(crate) async fn list_older_managers(client: &Client) -> Outcome<Vec<OlderManager>> {
+    let nodes = client.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes = nodes.into_iter().filter_map(|entry| Node::try_from(entry.node?).ok());
+    let older: Vec<(Node, u32)> = nodes
+        .filter(|node| node.role == Role::Manager)
+        .filter_map(|node| level::of_node(&node).filter(|level| *level < CURRENT).map(|level| (node, level)))
+        .collect();
+    if older.is_empty() {
+        return Ok(Vec::new());
+    }
+    let needed = Box::pin(needed(client)).await?;
+    Ok(older.into_iter().map(|(node, level)| OlderManager { node, level, needed }).collect())
+}
+
+/// Fails if a worker is too old to become a manager. Leaders since 0.3.0 check that themselves.
+pub(crate) async fn check_promotion(client: &Client, node: &Node) -> Outcome {
+    let Some(level) = level::of_node(node).filter(|level| *level < level::LAST_UNREPORTED) else {
+        return Ok(());
+    };
+    let name = format!("node {}", node.display_name());
+    level::check_manager(&name, level, Box::pin(needed(client)).await?).map_err(Failure::Refused)
 }
 
 /// Returns the managers that keep the level from rising, with their releases; empty: there are none.

@@ -71,6 +71,21 @@ pub fn oldest_manager<'a>(nodes: impl Iterator<Item = &'a Node>) -> Option<(&'a 
     managers.filter_map(|node| Some((node, of_node(node)?))).min_by_key(|(_, level)| *level)
 }
 
+/// Checks that a node at `level` can be a manager of a cluster at the level `needed`.
+///
+/// # Errors
+/// Fails with a message that names both releases.
+pub fn check_manager(name: &str, level: u32, needed: u32) -> Result<(), String> {
+    if level >= needed {
+        return Ok(());
+    }
+    Err(format!(
+        "{name} cannot be a manager: it runs swarmd {}, and the cluster has settings that need {}: upgrade it first",
+        release(level),
+        release(needed)
+    ))
+}
+
 /// Checks that a manager of this level can store these settings.
 ///
 /// # Errors

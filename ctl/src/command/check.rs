@@ -56,7 +56,8 @@ const RESULT: usize = 1;
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     let findings = findings(&gather(&client).await?);
-    let findings = [findings, balancer::findings(&client).await, level::findings(&client).await].concat();
+    let mut findings = [findings, balancer::findings(&client).await, level::findings(&client).await].concat();
+    level::replace_early_upgrades(&mut findings);
     let is_right = findings.iter().all(|finding| finding.is_right);
     let listing = Listing { columns: COLUMNS, rows: findings.iter().map(row).collect() };
     output::text(&listing.render(&Format { format: args.format, quiet: false })?);

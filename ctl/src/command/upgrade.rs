@@ -75,12 +75,27 @@ async fn print_notes(globals: &Globals) -> Outcome {
     super::domain::closing::print(&client).await
 }
 
+/// Fails if the upgrade would hide that the state of a manager lacks settings.
+async fn check_levels(globals: &Globals, chosen: &[&Member]) -> Outcome {
+    let older = crate::level::list_older_managers(&Client::connect(globals).await?).await?;
+    let is_chosen = |id| chosen.iter().any(|member| member.id == id);
+    let Some(old) = older.iter().find(|old| old.is_too_old() && is_chosen(old.node.id)) else {
+        return Ok(());
+    };
+    let name = old.node.display_name();
+    Err(Failure::Refused(format!(
+        "manager {name} is older than the cluster's settings, so its copy of the state may be incomplete, and an upgrade \
+         does not repair it: run `swarmctl node demote {name}`, upgrade, then promote it again"
+    )))
+}
+
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let release = Release::open(&args.file).await?;
     let now = look(globals).await?;
     print_notes(globals).await?;
     let skipped = references(&now.members, &args.skip)?;
     let chosen: Vec<&Member> = now.members.iter().filter(|member| !skipped.contains(&member.id)).collect();
+    Box::pin(check_levels(globals, &chosen)).await?;
     let ways = ways(&args, globals, &now.members)?;
     let targets = reach(&chosen, &ways, &release, args.downgrade).await?;
     let mut upgrade = Upgrade {

@@ -79,14 +79,7 @@ pub(crate) fn check_promotion(node: &Node, needed: u32) -> Result<(), Status> {
 }
 
 fn check_node(name: &str, level: u32, needed: u32) -> Result<(), Status> {
-    if level >= needed {
-        return Ok(());
-    }
-    Err(Status::failed_precondition(format!(
-        "{name} cannot be a manager: it runs swarmd {}, and the cluster has settings that need {}: upgrade it first",
-        release(level),
-        release(needed)
-    )))
+    level::check_manager(name, level, needed).map_err(Status::failed_precondition)
 }
 
 /// Returns the first role of a node that joins with the token of managers and reports the level `reported`.

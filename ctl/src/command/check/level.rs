@@ -1,40 +1,30 @@
 //! Finds managers that are below the feature level of the cluster, or keep it from rising.
 
-use prost::Message;
-use swarm_proto::level::{self, CURRENT, release};
-use swarm_proto::v1;
-use swarm_types::node::{Node, Role};
+use swarm_proto::level::release;
 
 use super::finding::Finding;
 use crate::client::Client;
+use crate::level;
+
+const CHECK: &str = "feature level";
 
 /// Returns a finding for each manager of an earlier release. Other checks report managers that do not answer.
-///
-/// The level that the settings need is computed here: a released leader reports none, and may have admitted any manager.
 pub(super) async fn findings(client: &Client) -> Vec<Finding> {
-    let mut control = client.stale().control();
-    let nodes = control.list_nodes(v1::ListNodesRequest {}).await.map(|answer| answer.into_inner().nodes);
-    let nodes = nodes.into_iter().flatten().filter_map(|entry| Node::try_from(entry.node?).ok());
-    let older: Vec<(Node, u32)> = nodes
-        .filter(|node| node.role == Role::Manager)
-        .filter_map(|node| level::of_node(&node).filter(|level| *level < CURRENT).map(|level| (node, level)))
-        .collect();
-    if older.is_empty() {
-        return Vec::new();
+    let older = level::list_older_managers(&client.stale()).await.unwrap_or_default();
+    older.iter().map(|old| finding(old.needed, old.node.display_name(), old.level)).collect()
+}
+
+/// Replaces the advice to upgrade a manager that has to be demoted first.
+pub(super) fn replace_early_upgrades(findings: &mut [Finding]) {
+    let failed = findings.iter().filter(|one| one.check == CHECK && !one.is_right);
+    let too_old: Vec<String> = failed.map(|one| one.node.clone()).collect();
+    for one in findings.iter_mut().filter(|one| one.check == "versions" && too_old.contains(&one.node)) {
+        one.remedy = demote_first(&one.node);
     }
-    let Ok(answer) = control.get_cluster(v1::GetClusterRequest {}).await.map(tonic::Response::into_inner)
-    else {
-        return Vec::new();
-    };
-    let settings = answer.cluster.and_then(|cluster| cluster.spec).unwrap_or_default();
-    let mut needed = level::needed::<v1::ClusterSpec>(&settings.encode_to_vec());
-    needed = needed.max(answer.level.map_or(0, |cluster| cluster.level));
-    let services = control.list_services(v1::ListServicesRequest::default()).await;
-    let services = services.into_iter().flat_map(|answer| answer.into_inner().services);
-    for spec in services.filter_map(|entry| entry.service?.spec) {
-        needed = needed.max(level::needed::<v1::ServiceSpec>(&spec.encode_to_vec()));
-    }
-    older.iter().map(|(node, level)| finding(needed, node.display_name(), *level)).collect()
+}
+
+fn demote_first(name: &str) -> String {
+    format!("swarmctl node demote {name}; then upgrade it, and promote it again")
 }
 
 fn finding(needed: u32, name: &str, level: u32) -> Finding {
@@ -44,13 +34,13 @@ fn finding(needed: u32, name: &str, level: u32) -> Finding {
         false => "its copy of the state may lack settings, also after its upgrade",
     };
     Finding {
-        check: "feature level",
+        check: CHECK,
         is_right,
         node: name.to_owned(),
         found: format!("runs {}, and the settings need level {needed}: {effect}", release(level)),
         remedy: match is_right {
             true => "upgrade swarmd on this node".into(),
-            false => format!("swarmctl node demote {name}; then upgrade it, and promote it again"),
+            false => demote_first(name),
         },
     }
 }
@@ -65,5 +55,13 @@ mod tests {
         let Finding { is_right, found, remedy, .. } = finding(3, "m2", 2);
         assert!(!is_right && found.starts_with("runs ff0f340 (feature level 2)"), "{found}");
         assert!(remedy.starts_with("swarmctl node demote m2"), "{remedy}");
+    }
+
+    #[test]
+    fn no_remedy_upgrades_such_a_manager_before_its_demotion() {
+        let version = |name| Finding { check: "versions", remedy: "upgrade".into(), ..finding(3, name, 2) };
+        let mut all = [version("m2"), version("m3"), finding(3, "m2", 2), finding(3, "m3", 3)];
+        replace_early_upgrades(&mut all);
+        assert_eq!((&*all[0].remedy, &*all[1].remedy), (&*demote_first("m2"), "upgrade"));
     }
 }

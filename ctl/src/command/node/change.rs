@@ -146,8 +146,12 @@ async fn change(
     loop {
         tries += 1;
         let (mut node, _) = super::get(client, reference).await?;
+        let role = node.spec.role;
         if !f(&mut node.spec) {
             return Ok(None);
+        }
+        if (role, node.spec.role) == (Role::Worker, Role::Manager) {
+            Box::pin(crate::level::check_promotion(client, &node)).await?;
         }
         let request = UpdateNodeRequest {
             node_id: node.id.to_string(),

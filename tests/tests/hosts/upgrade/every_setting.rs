@@ -56,8 +56,10 @@ fn no_release_undoes_a_setting() {
         hosts.use_swarmctl(programs.old().join("swarmctl"));
         for file in stack_files() {
             let result = hosts.ctl("m1", &deploy(&file));
-            // The first two releases refuse the keys that they do not know.
-            let is_refused = old_level < 2 || result.err.contains("upgrade swarmctl");
+            // The first two releases have no stacks, or refuse the keys that they do not know.
+            let is_unknown =
+                ["unrecognized subcommand", file.as_str()].iter().any(|text| result.err.contains(text));
+            let is_refused = (old_level < 2 && is_unknown) || result.err.contains("upgrade swarmctl");
             assert!(result.code == 0 || is_refused, "{file}\n{result}");
         }
         hosts.use_swarmctl(programs.new.join("swarmctl"));

@@ -39,6 +39,49 @@ fn a_release_cannot_undo_newer_settings() {
     });
 }
 
+/// A manager that was down when the level rose still opens its state after a downgrade.
+#[test]
+fn a_downgraded_manager_refuses_a_certificate_with_a_role() {
+    with_each_release(|release| {
+        let programs = Programs::unpack(release);
+        if !programs.is_0_1() {
+            println!("left out: {} has roles", release.display());
+            return;
+        }
+        let mut hosts = programs.released_hosts();
+        hosts.expect_log(&["client certificate cannot be read", "cannot be a manager"]);
+        ["m1", "m2", "m3"].iter().for_each(|host| programs.upgrade(&hosts, host));
+        hosts.use_swarmctl(programs.new.join("swarmctl"));
+        stop(&hosts, "m3");
+        hosts.until_leader("m1", "m3");
+        for role in ["admin", "viewer"] {
+            let path = hosts.scratch().join(format!("{role}.pem"));
+            hosts.ok("m1", &format!("admin-cert {role} --role {role} -o {}", path.display()));
+            let text = std::fs::read_to_string(path).unwrap();
+            let text = format!(
+                "# swarm-endpoint: tcp://{}\n{}",
+                hosts.address("m3"),
+                text.split_once('\n').unwrap().1
+            );
+            file(&hosts, &format!("{role}.pem"), &text);
+        }
+        install(&programs.old(), &programs.of("m3"));
+        hosts.cluster.start("m3").unwrap();
+        let info = |role: &str| {
+            let (ctl, dir) = (programs.new.join("swarmctl"), hosts.scratch());
+            let (ctl, dir) = (ctl.display(), dir.display());
+            hosts.sh(
+                "m1",
+                &format!("{ctl} context import {role} {dir}/{role}.pem; {ctl} --context {role} info"),
+            )
+        };
+        until("the release answers an admin", || info("admin").code == 0);
+        let viewer = info("viewer");
+        assert!(viewer.code != 0 && !viewer.out.contains("NodeID"), "{viewer}");
+        hosts.end();
+    });
+}
+
 fn file(h: &Hosts, name: &str, text: &str) -> String {
     let path = h.scratch().join(name);
     std::fs::write(&path, text).unwrap();
