@@ -52,6 +52,10 @@ fn a_downgraded_manager_refuses_a_certificate_with_a_role() {
         hosts.expect_log(&["client certificate cannot be read", "cannot be a manager"]);
         ["m1", "m2", "m3"].iter().for_each(|host| programs.upgrade(&hosts, host));
         hosts.use_swarmctl(programs.new.join("swarmctl"));
+        until("all managers have reported their new level", || {
+            let info = hosts.ctl("m1", "info").out;
+            info.contains("Feature Level:") && !info.contains("Held Back")
+        });
         stop(&hosts, "m3");
         hosts.until_leader("m1", "m3");
         for role in ["admin", "viewer"] {
