@@ -5,7 +5,9 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -66,6 +68,12 @@ pub fn create_network(user_namespace: &File) -> io::Result<File> {
 /// True if the file is the user namespace of this process.
 pub(crate) fn is_own(user_namespace: &File) -> io::Result<bool> {
     Ok(user_namespace.metadata()?.ino() == fs::metadata("/proc/self/ns/user")?.ino())
+}
+
+/// True if the network namespace at this path exists, and belongs to the user namespace of a container.
+pub fn owns_network(path: &Path) -> bool {
+    let owner = File::open(path).and_then(|network| sys::owner_of_namespace(network.as_fd())).map(File::from);
+    owner.and_then(|owner| is_own(&owner)).is_ok_and(|is_own| !is_own)
 }
 
 /// Opens the user namespace of a process if that has one of the ranges for containers.

@@ -3,7 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use swarm_worker_shim::record;
+use swarm_worker_shim::config::Network;
+use swarm_worker_shim::{record, user_namespace};
 use tokio::time::{Instant, sleep};
 
 use super::create::{CREATING, REMOVING};
@@ -43,7 +44,10 @@ impl Containers {
         for id in ids {
             match self.settled(&id, why_lost).await? {
                 // The files may be incomplete: they were not synced to the disk before the reboot.
-                Some(State::Created) if is_another_boot && !self.has_only_files(&id) => {
+                Some(State::Created)
+                    if (is_another_boot || self.has_lost_user_namespace(&id))
+                        && !self.has_only_files(&id) =>
+                {
                     discard(self.bundle(&id).dir())?;
                 }
                 Some(state) => found.push(Found { id, state }),
@@ -56,6 +60,15 @@ impl Containers {
             record::write(&mark, &booted, record::Durability::Synced)?;
         }
         Ok(found)
+    }
+
+    /// True if a container would start without the user namespace that was made for it. Only its network namespace holds that
+    /// until the start, and a soft reboot removes those without a new boot of the kernel.
+    fn has_lost_user_namespace(&self, id: &str) -> bool {
+        self.config(id).is_some_and(|config| match &config.network {
+            Network::Namespace(path) => config.id_map().is_some() && !user_namespace::owns_network(path),
+            Network::Host | Network::None => false,
+        })
     }
 
     /// Returns the state of a container, after waiting for its start or cleaning up after its lost supervisor.
