@@ -91,7 +91,8 @@ impl<'a> Table<'a> {
 pub fn widened(before: &View, after: &View) -> Vec<Widened> {
     let (before, after) = (as_requested(before), as_requested(after));
     let (old, new) = (Table::of(&before), Table::of(&after));
-    let all: BTreeSet<Widened> = ports(&old, &new).into_iter().chain(domains(&old, &new)).collect();
+    let mut all: BTreeSet<Widened> = ports(&old, &new).into_iter().chain(domains(&old, &new)).collect();
+    all.extend(bypasses(&old, &new));
     all.into_iter().collect()
 }
 
@@ -177,10 +178,7 @@ fn ports(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
             old.service.id == now.service.id
                 && (old.place.protocol, old.place.target) == (port.protocol, port.target)
         };
-        let name = || {
-            let number = if port.published == 0 { port.target } else { port.published };
-            format!("port {number}/{}", port.protocol.as_str())
-        };
+        let name = || port_name(port);
         if let Some(same) = restricted.iter().copied().find(|old| old.place.collides_with(port)) {
             return compare([same], now, name);
         }
@@ -227,6 +225,50 @@ fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
         compare(ports.filter(|old| leads_to(&now.place, &old.place)), now, place)
     };
     old.all_domains().chain(new.all_domains()).filter_map(|entry| one(&entry.place)).collect()
+}
+
+/// Returns the new domains and ports that lead around a restricted path of a site whose other paths are open.
+fn bypasses(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
+    let mut found = Vec::new();
+    for guarded in old.all_domains().filter(|one| one.gate.is_restricted() && !one.place.path.is_empty()) {
+        let (id, Domain { name, path, rules, .. }) = (guarded.service.id, &guarded.place);
+        let is_partly_open =
+            old.route(name, "").is_some_and(|root| root.service.id == id && !root.gate.is_restricted());
+        if !is_partly_open || !rules.strip_paths.is_empty() {
+            continue;
+        }
+        let is_new = |now: &&Entry<'_, Domain>| {
+            let is_same = |one: &Entry<'_, Domain>| {
+                one.service.id == id
+                    && one.place.clashes(&now.place)
+                    && one.place.rules.strip_paths == now.place.rules.strip_paths
+            };
+            now.service.id == id && now.place.rules.redirect.is_empty() && !old.all_domains().any(is_same)
+        };
+        for now in new.all_domains().filter(is_new) {
+            let prefix = now.place.rules.strip_paths.first().map_or("", String::as_str);
+            let (host, path) = (&now.place.name, format!("{prefix}{path}"));
+            if host == name && prefix.is_empty() {
+                continue;
+            }
+            let route = new.route(host, &path).filter(|route| route.place.clashes(&now.place));
+            found
+                .extend(route.and_then(|route| compare([guarded], route, || format!("domain {host}{path}"))));
+        }
+        if !old.ports.iter().any(|one| one.service.id == id && leads_to(&guarded.place, &one.place)) {
+            for now in
+                new.ports.iter().filter(|now| now.service.id == id && leads_to(&guarded.place, &now.place))
+            {
+                found.extend(compare([guarded], now, || format!("path {path} at {}", port_name(&now.place))));
+            }
+        }
+    }
+    found
+}
+
+fn port_name(port: &Port) -> String {
+    let number = if port.published == 0 { port.target } else { port.published };
+    format!("port {number}/{}", port.protocol.as_str())
 }
 
 #[cfg(test)]

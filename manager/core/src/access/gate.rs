@@ -6,6 +6,7 @@
 //! Start:   [`Gate::loosened_to`].
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 use swarm_types::domain::Domain;
@@ -35,7 +36,9 @@ struct Decider {
 
 impl Gate {
     pub(super) fn of_port(sources: &PortSources, port: &Port) -> Gate {
-        Gate { sources: sources.admitted(port, &[*port]).map(<[IpNet]>::to_vec), ..Gate::default() }
+        let loopback = port.host_ip.filter(IpAddr::is_loopback).map(|addr| vec![IpNet::from(addr)]);
+        let sources = loopback.or_else(|| sources.admitted(port, &[*port]).map(<[IpNet]>::to_vec));
+        Gate { sources, ..Gate::default() }
     }
 
     /// `domain` has the rules of its middlewares.

@@ -278,3 +278,33 @@ fn a_site_closes_when_its_login_service_loses_its_domain() {
     remove(&mut world, "auth");
     assert!(!is_served(&world));
 }
+
+#[test]
+fn a_port_that_leaves_the_loopback_address_is_named() {
+    let (mut world, mut local) = (world(), spec("db", &[], Some("")));
+    local.endpoint.ports[0].host_ip = Some([127, 0, 0, 1].into());
+    deploy(&mut world, local);
+    let warnings = deploy(&mut world, spec("db", &[], Some("")));
+    assert_eq!(warnings, ["port 5432/tcp of service db now admits all addresses instead of 127.0.0.1/32"]);
+}
+
+#[test]
+fn a_way_around_a_restricted_path_is_named() {
+    let site = ["a.test", "a.test/admin,from=10.0.0.0/8"];
+    let cases: [(&[&str], _, &[&str]); 5] = [
+        (&["b.test"], None, &["domain b.test/admin"]),
+        (&["a.test/x,strip-path"], None, &["domain a.test/x/admin"]),
+        (&[], Some(""), &["path /admin at port 5432/tcp"]),
+        (&["b.test", "b.test/admin,from=10.0.0.0/8"], None, &[]),
+        (&["b.test/shop"], None, &[]),
+    ];
+    for (added, port, places) in cases {
+        let mut world = world();
+        deploy(&mut world, spec("web", &site, None));
+        let warnings = deploy(&mut world, spec("web", &[&site, added].concat(), port));
+        let expected = places
+            .iter()
+            .map(|place| format!("{place} of service web now admits all addresses instead of 10.0.0.0/8"));
+        assert_eq!(warnings, expected.collect::<Vec<_>>(), "{added:?}");
+    }
+}
