@@ -131,6 +131,8 @@ fn grants(rights: &Rights) -> String {
 async fn revoke(name: String, globals: &Globals) -> Outcome {
     let request = UpdateClusterRequest { revoke_admin: name.clone(), ..UpdateClusterRequest::default() };
     let client = Client::connect(globals).await?;
+    let row = swarm_proto::level::TABLE.iter().filter(|row| row.name == "Cluster.revoked_admins");
+    Box::pin(crate::level::check(&client, row.collect())).await?;
     let before = client.control().get_cluster(GetClusterRequest {}).await.map(tonic::Response::into_inner);
     client.control().update_cluster(request).await?;
     // Fails if the caller's own certificate was revoked.

@@ -117,6 +117,14 @@ pub fn set_role(draft: &mut Draft, id: &NodeId, role: Role) -> bool {
     draft.put_node(node)
 }
 
+/// Lets a worker that waits for its promotion stay a worker. True if that changed it.
+pub fn cancel_promotion(draft: &mut Draft, id: &NodeId) -> bool {
+    let Some(node) = draft.node(id).filter(|node| node.role == Role::Worker) else { return false };
+    let mut node = Node::clone(node);
+    node.spec.role = Role::Worker;
+    draft.put_node(node)
+}
+
 /// Demotes all managers but `id`, because the others are lost for good. True if there were any.
 pub fn keep_only(draft: &mut Draft, id: &NodeId) -> bool {
     let is_other = |node: &&Arc<Node>| {

@@ -102,6 +102,13 @@ pub(crate) fn first_role(view: &View, needed: u32, reported: u32) -> Result<Role
     )))
 }
 
+/// Returns a node that waits for its promotion and has turned out to be too old. A released leader would complete it.
+pub(crate) fn refused_promotion(view: &View, needed: u32) -> Option<NodeId> {
+    let mut waiting =
+        view.nodes().filter(|node| node.spec.role == Role::Manager && node.role == Role::Worker);
+    waiting.find(|node| level::of_node(node).is_some_and(|level| level < needed)).map(|node| node.id)
+}
+
 /// Returns `view` without the promotions of nodes that are not known to support the level `needed`.
 pub(crate) fn without_early_promotions(view: &View, needed: u32) -> Draft {
     let mut draft = Draft::new(view.clone(), Timestamp::ZERO);

@@ -221,7 +221,7 @@ fn closes_ports(spec: &[u8]) -> bool {
 /// The user namespace has its own row.
 fn has_privileges(container: &[u8]) -> bool {
     let privileges = read::<v1::ContainerSpec>(container).privileges.unwrap_or_default();
-    v1::Privileges { userns: 0, ..privileges } != v1::Privileges::default()
+    v1::Privileges { userns: 0, userns_required: false, ..privileges } != v1::Privileges::default()
 }
 
 fn has_user_namespace(privileges: &[u8]) -> bool {

@@ -105,6 +105,7 @@ fn a_promotion_waits_for_the_level_of_the_node() {
         node.spec.role = Role::Manager;
         let mut draft = Draft::new(with_manager(3), Timestamp(2));
         draft.put_node(node);
+        assert_eq!(refused_promotion(&draft, 3).is_some(), level == Some(2));
         let step = next_step(&without_early_promotions(&draft, 3), &[], true);
         assert_eq!(step, is_promoted.then_some(RoleStep::SetRole("w1".into(), Role::Manager)));
     }
