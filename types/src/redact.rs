@@ -12,6 +12,8 @@ const CREDENTIALS: [&str; 8] =
 
 fn is_credential(name: &str) -> bool {
     let name = name.trim().to_ascii_lowercase();
+    // CIFS has `password2`.
+    let name = name.trim_end_matches(|c: char| c.is_ascii_digit());
     CREDENTIALS.iter().any(|ending| name.ends_with(ending))
 }
 
@@ -50,6 +52,11 @@ pub fn label(key: &str, value: &str) -> String {
     let middleware = key.strip_prefix(crate::domain::middleware::MIDDLEWARES);
     match middleware.and_then(|rest| rest.split_once('.')) {
         Some((_, option)) => middleware_option(option, value),
+        None if key.starts_with("traefik.")
+            && (key.contains(".healthcheck.headers.") || value.contains("Header")) =>
+        {
+            HIDDEN.to_owned()
+        }
         // Other proxies read hashes from labels too.
         None if HASHES.iter().any(|kind| value.contains(kind)) => HIDDEN.to_owned(),
         None => value.to_owned(),
@@ -124,6 +131,8 @@ mod tests {
             ("traefik.http.middlewares.a.headers.customRequestHeaders.X-Api", "t", HIDDEN),
             ("traefik.http.middlewares.a.forwardauth.address", "http://sso:9091/", "http://sso:9091/"),
             ("traefik.http.routers.a.rule", "Host(`a.example`)", "Host(`a.example`)"),
+            ("traefik.http.routers.a.rule", "Header(`X-Key`, `k`)", HIDDEN),
+            ("traefik.http.services.a.loadbalancer.healthcheck.headers.Authorization", "k", HIDDEN),
             ("caddy.basicauth.ann", "$2a$14$x", HIDDEN),
         ] {
             assert_eq!(label(key, value), shown, "{key}");
@@ -131,6 +140,7 @@ mod tests {
         assert_eq!(volume_option("o", "addr=192.0.2.1,password=a,,b"), "addr=192.0.2.1,password=(hidden)");
         assert_eq!(volume_option("o", "addr=192.0.2.1,rw"), "addr=192.0.2.1,rw");
         assert_eq!(volume_option("device", "//ann:pw@192.0.2.1/share"), HIDDEN);
+        assert_eq!(volume_option("o", "user=a,pass2=b"), "user=a,pass2=(hidden)");
         assert_eq!(volume_option("device", ":/export"), ":/export");
         assert_eq!(command("mysql -phunter2"), "mysql");
     }

@@ -51,7 +51,7 @@ pub fn create(draft: &mut Draft, mut spec: VolumeSpec) -> Result<VolumeId, Denie
     if let Some(other) = draft.volume_by_name(name) {
         let (id, is_equal) = (other.id, other.spec.options == spec.options);
         if !is_equal {
-            return Err(Denied::Precondition(differs(&other.spec)));
+            return Err(Denied::Precondition(differs(draft, &other.spec)));
         }
         if let Some(policy) = spec.backup {
             volume_backup::set_policy(draft, &id, policy)?;
@@ -87,9 +87,15 @@ pub(super) fn id_of(name: &str) -> VolumeId {
     VolumeId::new(from_digest(digest))
 }
 
-fn differs(there: &VolumeSpec) -> String {
-    let options: Vec<String> = there.options.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let has = if options.is_empty() {
+fn differs(draft: &Draft, there: &VolumeSpec) -> String {
+    let shown = |(key, value): (&String, &String)| {
+        format!("{key}={}", swarm_types::redact::volume_option(key, value))
+    };
+    let options: Vec<String> = there.options.iter().map(shown).collect();
+    // The volume may belong to another stack.
+    let has = if draft.level_for_stack_user().is_some() {
+        "other options".to_owned()
+    } else if options.is_empty() {
         "no options".to_owned()
     } else {
         format!("the options {}", options.join(" "))
