@@ -22,6 +22,18 @@ pub type Labels = BTreeMap<String, String>;
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// Label with the number of the deploy of a stack that has created a spec.
 pub const REVISION_LABEL: &str = "swarmd.stack.revision";
+/// Label of the config [`removal_record`] after a rollback has restored its objects.
+pub const RESTORED_LABEL: &str = "swarmd.stack.restored";
+
+/// Returns the name of the config that records what the last deploy of a stack has removed.
+pub fn removal_record(stack: &str) -> String {
+    format!("{stack}.removed")
+}
+
+/// Returns the stack whose [`removal_record`] has this name and these labels.
+pub fn stack_of_removal_record<'a>(name: &str, labels: &'a Labels) -> Option<&'a str> {
+    labels.get(STACK_LABEL).map(String::as_str).filter(|stack| name == removal_record(stack))
+}
 
 /// Name and labels that the user gives to an object.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

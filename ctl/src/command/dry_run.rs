@@ -51,7 +51,7 @@ impl StepFormat {
 /// Returns the command for changes of one transaction.
 pub(super) fn apply(changes: Vec<Change>) -> Command {
     let changes = changes.into_iter().map(|change| ClusterChange { change: Some(change) }).collect();
-    Command::Apply(ApplyRequest { changes, dry_run: true })
+    Command::Apply(ApplyRequest { changes, dry_run: true, ..ApplyRequest::default() })
 }
 
 /// Prints the warnings and the steps of the commands. Fails if the real ones would be refused.

@@ -14,6 +14,7 @@ mod image;
 mod middleware;
 mod network;
 mod node;
+mod removal_record;
 mod served_domains;
 mod service;
 mod task;

@@ -5656,6 +5656,23 @@ pub struct ApplyRequest {
     /// Nothing is changed: only whether it could be, and what would come of it.
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
+    /// For services that these changes create again after their removal, by name.
+    #[prost(btree_map = "string, message", tag = "3")]
+    pub safeguards: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ServiceSafeguards,
+    >,
+}
+/// The restrictions of a service that are not in its spec. See Service for the fields.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceSafeguards {
+    #[prost(bool, tag = "1")]
+    pub stack_scoped: bool,
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub login_routes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        LoginRoute,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterChange {

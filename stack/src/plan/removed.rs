@@ -10,8 +10,7 @@ use swarm_types::service::Service;
 use super::{Cluster, Plan, Step, last_revision, revision};
 use crate::specs::StackService;
 
-/// Label of that config after a rollback has restored the objects.
-pub const RESTORED_LABEL: &str = "swarmd.stack.restored";
+pub use swarm_types::meta::{RESTORED_LABEL, removal_record as name};
 
 /// Change to the record of removed objects.
 #[derive(Debug, Clone, Default)]
@@ -34,11 +33,6 @@ pub struct Removed {
     pub networks: Vec<NetworkSpec>,
     /// Services, with references to their current secrets and configs.
     pub services: Vec<StackService>,
-}
-
-/// Returns the name of the config with the record of a stack. No name in a stack file can lead to it.
-pub fn name(stack: &str) -> String {
-    format!("{stack}.removed")
 }
 
 /// Returns the config with the record, if there is one.

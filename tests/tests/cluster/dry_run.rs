@@ -59,7 +59,7 @@ async fn a_deploy_and_a_drain_end_as_their_dry_runs() {
         let request = v1::CreateServiceRequest { spec: Some(service(name, "image:1", 1)) };
         v1::ClusterChange { change: Some(Change::CreateService(request)) }
     };
-    let deploy = v1::ApplyRequest { changes: ["a", "b", "c"].map(create).into(), dry_run: false };
+    let deploy = v1::ApplyRequest { changes: ["a", "b", "c"].map(create).into(), ..Default::default() };
     let expected = forecast(&control, Command::Apply(deploy.clone()), 3).await;
     let services = control.list_services(v1::ListServicesRequest {}).await.unwrap().into_inner().services;
     assert!(services.is_empty(), "{services:?}");

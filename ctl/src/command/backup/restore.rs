@@ -58,7 +58,8 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
 }
 
 async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
-    let spec = contents.service(&args.name).ok_or_else(|| missing(args, contents))?;
+    let saved = contents.service(&args.name).ok_or_else(|| missing(args, contents))?;
+    let spec = saved.spec.clone().unwrap_or_default();
     let present = client.control().list_networks(v1::ListNetworksRequest {}).await?.into_inner().networks;
     let spec = contents.with_present_networks(spec, &present).map_err(|network| {
         Failure::Refused(format!(
@@ -71,10 +72,7 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
     crate::level::check(client, crate::level::added(None, &spec)).await?;
     let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
     let mut control = client.control();
-    let (is_new, warnings) = match control
-        .create_service(v1::CreateServiceRequest { spec: Some(spec.clone()) })
-        .await
-    {
+    let (is_new, warnings) = match create(client, &name, spec.clone(), saved).await {
         Err(status) if status.code() == tonic::Code::AlreadyExists && args.replace => {
             let known = control.get_service(v1::GetServiceRequest { reference: name.clone() }).await?;
             let known = known.into_inner().entry.and_then(|entry| entry.service).unwrap_or_default();
@@ -85,11 +83,32 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
         }
         Err(status) if status.code() == tonic::Code::AlreadyExists => return Err(there(&status)),
         Err(status) if status.code() == tonic::Code::NotFound => return Err(needed(args, &status)),
-        answer => (true, answer?.into_inner().warnings),
+        answer => (true, answer?),
     };
     output::line(&name);
     output::warnings(&warnings);
     progress::follow(client, &name, &args.wait, Wait { is_new, ..Wait::default() }).await
+}
+
+/// Creates a service with the restrictions that it had, and returns the warnings.
+async fn create(
+    client: &Client,
+    name: &str,
+    spec: v1::ServiceSpec,
+    saved: &v1::Service,
+) -> Result<Vec<String>, tonic::Status> {
+    let create = v1::CreateServiceRequest { spec: Some(spec) };
+    let safeguards =
+        v1::ServiceSafeguards { stack_scoped: saved.stack_scoped, login_routes: saved.login_routes.clone() };
+    if safeguards == v1::ServiceSafeguards::default() {
+        return Ok(client.control().create_service(create).await?.into_inner().warnings);
+    }
+    let request = v1::ApplyRequest {
+        changes: vec![v1::ClusterChange { change: Some(v1::cluster_change::Change::CreateService(create)) }],
+        safeguards: [(name.to_owned(), safeguards)].into(),
+        dry_run: false,
+    };
+    Ok(client.control().apply(request).await?.into_inner().warnings)
 }
 
 async fn data(args: &Args, kind: &str, contents: &Contents, client: &Client) -> Outcome {
@@ -156,12 +175,14 @@ fn is_called(annotations: Option<&v1::Annotations>, name: &str) -> bool {
 }
 
 impl Contents {
-    fn service(&self, name: &str) -> Option<v1::ServiceSpec> {
-        let mut specs = self.objects.iter().filter_map(|object| match object {
-            Object::Service(service) => service.spec.as_ref(),
+    fn service(&self, name: &str) -> Option<&v1::Service> {
+        self.objects.iter().find_map(|object| match object {
+            Object::Service(service) if is_called(service.spec.as_ref()?.annotations.as_ref(), name) => {
+                let service: &v1::Service = service;
+                Some(service)
+            }
             _ => None,
-        });
-        specs.find(|spec| is_called(spec.annotations.as_ref(), name)).cloned()
+        })
     }
 
     fn network(&self, name: &str) -> Option<v1::NetworkSpec> {

@@ -14,7 +14,11 @@ use crate::error::Outcome;
 /// Applies all changes, or none if one fails. `dry_run`: only checks whether they can be applied.
 pub(super) async fn apply(client: &Client, changes: Vec<Change>, dry_run: bool) -> Outcome<ApplyResponse> {
     let changes = changes.into_iter().map(|change| ClusterChange { change: Some(change) }).collect();
-    Ok(client.control().apply(ApplyRequest { changes, dry_run }).await?.into_inner())
+    Ok(client
+        .control()
+        .apply(ApplyRequest { changes, dry_run, ..ApplyRequest::default() })
+        .await?
+        .into_inner())
 }
 
 pub(super) fn wire(step: &Step) -> Change {

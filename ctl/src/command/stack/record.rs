@@ -1,6 +1,7 @@
 //! The config in which a stack stores what its last deploy removed.
 //!
-//! Its content is an encoded `ApplyRequest` that creates all of it again.
+//! Its content is an encoded `ApplyRequest` that creates all of it again. Managers since 0.3.0 replace that content with their
+//! own, which has the settings that a client does not know.
 
 use std::collections::BTreeSet;
 
@@ -93,5 +94,5 @@ fn request(removed: &Removed) -> ApplyRequest {
         Change::CreateService(CreateServiceRequest { spec: Some(change::with_names(service)) })
     });
     let changes = networks.chain(services).map(|change| ClusterChange { change: Some(change) });
-    ApplyRequest { changes: changes.collect(), dry_run: false }
+    ApplyRequest { changes: changes.collect(), ..ApplyRequest::default() }
 }

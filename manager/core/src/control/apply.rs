@@ -5,13 +5,14 @@
 //! Never:   applies only some of them.
 //! Start:   [`apply`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::id::{IdSource, NetworkId, Seed, ServiceId};
 use swarm_types::meta::Labels;
 use swarm_types::network::NetworkSpec;
-use swarm_types::service::ServiceSpec;
+use swarm_types::service::{LoginRoute, Service, ServiceSpec};
 use swarm_types::volume::VolumeSpec;
 
 use super::{Denied, data, in_sequence, label_domain, network, pre_deploy, resolve, service, volume};
@@ -54,6 +55,15 @@ pub struct NamedNetworks {
     pub spec: ServiceSpec,
     /// Names or ids of the networks, in the order of the spec.
     pub networks: Vec<String>,
+    /// For a service that is created again after its removal.
+    pub safeguards: Safeguards,
+}
+
+/// The restrictions of a service that are not in its spec. See [`Service`] for the fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Safeguards {
+    pub is_stack_scoped: bool,
+    pub login_routes: BTreeMap<String, LoginRoute>,
 }
 
 /// Result of a command.
@@ -101,7 +111,12 @@ fn run(draft: &mut Draft, command: &Command, ctx: &mut Context<'_>) -> Result<St
         }
         Command::CreateService(named) => {
             let prefix = id_prefix(&named.spec.annotations.name);
-            service::create_alone(draft, named.resolved(draft)?, ctx, &prefix)?.to_string()
+            let id = service::create_alone(draft, named.resolved(draft)?, ctx, &prefix)?;
+            let Safeguards { is_stack_scoped, login_routes } = named.safeguards.clone();
+            if let Some(new) = draft.service(&id).filter(|_| is_stack_scoped || !login_routes.is_empty()) {
+                draft.put_service(Service { is_stack_scoped, login_routes, ..Service::clone(new) });
+            }
+            id.to_string()
         }
         Command::UpdateService { id, version, spec } => {
             let spec = spec.resolved(draft)?;
@@ -190,7 +205,11 @@ mod tests {
             task.networks = vec![AttachmentSpec { network: "1".into(), ..AttachmentSpec::default() }];
             task.container.data = vec![secret];
         });
-        NamedNetworks { spec: spec.build(), networks: vec![network.into()] }
+        NamedNetworks {
+            safeguards: Safeguards::default(),
+            spec: spec.build(),
+            networks: vec![network.into()],
+        }
     }
     fn secret(text: &str) -> Content {
         Content::from(text.as_bytes().to_vec())
@@ -222,7 +241,11 @@ mod tests {
 
     #[test]
     fn the_order_of_new_services_does_not_depend_on_the_seed() {
-        let create = |name| NamedNetworks { spec: service(name).build(), networks: Vec::new() };
+        let create = |name| NamedNetworks {
+            safeguards: Safeguards::default(),
+            spec: service(name).build(),
+            networks: Vec::new(),
+        };
         let commands = ["a", "b", "c", "d", "e"].map(create).map(Command::CreateService);
         let services = |seed: u64| -> (Vec<String>, Vec<ServiceId>) {
             let mut draft = Draft::new(View::default(), Timestamp(1));

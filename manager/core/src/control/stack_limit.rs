@@ -15,7 +15,7 @@ use swarm_types::cronjob_label;
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::domain::Domain;
 use swarm_types::image_name::ImageName;
-use swarm_types::meta::{Annotations, STACK_LABEL};
+use swarm_types::meta::{Annotations, STACK_LABEL, removal_record, stack_of_removal_record};
 use swarm_types::network::Network;
 use swarm_types::rights::Rights;
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
@@ -95,7 +95,10 @@ pub fn mark(draft: &mut Draft) {
             let known = || stored.into_iter().chain(waiting);
             new.is_stack_scoped |= !known().any(|old| domain_rule::shares_the_same(old, spec));
             let is_restart = known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
-            if !is_restart && running.is_none_or(|old| old.task != spec.task) {
+            // A step runs with the settings of the tasks.
+            let has_new_step = spec.pre_deploy.is_some()
+                && known().chain(running).all(|old| old.pre_deploy != spec.pre_deploy);
+            if has_new_step || !is_restart && running.is_none_or(|old| old.task != spec.task) {
                 user_namespace::require(draft, spec);
             }
         }
@@ -154,7 +157,7 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         Key::Data(id) => {
             let is_own = base.data_object(&id).is_none_or(|old| rights.owns(&old.spec.annotations.labels));
             if is_own && let Some(new) = draft.data_object(&id) {
-                data(base, rights, new)?;
+                data(draft, rights, new)?;
             }
             is_own
         }
@@ -262,10 +265,24 @@ fn network(rights: &Rights, new: &Network) -> Result<(), String> {
     refuse("network", &new.spec.annotations, allow_list::network(rights, &new.spec))
 }
 
-fn data(base: &View, rights: &Rights, new: &DataObject) -> Result<(), String> {
-    let (kind, annotations) = (new.kind.as_str(), &new.spec.annotations);
+fn data(draft: &Draft, rights: &Rights, new: &DataObject) -> Result<(), String> {
+    let (base, kind, annotations) = (draft.base(), new.kind.as_str(), &new.spec.annotations);
     let old = base.data_by_name(new.kind, &annotations.name).map(|old| &old.spec);
-    named(rights, kind, annotations, old.is_none())?;
+    let is_record = new.kind == DataKind::Config
+        && rights.stacks().iter().any(|stack| annotations.name == removal_record(stack));
+    // An admin's rollback runs the content. Only a deploy can remove a service and write a config at once, and there the
+    // managers choose the content.
+    if is_record {
+        let is_written =
+            base.data_object(&new.id).is_none() && old.is_none_or(|old| old.content != new.spec.content);
+        let is_pruned =
+            |change: &Change| matches!(change.key(), Key::Service(id) if draft.service(&id).is_none());
+        let is_labeled = stack_of_removal_record(&annotations.name, &annotations.labels).is_some();
+        if !is_labeled || is_written && !draft.changes().iter().any(is_pruned) {
+            return Err(format!("config {} is written only by `stack deploy --prune`", annotations.name));
+        }
+    }
+    named(rights, kind, annotations, old.is_none() && !is_record)?;
     refuse(kind, annotations, allow_list::data(rights, old, &new.spec))
 }
 

@@ -48,18 +48,20 @@ pub(super) fn choose(
             return Ok(());
         }
     }
-    set(spec, of_new_tasks(view, before, spec));
+    set(spec, of_new_tasks(view, before, spec, sent));
     Ok(())
 }
 
 /// Returns the choice for a template that replaces the tasks. A requirement stays, whoever changes the service: the settings that
 /// rule a namespace out may be those of a user who is limited to stacks.
-fn of_new_tasks(view: &View, before: Option<&ServiceSpec>, spec: &ServiceSpec) -> Userns {
+fn of_new_tasks(view: &View, before: Option<&ServiceSpec>, spec: &ServiceSpec, sent: Userns) -> Userns {
     let Some(cluster) = view.cluster().filter(|cluster| cluster.has_user_namespaces()) else {
         return Userns::Unset;
     };
     let newest = view.service_by_name(&spec.annotations.name).map(|service| service.newest_spec());
-    let was_required = before.into_iter().chain(newest).any(|spec| userns(spec) == Userns::Required);
+    // A client sends the requirement with a spec that it restores.
+    let was_required = sent == Userns::Required
+        || before.into_iter().chain(newest).any(|spec| userns(spec) == Userns::Required);
     let keeps_running =
         before.is_some_and(|before| userns(before) != Userns::Host && is_restart(&before.task, &spec.task));
     match was_required || cluster.spec.user_namespaces_required == Some(true) && !keeps_running {

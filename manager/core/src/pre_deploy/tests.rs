@@ -41,7 +41,7 @@ fn deploy(world: &mut Testbed, specs: Vec<ServiceSpec>) -> Result<(), Denied> {
     let view = world.view();
     let command = |spec: ServiceSpec| {
         let old = view.service_by_name(&spec.annotations.name).map(|old| (old.id, old.meta.version));
-        let spec = NamedNetworks { spec, networks: Vec::new() };
+        let spec = NamedNetworks { safeguards: Default::default(), spec, networks: Vec::new() };
         match old {
             Some((id, version)) => Command::UpdateService { id, version, spec },
             None => Command::CreateService(spec),

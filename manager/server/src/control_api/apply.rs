@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarm_manager_core::access;
-use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, apply};
+use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, Safeguards, apply};
 use swarm_manager_core::control::stack_data::{failed, rollback};
 use swarm_manager_core::control::{admission, network};
 use swarm_manager_core::store::View;
@@ -22,8 +22,9 @@ use crate::status::malformed;
 
 pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1::ApplyResponse, Status> {
     shared.barrier().await?;
-    let commands = commands(shared, request.changes)?;
-    if request.dry_run {
+    let is_dry_run = request.dry_run;
+    let commands = commands(shared, request)?;
+    if is_dry_run {
         return stack_data::try_out(shared, |draft, context| {
             let applied = apply(draft, &commands, context)?;
             let access_warnings = access::warnings(draft.base(), draft);
@@ -45,7 +46,7 @@ pub(super) async fn roll_back_with_data(
 ) -> Result<v1::RollBackStackDataResponse, Status> {
     shared.barrier().await?;
     let v1::RollBackStackDataRequest { stack, revision, changes, dry_run } = request;
-    let commands = commands(shared, changes)?;
+    let commands = commands(shared, v1::ApplyRequest { changes, ..v1::ApplyRequest::default() })?;
     let replaced =
         failed::replaced(&shared.state.view(), &stack).unwrap_or_else(|| SnapshotId::new(shared.new_id()));
     let request = rollback::Request { stack, revision, commands: commands.clone(), replaced };
@@ -56,11 +57,19 @@ pub(super) async fn roll_back_with_data(
     Ok(v1::RollBackStackDataResponse { applied, volumes })
 }
 
-fn commands(shared: &Shared, changes: Vec<v1::ClusterChange>) -> Result<Vec<Command>, Status> {
+pub(super) fn commands(shared: &Shared, mut request: v1::ApplyRequest) -> Result<Vec<Command>, Status> {
     let view = shared.state.view();
-    let changes = changes.into_iter().map(|change| command(&view, change));
-    let commands: Vec<Command> = changes.collect::<Result<_, Status>>()?;
-    for command in &commands {
+    super::removal_record::complete(&view, &mut request);
+    let changes = request.changes.into_iter().map(|change| command(&view, change));
+    let mut commands: Vec<Command> = changes.collect::<Result<_, Status>>()?;
+    for command in &mut commands {
+        if let Command::CreateService(named) = command
+            && let Some(sent) = request.safeguards.remove(&named.spec.annotations.name)
+        {
+            let login_routes =
+                sent.login_routes.into_iter().map(|(url, route)| (url, route.into())).collect();
+            named.safeguards = Safeguards { is_stack_scoped: sent.stack_scoped, login_routes };
+        }
         if let Command::CreateService(named) | Command::UpdateService { spec: named, .. } = command {
             check_own(shared, &named.spec.certificates)?;
         }
@@ -96,7 +105,7 @@ pub(super) fn answer(
     v1::ApplyResponse { changes: changes.collect(), warnings, access_warnings: Vec::new() }
 }
 
-pub(super) fn command(view: &View, change: v1::ClusterChange) -> Result<Command, Status> {
+fn command(view: &View, change: v1::ClusterChange) -> Result<Command, Status> {
     let change = change
         .change
         .ok_or_else(|| Status::invalid_argument("a change of a later version: upgrade the managers"))?;
@@ -139,5 +148,5 @@ fn service(wire: Option<v1::ServiceSpec>) -> Result<NamedNetworks, Status> {
     let networks =
         attachments.map(|(n, attachment)| std::mem::replace(&mut attachment.network_id, (n + 1).to_string()));
     let networks = networks.collect();
-    Ok(NamedNetworks { spec: spec(Some(wire))?, networks })
+    Ok(NamedNetworks { safeguards: Safeguards::default(), spec: spec(Some(wire))?, networks })
 }

@@ -20,7 +20,6 @@ use tokio::sync::oneshot;
 use tonic::{Request, Status};
 use v1::dry_run_command::Command as Wire;
 
-use crate::domain_certificates::check_own;
 use crate::roles;
 use crate::shared::Shared;
 use crate::status::{denied, malformed};
@@ -121,17 +120,7 @@ fn message(step: Step) -> v1::DryRunStep {
 async fn check(shared: &Arc<Shared>, command: v1::DryRunCommand) -> Result<Command, Status> {
     let later = || Status::invalid_argument("a command of a later version: upgrade the managers");
     Ok(match command.command.ok_or_else(later)? {
-        Wire::Apply(request) => {
-            let view = shared.state.view();
-            let changes = request.changes.into_iter().map(|change| super::apply::command(&view, change));
-            let changes: Vec<Change> = changes.collect::<Result<_, Status>>()?;
-            for change in &changes {
-                if let Change::CreateService(named) | Change::UpdateService { spec: named, .. } = change {
-                    check_own(shared, &named.spec.certificates)?;
-                }
-            }
-            Command::Apply(changes)
-        }
+        Wire::Apply(request) => Command::Apply(super::apply::commands(shared, request)?),
         Wire::UpdateNode(request) => {
             let id: NodeId =
                 request.node_id.parse().map_err(|_| Status::invalid_argument("node_id: malformed"))?;

@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use prost::Message as _;
 use swarm_proto::v1;
 use swarm_types::domain::Domain;
+use swarm_types::meta::stack_of_removal_record;
 use swarm_types::redact;
 use swarm_types::rights::{Right, Rights};
 
@@ -96,6 +98,14 @@ fn of_settings(rpc: &str) -> Option<Rule> {
                 volumes(r.volumes.iter_mut().flat_map(|one| &mut one.volume))
             })
         },
+        "Control/GetData" => |s, m| {
+            edit(m, |r: &mut v1::GetDataResponse| {
+                s.data(r.entry.iter_mut().chain(&mut r.versions).flat_map(|one| &mut one.object))
+            })
+        },
+        "Control/ListData" => |s, m| {
+            edit(m, |r: &mut v1::ListDataResponse| s.data(r.data.iter_mut().flat_map(|one| &mut one.object)))
+        },
         "Control/ListDomains" => |_, m| {
             edit(m, |r: &mut v1::ListDomainsResponse| {
                 domains(r.domains.iter_mut().flat_map(|one| &mut one.domain))
@@ -157,7 +167,29 @@ impl Redactor {
             Some(Object::Service(one)) => self.services([&mut *one]),
             Some(Object::Task(one)) => self.tasks([&mut *one]),
             Some(Object::Volume(one)) => volumes([&mut *one]),
-            Some(Object::Cluster(_) | Object::Node(_) | Object::Network(_) | Object::Data(_)) | None => {}
+            Some(Object::Data(one)) => self.data([&mut *one]),
+            Some(Object::Cluster(_) | Object::Node(_) | Object::Network(_)) | None => {}
+        }
+    }
+
+    /// The record of a stack's removed services has their specs.
+    fn data<'a>(self, all: impl IntoIterator<Item = &'a mut v1::DataObject>) {
+        for spec in all.into_iter().flat_map(|object| &mut object.spec) {
+            if spec
+                .annotations
+                .as_ref()
+                .and_then(|one| stack_of_removal_record(&one.name, &one.labels))
+                .is_none()
+            {
+                continue;
+            }
+            let mut record = v1::ApplyRequest::decode(&spec.content[..]).unwrap_or_default();
+            for change in record.changes.iter_mut().flat_map(|one| &mut one.change) {
+                if let v1::cluster_change::Change::CreateService(create) = change {
+                    self.specs(&mut create.spec);
+                }
+            }
+            spec.content = record.encode_to_vec().into();
         }
     }
 
@@ -207,14 +239,13 @@ impl Redactor {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message;
     use swarm_proto::rights::RIGHTS;
 
     use super::*;
 
     /// Calls of viewers whose responses have no spec of a service, container or volume, and no command line.
-    const WITHOUT_SETTINGS: &str = "GetRootCertificate JoinCluster RenewAdminCertificate ListImages GetData Logs GetCluster \
-        ListNodes GetNode ListNetworks ListData ListAlerts GetReasons ListMiddlewares CheckNetworks CheckDomain \
+    const WITHOUT_SETTINGS: &str = "GetRootCertificate JoinCluster RenewAdminCertificate ListImages Logs GetCluster \
+        ListNodes GetNode ListNetworks ListAlerts GetReasons ListMiddlewares CheckNetworks CheckDomain \
         PreviewNodeLeave GetBackupTarget ListVolumeBackups ListVolumeSnapshots Info ListOwnImages ListChangedFiles ReadLog \
         ReadLogs ReadRequests GetUsage GetUsageHistory GetImage GetDiskUsage GetMachineState CheckOwnNetworks WaitContainer";
 

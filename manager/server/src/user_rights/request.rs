@@ -43,6 +43,12 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
         }
         "Control/Apply" => {
             let request: v1::ApplyRequest = read(first)?;
+            if request.safeguards.values().any(|one| !one.login_routes.is_empty()) {
+                return Err(beyond(
+                    &scope.rights,
+                    "a service with an authentication service is restored only by an admin",
+                ));
+            }
             request
                 .changes
                 .iter()

@@ -144,7 +144,7 @@ fn services_may_be_made_in_any_order() {
 fn a_changed_password_ends_on_all_services_of_a_stack() {
     let mut world = Testbed::new();
     let web = |users| site("web", "auth", &[(USERS, users)]);
-    let named = |spec| NamedNetworks { spec, networks: Vec::new() };
+    let named = |spec| NamedNetworks { safeguards: Default::default(), spec, networks: Vec::new() };
     let all = [named(site("api", "auth", &[])), named(web(BOB))].map(Command::CreateService);
     world.run(|draft, ctx| apply(draft, &all, ctx)).unwrap();
     assert_eq!(world.domains("api"), format!("api.example,user={BOB}"));

@@ -52,7 +52,7 @@ fn stored(world: &Testbed, name: &str) -> Arc<Service> {
 
 fn put(world: &Testbed, spec: ServiceSpec) -> Command {
     let known = world.view().service_by_name(&spec.annotations.name).cloned();
-    let spec = NamedNetworks { spec, networks: Vec::new() };
+    let spec = NamedNetworks { safeguards: Default::default(), spec, networks: Vec::new() };
     match known {
         Some(known) => Command::UpdateService { id: known.id, version: known.meta.version, spec },
         None => Command::CreateService(spec),

@@ -57,18 +57,8 @@ fn names_of_others(view: &Draft, rights: &Rights, own: &str) -> BTreeSet<String>
         let meant: Vec<_> = routes.filter(|(url, _)| url.split('/').next() == Some(host)).collect();
         !meant.is_empty() && meant.iter().all(|(_, route)| route.service == own)
     };
-    let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
-    let specs: Vec<&ServiceSpec> = others
-        .flat_map(|other| [Some(&other.spec), other.has_open_release().then(|| other.newest_spec())])
-        .flatten()
-        .collect();
-    let places = label_domain::places(view, specs.iter().copied());
-    let of_cluster = view.cluster().into_iter().flat_map(|cluster| &cluster.middlewares.0);
-    let labels = middlewares(view, rights, false).into_iter();
-    let labels = labels.chain(of_cluster.map(|(key, value)| (key.clone(), value.as_str())));
-    let described = labels.filter_map(|label| address(&label)?.ok());
-    let logins = specs.iter().flat_map(|spec| &spec.domains).filter_map(|domain| domain.rules.login.as_ref());
-    let urls = logins.map(|login| login.url.clone()).chain(described).filter(|url| url.service().is_none());
+    let places = label_domain::places(view, specs_of_others(view, rights));
+    let urls = logins_of_others(view, rights).into_iter();
     // `*` stands for a router whose names are not known.
     places
         .into_iter()
@@ -76,6 +66,25 @@ fn names_of_others(view: &Draft, rights: &Rights, own: &str) -> BTreeSet<String>
         .filter(|name| name != "*")
         .chain(urls.map(|url| url.host).filter(|host| !was_own(host)))
         .collect()
+}
+
+fn specs_of_others<'a>(view: &'a View, rights: &Rights) -> Vec<&'a ServiceSpec> {
+    let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+    others
+        .flat_map(|other| [Some(&other.spec), other.has_open_release().then(|| other.newest_spec())])
+        .flatten()
+        .collect()
+}
+
+/// Returns the URLs of the authentication services of other stacks and of the cluster, unless they name a service.
+fn logins_of_others(view: &View, rights: &Rights) -> Vec<Url> {
+    let of_cluster = view.cluster().into_iter().flat_map(|cluster| &cluster.middlewares.0);
+    let labels = middlewares(view, rights, false).into_iter();
+    let labels = labels.chain(of_cluster.map(|(key, value)| (key.clone(), value.as_str())));
+    let described = labels.filter_map(|label| address(&label)?.ok());
+    let domains = specs_of_others(view, rights).into_iter().flat_map(|spec| &spec.domains);
+    let logins = domains.filter_map(|domain| domain.rules.login.as_ref());
+    logins.map(|login| login.url.clone()).chain(described).filter(|url| url.service().is_none()).collect()
 }
 
 /// Returns the URL in a label with the address of a login service; none for other labels.
@@ -107,10 +116,19 @@ pub(super) fn shares_the_same(a: &ServiceSpec, b: &ServiceSpec) -> bool {
     a.task.networks == b.task.networks && middlewares_of(a).eq(middlewares_of(b))
 }
 
-/// Returns a new port on which nodes serve the domains of another stack. Admission leaves it to any service that may be a
+/// Returns a new port that the domains of another stack depend on. Admission leaves those of the nodes' proxy to any service that may be a
 /// Traefik, which the user decides by the name of its image.
 pub(super) fn port(view: &View, rights: &Rights, old: Option<&ServiceSpec>, new: &[Port]) -> Option<String> {
     let before = old.map(|old| old.endpoint.ports.as_slice()).unwrap_or_default();
+    // Any host name may resolve to a node.
+    let logins = logins_of_others(view, rights);
+    let mut added = new.iter().filter(|port| before.iter().all(|old| old.published != port.published));
+    if let Some(port) = added.find(|port| logins.iter().any(|url| url.port == port.published)) {
+        return Some(format!(
+            "port {}, at which another stack calls its authentication service",
+            port.published
+        ));
+    }
     let port = new.iter().find(|port| is_port_of_domains(port) && !before.contains(port))?;
     let mut others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
     let is_needed = others.any(|other| !other.spec.domains.is_empty());

@@ -342,6 +342,30 @@ fn the_user_may_take_back_the_name_of_their_login_service() {
 }
 
 #[test]
+fn the_port_of_an_authentication_service_is_not_free() {
+    let mut world = World::new();
+    let site: Setting = |spec, _| domain(spec, "next.test,forward-auth=http://192.0.2.1:9091/verify");
+    world.deploy(false, spec("office", "next", [site])).unwrap();
+    for (published, is_allowed) in [(9091, false), (9092, true)] {
+        let mut web = spec("shop", "web", []);
+        web.endpoint.ports.push(swarm_types::endpoint::Port { published, target: 80, ..Default::default() });
+        assert_eq!(world.deploy(true, web).is_ok(), is_allowed, "{published}");
+    }
+}
+
+#[test]
+fn a_new_pre_deploy_step_requires_a_user_namespace() {
+    let mut world = World::new();
+    let mut web = spec("shop", "web", []);
+    world.deploy(false, web.clone()).unwrap();
+    let step = swarm_types::pre_deploy::PreDeploy { command: vec!["id".into()], ..Default::default() };
+    web.pre_deploy = Some(step.into());
+    world.deploy(true, web).unwrap();
+    let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+    assert_eq!(web.newest_spec().task.container.privileges.userns, Userns::Required);
+}
+
+#[test]
 fn the_user_can_undo_a_paused_update_but_not_a_finished_one_without_a_user_namespace() {
     for (state, expected) in
         [(UpdateState::Paused, Userns::Private), (UpdateState::Completed, Userns::Required)]

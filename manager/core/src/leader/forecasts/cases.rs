@@ -99,7 +99,11 @@ fn job(draft: &mut Draft, ctx: &mut Context<'_>, mode: Mode) -> Done {
 
 fn stack(draft: &mut Draft, ctx: &mut Context<'_>, specs: Vec<SpecBuilder>) -> Done {
     let command = |spec: SpecBuilder| {
-        Command::CreateService(NamedNetworks { spec: spec.build(), networks: Vec::new() })
+        Command::CreateService(NamedNetworks {
+            safeguards: Default::default(),
+            spec: spec.build(),
+            networks: Vec::new(),
+        })
     };
     let commands: Vec<Command> = specs.into_iter().map(command).collect();
     apply(draft, &commands, ctx).map(drop)
