@@ -5,7 +5,7 @@ data=/var/lib/postgresql/data
 password=$(cat "$POSTGRES_PASSWORD_FILE")
 if [ ! -e $data/PG_VERSION ]; then
     busybox mkdir -p $data
-    cat /docker-entrypoint-initdb.d/*.sql | while read -r statement; do psql -c "$statement"; done
+    cat /docker-entrypoint-initdb.d/*.sql 2>/dev/null | psql
     echo 17 > $data/PG_VERSION
 fi
 echo "/:postgres:$password" > /tmp/httpd.conf

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts the SSH server that the tutorial expects on m1. Runs in a mount namespace of its own, so that the backups below /srv
+# Starts the SSH server for the backups of a page. Runs in a mount namespace of its own, so that the backups below /srv
 # do not reach this machine. HOME is a folder of the test.
 set -eu
 mount -t tmpfs tmpfs /srv
