@@ -8,6 +8,7 @@ use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Instant;
 
+use swarm_tests::acme::AcmeServer;
 use swarm_tests::hosts::{Hosts, PATIENCE, until};
 
 use crate::network_update::address;
@@ -141,6 +142,29 @@ fn rotating_a_secret_and_deploying_from_ci() {
     reader.follow(guide);
     let output = reader.shell("client", list);
     assert!(output.code != 0 && output.out.contains("revoked"), "{output}");
+    reader.hosts.end();
+}
+
+#[test]
+fn getting_a_certificate_from_a_public_ca() {
+    let mut reader = cluster(0, &[NGINX]);
+    let node = address(&reader.hosts, "m1");
+    // Stands for the DNS record. Test hosts share an `/etc/hosts` that is not this machine's.
+    reader.ok("m1", &format!("echo '{node} app.example.com' >> /etc/hosts"));
+    let mut guide = Guide::section("domains.md", "Domains and HTTPS");
+    guide.replace("192.0.2.1", &node.to_string());
+    reader.follow(guide);
+
+    let ca = reader.hosts.inside("m1").run(|| AcmeServer::start([127, 0, 0, 1].into()));
+    ca.behave(|behaviour| behaviour.verifies_at = Some((node, 80).into()));
+    let roots = reader.hosts.scratch().join("roots.pem");
+    fs::write(&roots, &ca.roots_pem).unwrap();
+    let mut guide = Guide::section("domains.md", "A public authority");
+    guide.replace("letsencrypt", &format!("{} --ca {}", ca.directory, roots.display()));
+    guide.replace("Let's Encrypt", "swarm-ca");
+    reader.follow(guide);
+    let request = format!("curl -fsS -m 5 --cacert {} https://app.example.com", roots.display());
+    until("a client that trusts only this CA is served", || reader.shell("client", &request).code == 0);
     reader.hosts.end();
 }
 
