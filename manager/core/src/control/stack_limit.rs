@@ -97,7 +97,7 @@ pub fn mark(draft: &mut Draft) {
             let is_restart = known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
             // A step runs with the settings of the tasks.
             let has_new_step = spec.pre_deploy.is_some()
-                && known().chain(running).all(|old| old.pre_deploy != spec.pre_deploy);
+                && known().chain(running.map(AsRef::as_ref)).all(|old| old.pre_deploy != spec.pre_deploy);
             if has_new_step || !is_restart && running.is_none_or(|old| old.task != spec.task) {
                 user_namespace::require(draft, spec);
             }
