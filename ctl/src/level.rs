@@ -36,6 +36,14 @@ pub(crate) async fn check(client: &Client, settings: Vec<&'static Row>) -> Outco
     level::check(&settings, manager, level).map_err(Failure::Refused)
 }
 
+/// Fails if the leader is of a release before 0.3.0, which would ignore a part of the request.
+pub(crate) async fn check_leader(client: &Client, feature: &str) -> Outcome {
+    match client.control().get_cluster(v1::GetClusterRequest {}).await?.into_inner().level {
+        Some(_) => Ok(()),
+        None => Err(Failure::Refused(format!("{feature} needs swarmd 0.3.0 or later: upgrade the managers"))),
+    }
+}
+
 /// Returns the level that the stored settings need. It is computed here, because a released leader reports none.
 async fn needed(client: &Client) -> Outcome<u32> {
     let mut control = client.control();

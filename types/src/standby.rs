@@ -48,6 +48,8 @@ pub struct Standby {
     pub node: NodeId,
     /// Newest copy that is completely on the disk of `node`.
     pub copy: Option<StandbyCopy>,
+    /// Former standby node with its copy, until `node` has a complete one.
+    pub previous: Option<(NodeId, StandbyCopy)>,
     /// Time since which the volume has its present data, by a restore or a failover. Earlier snapshots do not become its copy.
     pub since: Timestamp,
     /// Reason why the last copy has failed, or else the obstacle, for users; empty: none.

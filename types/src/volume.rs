@@ -43,6 +43,8 @@ pub struct Volume {
     pub failovers: BTreeMap<NodeId, Failover>,
     /// Snapshot from before the last deploy of its stack.
     pub deploy_snapshot: Option<Box<DeploySnapshot>>,
+    /// Reason why a restore of several volumes ended halfway. Their tasks stay stopped until a user decides. Empty: none did.
+    pub restore_error: String,
 }
 
 /// Data of a volume on one node.

@@ -149,7 +149,7 @@ fn with_same_spec(record: Record, old: &Service, new: &Service, is_by_user: bool
 
 /// Returns the action that begins to replace the data of a volume on a node, and the name of that node.
 fn begun(before: Option<&Object>, new: &Volume, view: &View) -> Option<(&'static str, String)> {
-    let begins_again = |old: &Volume| failed::snapshot(old).is_some() && old.moving != new.moving;
+    let begins_again = |old: &Volume| failed::keeps_stopped(old) && old.moving != new.moving;
     let was_moving =
         matches!(before, Some(Object::Volume(old)) if old.moving.is_some() && !begins_again(old));
     let moving = new.moving.filter(|_| !was_moving)?;

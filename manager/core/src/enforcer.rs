@@ -1,6 +1,6 @@
 //! Enforcer: stops tasks on nodes that may not run them any more.
 //!
-//! Reads:   nodes, the tasks on them, services, moves of volumes.
+//! Reads:   nodes, the tasks on them, services, moves and standby copies of volumes.
 //! Writes:  Task.desired_state SHUTDOWN and Task.status.err of tasks that must leave, and replacements in their slots,
 //!          started first where the old task can wait for them ([`handover`]); Task.status ORPHANED of tasks whose node
 //!          will not report on them again.
@@ -26,6 +26,7 @@ use swarm_types::volume::{MoveStep, VolumeMove};
 
 use crate::absence::{NODE_DOWN, is_lost};
 use crate::context::Context;
+use crate::control::standby::switchover::awaits_copy;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::orchestrator::new_task::{Start, put_beside, replace, set_desired};
 use crate::orchestrator::slot::{Slot, key_of};
@@ -83,8 +84,9 @@ impl ControlLoop for Enforcer {
                 self.dirty_nodes.insert(new.id);
             }
             Event::Updated { old: Object::Volume(old), new: Object::Volume(new) }
-                if old.moving != new.moving =>
+                if old.moving != new.moving || awaits_copy(old) != awaits_copy(new) =>
             {
+                self.dirty_nodes.extend(awaits_copy(old).into_iter().chain(awaits_copy(new)));
                 self.dirty_nodes.extend(old.moving.iter().chain(&new.moving).map(|moving| moving.from));
             }
             Event::Created(Object::Task(task)) if !task.node.is_empty() => {
@@ -219,7 +221,7 @@ impl Enforcer {
     }
 }
 
-/// True if the task stays on a drained node while its volume is being moved.
+/// True if the task stays on a drained node while its volume is being moved, or copied to its standby node.
 fn stays_for_data(view: &View, task: &Task, why: Unfit) -> bool {
     why == Unfit::Drained && is_copied(view, task)
 }
@@ -229,7 +231,9 @@ fn is_copied(view: &View, task: &Task) -> bool {
     let is_leaving = |moving: VolumeMove| moving.step == MoveStep::Copying && moving.from == task.node;
     let mut volumes = volumes(&task.spec, Owner::of(task));
     volumes.any(|volume| {
-        view.volume_by_name(&volume.name).and_then(|known| known.moving).is_some_and(is_leaving)
+        view.volume_by_name(&volume.name).is_some_and(|known| {
+            known.moving.is_some_and(is_leaving) || awaits_copy(known) == Some(task.node)
+        })
     })
 }
 

@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::control::standby::group::{self, Group};
 use crate::control::standby::{
     absence, change_holder, due_holder, edited, failover, is_ready, longest_needed, name_of, obstacle,
-    restored, switchover,
+    previous, restored, switchover,
 };
 use crate::control::volume::users;
 use crate::control_loop::{ControlLoop, Wake};
@@ -166,19 +166,18 @@ fn replace_tasks(plan: &mut Plan, ctx: &mut Context<'_>, volume: &Volume) -> boo
 /// Sets the standby node of a group, and the reason why it gets no copy or no failover.
 fn place(plan: &mut Plan, group: &Group) {
     let node = group.choose_node(plan);
-    let with_node = |volume: &Arc<Volume>| {
-        Arc::new(edited(volume, |standby| {
-            if standby.node != node {
-                (standby.node, standby.copy) = (node, None);
-                standby.error.clear();
-            }
-        }))
-    };
+    let with_node =
+        |volume: &Arc<Volume>| Arc::new(edited(volume, |standby| previous::change_node(standby, node)));
     let group = Group { holder: group.holder, volumes: group.volumes.iter().map(with_node).collect() };
     let obstacle = obstacle::of(plan, &group).unwrap_or_default();
     let is_lost = !is_ready(plan, &group.holder);
+    // While a switchover is held up, a standalone container can write on the drained node.
+    let is_held_up = !is_lost && !switchover::needs_final_copy(plan, &group);
     for volume in &group.volumes {
         let with_obstacle = |standby: &mut Standby| {
+            if let Some(copy) = standby.copy.as_mut().filter(|_| is_held_up) {
+                copy.is_current = false;
+            }
             // The error of a copy stays until the next one succeeds.
             if standby.error.is_empty()
                 || standby.error == standby.obstacle

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use swarm_manager_core::control::standby::failover::{self, FailoverJob, Returned};
+use swarm_manager_core::control::standby::previous::{self, Unverified};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -16,6 +17,7 @@ use v1::node_api_client::NodeApiClient;
 use crate::lease;
 use crate::shared::Shared;
 use crate::standby_choice::restore;
+use crate::volume_snapshot::list_on;
 
 /// Time between two checks while a volume has a standby copy.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -32,6 +34,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let shared = &*shared;
     let mut running: FuturesUnordered<BoxFuture<'_, Calls>> = FuturesUnordered::new();
     running.push(Box::pin(maintain(shared)));
+    running.push(Box::pin(verify_copies(shared)));
     let mut busy: BTreeSet<(String, NodeId)> = BTreeSet::new();
     loop {
         let (jobs, returned, pause) = work(shared);
@@ -94,6 +97,30 @@ async fn maintain(shared: &Shared) -> Calls {
         });
         if let Err(e) = written.await {
             tracing::debug!(error = e.message(), "state of leases was not written, will retry");
+        }
+    }
+}
+
+/// Checks once that each former holder has the snapshot that is on record as the standby copy. Never returns.
+async fn verify_copies(shared: &Shared) -> Calls {
+    let mut verified: BTreeSet<Unverified> = BTreeSet::new();
+    loop {
+        tokio::time::sleep(check_every(shared)).await;
+        let mut copies = previous::unverified(&shared.state.view());
+        verified.retain(|copy| copies.contains(copy));
+        copies.retain(|copy| !verified.contains(copy));
+        for copy in copies {
+            let Ok((snapshots, _)) = list_on(shared, copy.node, &copy.volume, None).await else {
+                tokio::time::sleep(AGAIN).await;
+                continue;
+            };
+            let written = shared.write(|draft, _| {
+                previous::verify(draft, &copy, &snapshots);
+                Ok(())
+            });
+            if written.await.is_ok() {
+                verified.insert(copy);
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ mod save;
 mod schedule;
 mod snapshot;
 mod target;
+mod together;
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -35,10 +36,11 @@ use crate::shared::Shared;
 use crate::volume_move::{lost, outdated};
 
 pub(crate) use cluster::Copies;
-pub(crate) use restore::{CheckedRestore, check as check_restore, start as restore};
+pub(crate) use restore::{CheckedRestore, start as restore};
 pub(crate) use save::start as save;
 pub(crate) use schedule::run;
 pub(crate) use target::{get as target, set as set_target, unlock};
+pub(crate) use together::check as check_restore;
 
 /// Most messages that wait for a slow receiver.
 const WINDOW: usize = 8;

@@ -227,7 +227,7 @@ pub(crate) async fn remove(
     let (name, id) = (&volume.spec.annotations.name, &request.snapshot_id);
     // A rollback may have failed for lack of room.
     if volume.moving.is_some_and(|moving| moving.purpose == Purpose::Restore)
-        && failed::snapshot(&volume).is_none()
+        && !failed::keeps_stopped(&volume)
     {
         return Err(Status::failed_precondition(format!(
             "volume {name} is being restored: wait until that is done"

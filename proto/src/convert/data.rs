@@ -178,6 +178,7 @@ impl From<&Volume> for v1::Volume {
             standby: v.standby.as_deref().map(standby_out),
             failovers: v.failovers.iter().map(failover_out).collect(),
             deploy_snapshot: v.deploy_snapshot.as_deref().map(deploy_out),
+            restore_error: v.restore_error.clone(),
         }
     }
 }
@@ -255,6 +256,7 @@ impl TryFrom<v1::Volume> for Volume {
             standby: v.standby.map(standby_in).transpose()?.map(Box::new),
             failovers: v.failovers.into_iter().map(failover_in).collect::<Result<_, _>>()?,
             deploy_snapshot: v.deploy_snapshot.map(deploy_in).transpose()?.map(Box::new),
+            restore_error: v.restore_error,
         })
     }
 }

@@ -22,6 +22,9 @@ pub(super) fn standby_out(s: &Standby) -> v1::VolumeStandby {
         unleased_task_ids: s.unleased.iter().map(ToString::to_string).collect(),
         node_id: s.node.to_string(),
         copy: s.copy.map(copy),
+        previous: s
+            .previous
+            .map(|(node, its)| v1::PreviousStandby { node_id: node.to_string(), copy: Some(copy(its)) }),
         since_ms: s.since.0,
         error: s.error.clone(),
         obstacle: s.obstacle.clone(),
@@ -59,11 +62,16 @@ pub(super) fn standby_in(s: v1::VolumeStandby) -> Result<Standby, Malformed> {
         unleased: unleased.collect::<Result<_, _>>()?,
         node: id(&s.node_id, "standby.node_id")?,
         copy: s.copy.as_ref().map(copy_in).transpose()?,
+        previous: s.previous.map(previous_in).transpose()?,
         since: Timestamp(s.since_ms),
         error: s.error,
         obstacle: s.obstacle,
         absence: s.absence.map(absence_in),
     })
+}
+
+fn previous_in(previous: v1::PreviousStandby) -> Result<(NodeId, StandbyCopy), Malformed> {
+    Ok((id(&previous.node_id, "standby.previous.node_id")?, copy_in(&previous.copy.unwrap_or_default())?))
 }
 
 fn copy_in(copy: &v1::StandbyCopy) -> Result<StandbyCopy, Malformed> {

@@ -2654,6 +2654,9 @@ pub struct Volume {
     pub failovers: ::prost::alloc::vec::Vec<VolumeFailover>,
     #[prost(message, optional, tag = "232")]
     pub deploy_snapshot: ::core::option::Option<DeploySnapshot>,
+    /// Why a restore of several volumes ended halfway, so that their tasks stay stopped; empty: none did.
+    #[prost(string, tag = "600")]
+    pub restore_error: ::prost::alloc::string::String,
 }
 /// What the managers know of the copies of a volume outside of the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2851,6 +2854,17 @@ pub struct VolumeStandby {
     /// Absent: the holder is ready, and is not shutting down.
     #[prost(message, optional, tag = "501")]
     pub absence: ::core::option::Option<HolderAbsence>,
+    /// Absent once `copy` is complete.
+    #[prost(message, optional, tag = "600")]
+    pub previous: ::core::option::Option<PreviousStandby>,
+}
+/// A former standby node with its copy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviousStandby {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub copy: ::core::option::Option<StandbyCopy>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HolderAbsence {
@@ -4856,11 +4870,26 @@ pub struct PreviewNodeLeaveRequest {
     #[prost(bool, tag = "2")]
     pub is_removed: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PreviewNodeLeaveResponse {
     /// One sentence for each volume.
     #[prost(string, repeated, tag = "1")]
     pub effects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Moves that keep services from waiting for a drained node.
+    #[prost(message, repeated, tag = "600")]
+    pub moves: ::prost::alloc::vec::Vec<SuggestedMove>,
+    /// A volume that no other node can take. There are no moves then.
+    #[prost(string, tag = "601")]
+    pub immovable_volume: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SuggestedMove {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub node_name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveNodeRequest {
@@ -5518,7 +5547,7 @@ pub struct ListVolumeBackupsResponse {
     #[prost(string, repeated, tag = "241")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreVolumeRequest {
     /// Name of the volume that was saved.
     #[prost(string, tag = "1")]
@@ -5538,6 +5567,18 @@ pub struct RestoreVolumeRequest {
     /// `snapshot_id` and `until_ms` also choose among the snapshots on nodes.
     #[prost(bool, tag = "230")]
     pub snapshots: bool,
+    /// Volumes that are restored with one stop of their tasks. `volume`, `snapshot_id` and `new_name` are empty then, so that older
+    /// managers restore none of them.
+    #[prost(message, repeated, tag = "600")]
+    pub volumes: ::prost::alloc::vec::Vec<RestoreSource>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreSource {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    /// As in RestoreVolumeRequest. Empty for any volume but the first: what was saved together with the first.
+    #[prost(string, tag = "2")]
+    pub snapshot_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetBackupTargetRequest {

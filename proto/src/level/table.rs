@@ -195,9 +195,11 @@ pub static TABLE: &[Row] = &[
     harmless(4, "Service.opened_by_rollback"),
     harmless(4, "ServiceSpec.sender_level"),
     harmless(4, "SnapshotChunk.level"),
+    harmless(4, "Volume.restore_error"),
     harmless(4, "VolumeBackupPolicy.extended_schedule"),
     harmless(4, "VolumeStandby.absence"),
     harmless(4, "VolumeStandby.obstacle"),
+    harmless(4, "VolumeStandby.previous"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

@@ -151,6 +151,17 @@ fn a_drain_and_a_shutdown_switch_over_to_the_standby_copy_with_every_write() {
     until_ready(second, first, 3);
     let sheet = h.ok("m1", "volume inspect --pretty db");
     assert!(!sheet.contains("Failover:") && !sheet.contains("Error:"), "{sheet}");
+
+    // A second volume rules out the switchover.
+    h.ok("m1", "service update -d --mount-add source=dumps,target=/dumps db");
+    until("the task has both volumes", || {
+        h.running("m1", "db")
+            .iter()
+            .any(|task| h.ctl("m1", &format!("exec {} touch /dumps/f", task.id)).code == 0)
+    });
+    h.ok("m1", &format!("node update --availability drain --move-volumes {second}"));
+    let task = h.until_running("m1", "db", 1).remove(0);
+    assert_eq!((task.node.as_str(), h.ok("m1", &format!("exec {} ls /dumps", task.id)).trim()), (first, "f"));
     h.ok("m1", "service rm db");
     h.until_no_containers();
     h.end();
@@ -207,5 +218,42 @@ fn a_release_that_destroys_data_is_rolled_back_with_it() {
     h.ok("m1", &format!("volume snapshot --rm {snapshot} shop_data"));
     assert!(!h.ok("m1", "volume history -q shop_data").contains(&snapshot));
     h.ok("m1", "stack rm shop");
+    volumes_that_were_saved_together_are_restored_together(&h);
     h.end();
+}
+
+fn volumes_that_were_saved_together_are_restored_together(h: &Hosts) {
+    let mounts = "--mount source=va,target=/a --mount source=vb,target=/b";
+    let script = "cat /a/f /b/f > /tmp/found; sleep 1000";
+    h.ok("m1", "volume create --snapshots va");
+    h.ok("m1", "volume create --snapshots vb");
+    let flags = "--network none --stop-signal SIGKILL";
+    h.ok("m1", &format!("service create -d --name two {flags} {mounts} demo:1 sh -c '{script}'"));
+    h.until_running("m1", "two", 1);
+    let write = |text: &str| h.ok("m1", &format!("exec two sh -c 'echo {text} | tee /a/f /b/f'"));
+    let until_started_with = |text: &str| {
+        until("the task runs with the data", || {
+            h.ctl("m1", "exec two cat /tmp/found").out == format!("{text}\n{text}\n")
+        });
+    };
+    let command_in = |text: &str| {
+        let (_, command) = text.split_once("swarmctl volume restore ").unwrap_or_else(|| panic!("{text}"));
+        format!("volume restore --force {}", command.split(['`', '\n']).next().unwrap())
+    };
+    h.ok("m1", &format!("backup target set {}", h.scratch().join("backups").display()));
+    for save in ["snapshot", "backup"] {
+        let (old, new) = (format!("old-{save}"), format!("new-{save}"));
+        write(&old);
+        h.ok("m1", &format!("volume {save} va vb"));
+        write(&new);
+        let refused = h.ctl("m1", "volume restore --force --at 0s va");
+        assert!(refused.code == 1 && refused.err.contains("were saved together"), "{refused}");
+        let restored = h.ctl("m1", &command_in(&refused.err));
+        assert_eq!((restored.code, restored.out.as_str()), (0, "va\nvb\n"), "{restored}");
+        until_started_with(&old);
+        h.ok("m1", &command_in(&restored.err));
+        until_started_with(&new);
+    }
+    h.ok("m1", "service rm two");
+    h.until_no_containers();
 }

@@ -7,7 +7,12 @@ use crate::output;
 
 /// Prints the question and reads the answer from standard input, even if that is not a terminal.
 pub(crate) fn confirmed(question: &str) -> Outcome<bool> {
-    output::text(&format!("{question}\nAre you sure you want to continue? [y/N] "));
+    accepted(&format!("{question}\nAre you sure you want to continue?"))
+}
+
+/// Like [`confirmed`], for a question that is complete.
+pub(crate) fn accepted(question: &str) -> Outcome<bool> {
+    output::text(&format!("{question} [y/N] "));
     let (yes, ended) = answer(&mut std::io::stdin().lock())?;
     output::text(if ended { "\n" } else { "" });
     Ok(yes)

@@ -30,6 +30,9 @@ pub(crate) struct Args {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    /// Before a drain, move the volumes for which services would wait to other nodes
+    #[arg(long, conflicts_with = "dry_run")]
+    move_volumes: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
@@ -52,11 +55,15 @@ pub(crate) struct Nodes {
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    if args.availability == Some(Availability::Drain)
-        && !args.dry_run
-        && !volumes::may_leave(client, &args.node, volumes::Change::Drain).await?
-    {
-        return Err(Failure::Refused(format!("node {} is not drained", args.node)));
+    let is_drain = args.availability == Some(Availability::Drain);
+    if args.move_volumes && !is_drain {
+        return Err(Failure::Usage("--move-volumes needs --availability drain".into()));
+    }
+    if is_drain && !args.dry_run {
+        Box::pin(volumes::move_away(client, &args.node, args.move_volumes)).await?;
+        if !volumes::may_leave(client, &args.node, volumes::Change::Drain).await? {
+            return Err(Failure::Refused(format!("node {} is not drained", args.node)));
+        }
     }
     let missing = Cell::new(None);
     let edit = |spec: &mut NodeSpec| {

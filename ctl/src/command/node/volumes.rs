@@ -1,14 +1,14 @@
-//! Prompts for confirmation before a node with the newest data of used volumes is drained or removed.
+//! Prompts for confirmation before a node with the newest data of used volumes is drained or removed, and moves them first.
 
 use std::io::IsTerminal;
 
-use swarm_proto::v1::PreviewNodeLeaveRequest;
+use swarm_proto::v1::{PreviewNodeLeaveRequest, SuggestedMove};
 use tonic::Code;
 
 use crate::client::Client;
-use crate::command::network::confirm::confirmed;
+use crate::command::network::confirm::{accepted, confirmed};
 use crate::command::volume;
-use crate::error::Outcome;
+use crate::error::{Failure, Outcome};
 use crate::output;
 
 /// Change of a node that makes its tasks leave.
@@ -18,10 +18,50 @@ pub(super) enum Change {
     Remove,
 }
 
+/// Moves the volumes for which services would wait after a drain of the node. Without `is_requested`, only if the user
+/// accepts that on a terminal.
+pub(super) async fn move_away(client: &Client, node: &str, is_requested: bool) -> Outcome {
+    if is_requested {
+        Box::pin(crate::level::check_leader(client, "--move-volumes")).await?;
+    } else if !is_interactive() {
+        return Ok(());
+    }
+    let request =
+        PreviewNodeLeaveRequest { reference: client.node_reference(node).await?, is_removed: false };
+    let preview = match client.control().preview_node_leave(request).await {
+        Err(_) if !is_requested => return Ok(()),
+        answer => answer?.into_inner(),
+    };
+    if is_requested && !preview.immovable_volume.is_empty() {
+        return Err(Failure::Refused(format!(
+            "node {node} is not drained: no other active node meets the constraints of the services with volume {}",
+            preview.immovable_volume
+        )));
+    }
+    if preview.moves.is_empty() || !(is_requested || accepted(&offer(&preview.moves))?) {
+        return Ok(());
+    }
+    for SuggestedMove { volume, node_id, .. } in &preview.moves {
+        let moved = Box::pin(volume::move_to(client, volume, node_id)).await;
+        moved.map_err(|failure| Failure::Refused(format!("node {node} is not drained: {failure}")))?;
+    }
+    Ok(())
+}
+
+fn offer(moves: &[SuggestedMove]) -> String {
+    let lines: Vec<String> =
+        moves.iter().map(|one| format!("  - {} to {}", one.volume, one.node_name)).collect();
+    format!("Services would be down until these volumes are moved:\n{}\nMove them first?", lines.join("\n"))
+}
+
+fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && output::is_terminal()
+}
+
 /// True if no service is affected by the volumes on the node, or the user agrees with the effects, which the managers
 /// determine. Does not prompt without a terminal: the command continues, and prints the same effects as warnings.
 pub(super) async fn may_leave(client: &Client, node: &str, change: Change) -> Outcome<bool> {
-    if !std::io::stdin().is_terminal() || !output::is_terminal() {
+    if !is_interactive() {
         return Ok(true);
     }
     let (node, _) = super::get(client, node).await?;
@@ -43,7 +83,7 @@ pub(super) async fn may_leave(client: &Client, node: &str, change: Change) -> Ou
     }
     let verb = if change == Change::Remove { "Remove" } else { "Drain" };
     confirmed(&format!(
-        "{verb} {}? It has the newest data of volumes:\n  - {}\n",
+        "{verb} {}? This affects volumes:\n  - {}\n",
         node.display_name(),
         effects.join("\n  - ")
     ))

@@ -128,6 +128,9 @@ async fn apply(
             return data::roll_back(client, request, args.wait.quiet).await.map(Some);
         }
         output::note("Note: all tasks with these volumes restart, which is not shown");
+        output::note(
+            "Note: the snapshots replace the on_rollback steps, which do not run even if they are listed",
+        );
     }
     if !args.dry_run {
         let answer = change::apply(client, changes, false).await?;

@@ -37,7 +37,7 @@ pub(crate) struct Shown {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let request = SaveVolumesNowRequest { volumes: args.volumes.clone() };
     let steps = client.control().save_volumes_now(request).await?.into_inner();
-    let done = follow(steps, &args.shown, "saving").await?;
+    let done = follow(steps, &args.shown, "saving", args.volumes.len()).await?;
     // As many as there are different volumes: one may have been named twice.
     match done {
         0 => {
@@ -47,13 +47,14 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
 }
 
-/// Prints the steps until they end, and returns the number of volumes that are done.
+/// Prints the steps until they end, and returns the number of volumes that are done. `count`: the number that is expected.
 pub(super) async fn follow(
     mut steps: Streaming<VolumeBackupProgress>,
     shown: &Shown,
     doing: &str,
+    count: usize,
 ) -> Outcome<usize> {
-    let (mut done, mut last) = (0, None);
+    let (mut done, mut last, mut replaced) = (0, None, Vec::new());
     loop {
         let step = steps.message().await;
         let Some(progress) = step.inspect_err(|_| output::progress(""))? else { return Ok(done) };
@@ -74,9 +75,15 @@ pub(super) async fn follow(
         }
         if progress.step() == Step::Done {
             done += 1;
-            let has_replaced = !progress.replaced.is_empty() || !progress.replaced_snapshot_id.is_empty();
-            if has_replaced && shown.format != "json" && !shown.quiet {
-                output::note(&way_back(&progress));
+            if !progress.replaced.is_empty() || !progress.replaced_snapshot_id.is_empty() {
+                replaced.push(progress.clone());
+            }
+            if done == count && shown.format != "json" && !shown.quiet {
+                match replaced.as_slice() {
+                    [] => {}
+                    [one] => output::note(&way_back(one)),
+                    several => output::note(&way_back_together(several)),
+                }
             }
             if shown.format != "json" {
                 output::line(&progress.volume);
@@ -94,6 +101,16 @@ fn way_back(progress: &VolumeBackupProgress) -> String {
     format!(
         "{volume}: what was there before stays on {node} for 7 days, as volume {replaced}. To return to it:\n\
          \x20 swarmctl volume restore --node {node} --id {replaced} {volume}"
+    )
+}
+
+/// Returns the command that brings back the replaced data of several volumes.
+fn way_back_together(all: &[VolumeBackupProgress]) -> String {
+    let id = |one: &VolumeBackupProgress| format!("--id {}{}", one.replaced, one.replaced_snapshot_id);
+    let ids = all.iter().map(id).collect::<Vec<_>>().join(" ");
+    let volumes = all.iter().map(|one| one.volume.as_str()).collect::<Vec<_>>().join(" ");
+    format!(
+        "The replaced data is kept for 7 days. To return to it:\n  swarmctl volume restore {ids} {volumes}"
     )
 }
 

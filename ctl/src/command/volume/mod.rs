@@ -27,6 +27,7 @@ use swarm_types::volume::{Volume, VolumeCopy};
 use crate::client::Client;
 use crate::endpoint::Globals;
 use crate::error::Outcome;
+pub(crate) use r#move::move_to;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {

@@ -57,8 +57,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     Ok(())
 }
 
-/// Moves the data of a volume into the pool of the node that has it.
-pub(super) async fn into_pool(client: &Client, volume: &str, node: &str) -> Outcome {
+/// Moves the data of a volume to a node, or into the pool of the node that has it, and prints the steps.
+pub(crate) async fn move_to(client: &Client, volume: &str, node: &str) -> Outcome {
     let request = MoveVolumeRequest { reference: volume.to_owned(), to_node: node.to_owned() };
     let (format, volume) = ("text".to_owned(), volume.to_owned());
     let args = Args { to: None, format, quiet: false, dry_run: false, volume, node: None };

@@ -1,7 +1,9 @@
-//! `swarmctl volume restore`: brings a snapshot or a backup of a volume back.
+//! `swarmctl volume restore`: restores volumes from snapshots or backups.
 
 use clap::builder::NonEmptyStringValueParser;
-use swarm_proto::v1::{GetVolumeRequest, ListVolumeBackupsRequest, RestoreVolumeRequest, VolumeBackup};
+use swarm_proto::v1::{
+    GetVolumeRequest, ListVolumeBackupsRequest, RestoreSource, RestoreVolumeRequest, VolumeBackup,
+};
 use swarm_types::time::Timestamp;
 use tonic::Code;
 
@@ -17,6 +19,7 @@ use crate::flags::{since, time_of_day};
              \x20 swarmctl volume restore db-data                                 the newest backup\n\
              \x20 swarmctl volume restore --at 14:02 db-data                      the last snapshot or backup until then\n\
              \x20 swarmctl volume restore --as db-copy db-data                    beside the volume\n\
+             \x20 swarmctl volume restore --at 14:02 db-data db-wal               volumes that were saved together\n\
              \n\
              The tasks that use the volume stop, and start with the restored data. If anything fails before it is there, they\n\
              continue with the data that they had. What it replaces stays on the node for 7 days, and there must be room for both.\n\
@@ -25,9 +28,9 @@ pub(crate) struct Args {
     /// Last snapshot or backup that is not later than this time, such as 14:02 (local), 2026-12-23T03:00:00Z or 24h (ago)
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// Snapshot or backup with this id, or its beginning; or the volume that has what an earlier restore replaced
+    /// Snapshot or backup with this id, or its beginning; or the volume that has what an earlier restore replaced. Pass it once, or once for each volume
     #[arg(long, value_name = "ID", conflicts_with = "at", value_parser = NonEmptyStringValueParser::new())]
-    id: Option<String>,
+    id: Vec<String>,
     /// Newest backup of another cluster that uses the same backup target, by the beginning of its id
     #[arg(long, value_name = "CLUSTER", conflicts_with = "id", value_parser = NonEmptyStringValueParser::new())]
     cluster: Option<String>,
@@ -45,22 +48,40 @@ pub(crate) struct Args {
     dry_run: bool,
     #[command(flatten)]
     shown: Shown,
-    #[arg(value_name = "VOLUME")]
-    volume: String,
+    #[arg(required = true, value_name = "VOLUME")]
+    volumes: Vec<String>,
+}
+
+impl Args {
+    /// Returns the volumes with their ids. Those without one get what was saved together with the first.
+    fn sources(&self) -> Result<Vec<RestoreSource>, String> {
+        if self.id.len() > 1 && self.id.len() != self.volumes.len() {
+            return Err("pass --id once, or once for each volume".into());
+        }
+        if self.new_name.is_some() && self.volumes.len() > 1 {
+            return Err("--as takes one volume: restore each into a new volume with its own command".into());
+        }
+        let ids = self.id.iter().cloned().chain(std::iter::repeat(String::new()));
+        let source = |(volume, snapshot_id)| RestoreSource { volume, snapshot_id };
+        Ok(self.volumes.iter().cloned().zip(ids).map(source).collect())
+    }
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
+    let mut volumes = args.sources().map_err(Failure::Usage)?;
     let until = args.at.as_deref().map(time).transpose().map_err(Failure::Usage)?.unwrap_or(Timestamp::ZERO);
     let node = match &args.node {
         Some(node) => client.node_reference(node).await?,
         None => String::new(),
     };
-    let volume = &args.volume;
-    let snapshot_id = match &args.cluster {
-        Some(cluster) => newest_of(client, volume, cluster, until).await?,
-        None => args.id.clone().unwrap_or_default(),
-    };
-    if args.new_name.is_none() && !args.force && !args.dry_run && exists(client, volume).await? {
+    if let Some((cluster, first)) = args.cluster.as_ref().zip(volumes.first_mut()) {
+        first.snapshot_id = newest_of(client, &first.volume, cluster, until).await?;
+    }
+    let (volume, count) = (args.volumes.join(", "), volumes.len());
+    if count > 1 {
+        Box::pin(crate::level::check_leader(client, "restoring several volumes")).await?;
+    }
+    if args.new_name.is_none() && !args.force && !args.dry_run && any_exists(client, &args.volumes).await? {
         let question = format!(
             "WARNING! This will replace the data of volume {volume} with an earlier state, and stop the tasks that use it meanwhile. What is there now \
              stays for 7 days."
@@ -69,9 +90,11 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             return Err(Failure::Refused("volume restore has been cancelled".into()));
         }
     }
+    let single = if count == 1 { volumes.remove(0) } else { RestoreSource::default() };
     let request = RestoreVolumeRequest {
-        volume: volume.clone(),
-        snapshot_id,
+        volume: single.volume,
+        snapshot_id: single.snapshot_id,
+        volumes,
         until_ms: until.0,
         new_name: args.new_name.unwrap_or_default(),
         node,
@@ -82,7 +105,10 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         return dry_run::run(client, vec![Command::RestoreVolume(request)], &format).await;
     }
     let steps = client.control().restore_volume(request).await?.into_inner();
-    match follow(steps, &args.shown, "restoring").await? {
+    match follow(steps, &args.shown, "restoring", count).await? {
+        0 if count > 1 => Err(Failure::Refused(format!(
+            "the manager went away during the restore of volumes {volume}, whose tasks may stay stopped: try it again"
+        ))),
         0 => Err(Failure::Refused(format!(
             "the manager went away during the restore of volume {volume}, which has its former data or all of the restored: try it again"
         ))),
@@ -138,12 +164,15 @@ fn chosen<'a>(
     }
 }
 
-async fn exists(client: &Client, name: &str) -> Outcome<bool> {
-    match client.control().get_volume(GetVolumeRequest { reference: name.to_owned() }).await {
-        Ok(_) => Ok(true),
-        Err(status) if status.code() == Code::NotFound => Ok(false),
-        Err(status) => Err(status.into()),
+async fn any_exists(client: &Client, names: &[String]) -> Outcome<bool> {
+    for name in names {
+        match client.control().get_volume(GetVolumeRequest { reference: name.clone() }).await {
+            Ok(_) => return Ok(true),
+            Err(status) if status.code() == Code::NotFound => {}
+            Err(status) => return Err(status.into()),
+        }
     }
+    Ok(false)
 }
 
 #[cfg(test)]
@@ -172,6 +201,17 @@ mod tests {
         assert_eq!([of("c1", 0), of("c1x", 1), of("c2", 0)], [Ok("b"), Ok("a"), Ok("c")]);
         assert!(of("c", 0).unwrap_err().contains("several clusters"));
         assert!(of("c3", 0).is_err() && chosen(&all, "web", "c1", Timestamp::ZERO).is_err());
+    }
+
+    #[test]
+    fn an_id_is_for_the_first_volume_or_there_is_one_for_each() {
+        let ids = |line: &str| {
+            let sources = Line::parse_from(line.split(' ')).args.sources().ok()?;
+            Some(sources.into_iter().map(|source| source.snapshot_id).collect::<Vec<_>>().join(","))
+        };
+        assert_eq!(ids("restore --id x a b").as_deref(), Some("x,"));
+        assert_eq!(ids("restore --id x --id y a b").as_deref(), Some("x,y"));
+        assert_eq!([ids("restore --id x --id y a"), ids("restore --as c a b")], [None, None]);
     }
 
     #[test]

@@ -100,7 +100,7 @@ async fn update(args: &Args, reference: &str, client: &Client) -> Outcome {
     if node.is_empty() || !args.turns_on() {
         return Ok(());
     }
-    Box::pin(super::r#move::into_pool(client, reference, &node)).await.map_err(|failure| {
+    Box::pin(super::move_to(client, reference, &node)).await.map_err(|failure| {
         Failure::Refused(format!(
             "volume {reference} has the setting, which has no effect until `swarmctl volume move {reference} {node}` \
              has put its data into the pool: {failure}"

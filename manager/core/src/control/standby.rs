@@ -10,6 +10,7 @@ pub mod failover;
 mod fit;
 pub(crate) mod group;
 pub(crate) mod obstacle;
+pub mod previous;
 pub mod removal;
 pub mod restored;
 mod setting;
@@ -108,7 +109,7 @@ pub fn copied(
         };
         let is_current = job.is_final && !is_used_since(draft, volume, &job.from, taken_at);
         changed.push(edited(volume, |standby| {
-            standby.copy = Some(StandbyCopy { snapshot, taken_at, is_current });
+            (standby.copy, standby.previous) = (Some(StandbyCopy { snapshot, taken_at, is_current }), None);
             standby.error.clone_from(&standby.obstacle);
         }));
     }
@@ -145,17 +146,19 @@ fn set_error(draft: &mut Draft, names: &[String], node: NodeId, why: &str) {
 pub fn data_replaced(volume: &mut Volume, now: Timestamp) {
     if let Some(standby) = &mut volume.standby {
         standby.since = standby.since.max(now);
-        standby.copy = None;
+        (standby.copy, standby.previous) = (None, None);
     }
 }
 
-/// Makes `node` the holder. If it was the standby node, the two change roles: both have the snapshot of the last copy.
+/// Makes `node` the holder. If it was the standby node, the two change roles: both have the snapshot of the last copy, which
+/// [`previous::unverified`] checks.
 pub(crate) fn change_holder(standby: &mut Standby, node: NodeId, now: Timestamp) {
     if standby.node == node {
         standby.node = standby.holder;
         let copy = standby.copy.filter(|_| !standby.holder.is_empty());
         standby.copy = copy.map(|copy| StandbyCopy { is_current: false, ..copy });
     }
+    standby.previous = standby.previous.filter(|(previous, _)| *previous != node);
     (standby.holder, standby.since, standby.absence) = (node, standby.since.max(now), None);
 }
 

@@ -365,5 +365,13 @@ pub fn not_restored(draft: &mut Draft, restore: &Restore) {
     }
 }
 
+/// Gives up a restore of several volumes, of which some may have their new data. The tasks stay stopped until a user decides.
+pub fn interrupted(draft: &mut Draft, id: &VolumeId, moving: &VolumeMove, why: &str) {
+    if let Some(volume) = draft.volume(id).filter(|volume| volume.moving == Some(*moving)).cloned() {
+        let restore_error = format!("a restore of several volumes has failed halfway: {why}");
+        draft.put_volume(Volume { restore_error, ..Arc::unwrap_or_clone(volume) });
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,7 @@
 //! Reads:   volumes, the services and tasks that use them.
 //! Writes:  Volume: `left_at`; `moving`, for caches that come along with their tasks.
 //! Never:   decides where a task starts: the scheduler does, also for [`effects`].
-//! Start:   [`take_along`], [`effects`].
+//! Start:   [`take_along`], [`effects`], [`suggested_moves`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeMove};
 
 use super::standby::group::{self, Group};
+use super::standby::switchover;
 use super::volume::{services_with, users};
 use super::volume_move::{begin, destination};
 use crate::scheduler::advice::about;
@@ -110,27 +111,12 @@ pub fn take_along(draft: &mut Draft, node: &NodeId) -> Vec<(VolumeId, VolumeMove
 pub fn effects(before: &View, node: &NodeId, change: Change, now: Timestamp) -> Vec<String> {
     let left = left_behind(before, node);
     let Some(known) = before.node(node) else { return Vec::new() };
-    let is_standby = |group: &Group| change == Change::Drain && group.node() == Some(*node);
+    let is_standby = |group: &Group| group.node() == Some(*node);
     let standby_for: Vec<Group> = group::all(before).into_iter().filter(is_standby).collect();
     if left.is_empty() && standby_for.is_empty() {
         return Vec::new();
     }
-    let mut draft = Draft::new(before.clone(), now);
-    match change {
-        Change::Drain => {
-            let mut node = Node::clone(known);
-            node.spec.availability = Availability::Drain;
-            draft.put_node(node);
-            take_along(&mut draft, &known.id);
-        }
-        Change::Removal => drop(draft.delete_node(node)),
-    }
-    let tasks: Vec<_> = draft.tasks_on_node(node).filter(|task| task.is_wanted()).cloned().collect();
-    for task in tasks {
-        let mut task = swarm_types::task::Task::clone(&task);
-        task.desired_state = TaskState::Shutdown;
-        draft.put_task(task);
-    }
+    let draft = after(before, known, change, now);
     let mut outlook = Outlook::new(&draft, now);
     let mut effects: Vec<String> = standby_for.iter().map(|group| standby_effect(&draft, group)).collect();
     for (volume, services) in left {
@@ -144,7 +130,66 @@ pub fn effects(before: &View, node: &NodeId, change: Change, now: Timestamp) -> 
     effects.into_iter().map(|effect| effect.replace(node.as_str(), &name)).collect()
 }
 
-/// Returns the effect for a group whose standby node is drained.
+/// Returns the state after the change, in which the tasks of the node are stopping.
+fn after(before: &View, node: &Node, change: Change, now: Timestamp) -> Draft {
+    let mut draft = Draft::new(before.clone(), now);
+    match change {
+        Change::Drain => {
+            let mut drained = node.clone();
+            drained.spec.availability = Availability::Drain;
+            draft.put_node(drained);
+            take_along(&mut draft, &node.id);
+        }
+        Change::Removal => drop(draft.delete_node(&node.id)),
+    }
+    let tasks: Vec<_> = draft.tasks_on_node(&node.id).filter(|task| task.is_wanted()).cloned().collect();
+    for task in tasks {
+        let mut task = swarm_types::task::Task::clone(&task);
+        task.desired_state = TaskState::Shutdown;
+        draft.put_task(task);
+    }
+    draft
+}
+
+/// Returns the volumes for which services would wait after a drain of the node, each with a node that it can move to.
+/// Volumes that are connected by services get the same node.
+///
+/// # Errors
+/// Names a volume for which there is no such node.
+pub fn suggested_moves(
+    before: &View,
+    node: &NodeId,
+    now: Timestamp,
+) -> Result<Vec<(String, NodeId)>, String> {
+    let Some(known) = before.node(node) else { return Ok(Vec::new()) };
+    let draft = after(before, known, Change::Drain, now);
+    let mut outlook = Outlook::new(&draft, now);
+    let mut left = left_behind(before, node);
+    left.retain(|(volume, services)| {
+        let mut users = services.iter().filter_map(|service| draft.service_by_name(service));
+        let name = &volume.spec.annotations.name;
+        takeover(&draft, volume, services).is_none()
+            && draft.volume(&volume.id).is_some_and(|volume| volume.moving.is_none())
+            && users.any(|user| !user.spec.mode.is_per_node() && outlook.next(user, name).is_none())
+    });
+    // A standby node has most of the data already, so it decides for the other volumes.
+    left.sort_by_key(|(volume, _)| volume.standby.is_none());
+    let mut moves = Vec::new();
+    while !left.is_empty() {
+        let (first, mut services) = left.remove(0);
+        let name = &first.spec.annotations.name;
+        let to = destination(&draft, name, node).ok_or_else(|| name.clone())?;
+        moves.push((name.clone(), to));
+        while let Some(at) = left.iter().position(|(_, its)| its.iter().any(|one| services.contains(one))) {
+            let (volume, its) = left.remove(at);
+            services.extend(its);
+            moves.push((volume.spec.annotations.name.clone(), to));
+        }
+    }
+    Ok(moves)
+}
+
+/// Returns the effect for a group whose standby node is drained or removed.
 fn standby_effect(after: &View, group: &Group) -> String {
     let (names, next) = (group.names().collect::<Vec<_>>().join(", "), group.choose_node(after));
     match next.is_empty() || Some(next) == group.node() {
@@ -163,7 +208,11 @@ fn takeover(after: &View, volume: &Volume, services: &[String]) -> Option<String
     let to = after.node(&standby.node).filter(|_| volume.moving.is_none())?.display_name();
     match after.node(&standby.holder) {
         Some(node) if node.status.state == NodeState::Ready => {
-            Some(format!("service {services} switches over to {to} with all data of volume {name}"))
+            let text = format!("service {services} switches over to {to} with all data of volume {name}");
+            Some(match switchover::awaits_copy(volume) {
+                Some(_) => format!("{text} once a standby copy has succeeded, and keeps running until then"),
+                None => text,
+            })
         }
         Some(_) | None => standby.copy.map(|copy| {
             let time = copy.taken_at;
@@ -211,8 +260,8 @@ fn wait(after: &View, volume: &Volume, services: &[&Service]) -> Option<String> 
         // It is too late to move the data.
         return Some(format!("service {names} waits: {}", about(after, volume)?));
     }
-    let (place, to) =
-        (after.node_name(&node), destination(after, name, &node).unwrap_or_else(|| "NODE".into()));
+    let to = destination(after, name, &node).map_or_else(|| "NODE".into(), |to| after.node_name(&to));
+    let place = after.node_name(&node);
     Some(format!(
         "the data of volume {name} stays on {place}, and service {names} waits for it: move it with `swarmctl volume move \
          {name} {to}`"

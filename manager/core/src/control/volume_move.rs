@@ -28,7 +28,7 @@ use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove};
 use swarm_types::volume_snapshot::LEVEL;
 
 use super::Denied;
-use super::volume::{on_nodes, users};
+use super::volume::{on_nodes, services_with, users};
 use super::volume_left::drop_lost;
 use crate::store::{Draft, View};
 
@@ -150,12 +150,12 @@ pub(super) fn excluded(view: &View, name: &str, node: &NodeId) -> Option<String>
     Some(service.spec.annotations.name.clone())
 }
 
-/// Returns the name of a node to which a volume could be moved: its standby node, which needs only the last changes, or the
+/// Returns a node to which a volume could be moved: its standby node, which needs only the last changes, or the
 /// one with the fewest tasks.
-pub(super) fn destination(view: &View, name: &str, from: &NodeId) -> Option<String> {
+pub(super) fn destination(view: &View, name: &str, from: &NodeId) -> Option<NodeId> {
     let standby = view.volume_by_name(name).and_then(|volume| view.node(&volume.standby.as_ref()?.node));
     let standby = standby.filter(|node| node.takes_tasks() && excluded(view, name, &node.id).is_none());
-    standby.map(|node| node.id).or_else(|| free_node(view, name, from)).map(|node| view.node_name(&node))
+    standby.map(|node| node.id).or_else(|| free_node(view, name, from))
 }
 
 /// Returns the node with the fewest tasks on which a volume could be, except `from`.
@@ -249,10 +249,19 @@ pub fn resume(draft: &mut Draft, before: Timestamp) -> Vec<(VolumeId, VolumeMove
     let is_open = |volume: &&Arc<Volume>| volume.moving.is_some_and(|moving| moving.began_at <= before);
     let open: Vec<Arc<Volume>> = draft.volumes().filter(is_open).cloned().collect();
     let mut resumed = Vec::new();
-    for volume in open {
-        let Some(moving) = volume.moving else { continue };
+    for volume in &open {
+        let Some(moving) = volume.moving.filter(|_| volume.restore_error.is_empty()) else { continue };
         // A rollback of the stack has stopped the tasks, and continues by itself.
         if volume.deploy_snapshot.as_ref().is_some_and(|snapshot| snapshot.restoring.is_some()) {
+            continue;
+        }
+        // Some volumes of one restore may have their new data, and services must not start with a mix.
+        let is_with_it = |other: &&Arc<Volume>| {
+            other.moving.is_some_and(|its| (its.purpose, its.began_at) == (Purpose::Restore, moving.began_at))
+                && !services_with(draft, &other.spec.annotations.name).is_empty()
+        };
+        if is_with_it(&volume) && open.iter().filter(is_with_it).count() > 1 {
+            super::volume_backup::interrupted(draft, &volume.id, &moving, "the leader has changed");
             continue;
         }
         if moving.purpose != Purpose::Move {
@@ -267,12 +276,12 @@ pub fn resume(draft: &mut Draft, before: Timestamp) -> Vec<(VolumeId, VolumeMove
                 draft.delete_volume(&volume.id);
                 continue;
             }
-            draft.put_volume(Volume { moving: None, ..Volume::clone(&volume) });
+            draft.put_volume(Volume { moving: None, ..Volume::clone(volume) });
             continue;
         }
         let id = volume.id;
         let moving = match moving.step {
-            MoveStep::Stopped => step(draft, Volume::clone(&volume), &moving, MoveStep::Copying),
+            MoveStep::Stopped => step(draft, Volume::clone(volume), &moving, MoveStep::Copying),
             MoveStep::Copying | MoveStep::Starting | MoveStep::Returning => moving,
         };
         resumed.push((id, moving));

@@ -19,7 +19,7 @@ pub(super) fn advance(draft: &mut Draft) -> Vec<Step> {
     let view = draft.base().clone();
     let mut steps = Vec::new();
     for volume in view.volumes() {
-        let Some(moving) = volume.moving.filter(|_| failed::snapshot(volume).is_none()) else { continue };
+        let Some(moving) = volume.moving.filter(|_| !failed::keeps_stopped(volume)) else { continue };
         let name = &volume.spec.annotations.name;
         let result = match moving.purpose {
             Purpose::Move => advance_move(draft, volume, &moving),

@@ -28,6 +28,7 @@ use crate::store::Draft;
 use crate::testbed::Testbed;
 
 mod takeover;
+mod together;
 
 const SECOND: Duration = Duration::from_secs(1);
 const GRANTED: Option<Lease> = Some(Lease::For(Duration::from_secs(8)));

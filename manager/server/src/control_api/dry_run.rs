@@ -35,7 +35,7 @@ enum Command {
     UpdateNode { id: NodeId, version: u64, spec: Box<NodeSpec>, members: Vec<Member> },
     RemoveNode(v1::RemoveNodeRequest),
     MoveVolume(v1::MoveVolumeRequest),
-    RestoreVolume(Box<CheckedRestore>),
+    RestoreVolume(Vec<CheckedRestore>),
     UpgradeNode(String),
     RunService(String),
 }
@@ -96,9 +96,11 @@ fn simulate(
         if !may_continue() || !run.is_within_limits() {
             return Err(Status::resource_exhausted("the dry run is too large: try it with fewer objects"));
         }
-        if let Command::RestoreVolume(restore) = &command {
-            response.notes.push(format!("Volume {} would get {}.", restore.name, restore.describe()));
-            response.warnings.extend(restore.warnings.iter().cloned());
+        if let Command::RestoreVolume(restores) = &command {
+            for restore in restores {
+                response.notes.push(format!("Volume {} would get {}.", restore.name, restore.describe()));
+                response.warnings.extend(restore.warnings.iter().cloned());
+            }
         }
         let warnings = run.write(|draft, context| {
             let warnings = write(draft, context, command)?;
@@ -145,9 +147,7 @@ async fn check(shared: &Arc<Shared>, command: v1::DryRunCommand) -> Result<Comma
         }
         Wire::RemoveNode(request) => Command::RemoveNode(request),
         Wire::MoveVolume(request) => Command::MoveVolume(request),
-        Wire::RestoreVolume(request) => {
-            Command::RestoreVolume(Box::new(check_restore(shared, request).await?))
-        }
+        Wire::RestoreVolume(request) => Command::RestoreVolume(check_restore(shared, request).await?),
         Wire::UpgradeNode(reference) => Command::UpgradeNode(reference),
         Wire::RunService(request) => Command::RunService(request.reference),
     })
@@ -184,8 +184,10 @@ fn write(draft: &mut Draft, context: &mut Context<'_>, command: Command) -> Resu
                 control::volume_move::begin(draft, &volume.id, to)?;
             }
         }
-        Command::RestoreVolume(restore) => {
-            control::volume_backup::begin_restore(draft, &restore.name, restore.node, restore.is_new)?;
+        Command::RestoreVolume(restores) => {
+            for restore in restores {
+                control::volume_backup::begin_restore(draft, &restore.name, restore.node, restore.is_new)?;
+            }
         }
         Command::UpgradeNode(reference) => upgrade_node(draft, &resolve::node(&before, &reference)?.id)?,
         Command::RunService(reference) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control;
-use swarm_manager_core::control::volume_left::{Change, effects, left_behind, take_along};
+use swarm_manager_core::control::volume_left::{Change, effects, left_behind, suggested_moves, take_along};
 use swarm_manager_core::store::View;
 use swarm_manager_raft::MemberRole;
 use swarm_proto::v1;
@@ -61,7 +61,21 @@ pub(super) fn preview_leave(
 ) -> Result<v1::PreviewNodeLeaveResponse, Status> {
     let node = resolve(view, &request.reference)?;
     let change = if request.is_removed { Change::Removal } else { Change::Drain };
-    Ok(v1::PreviewNodeLeaveResponse { effects: effects(view, &node.id, change, shared.now()) })
+    let effects = effects(view, &node.id, change, shared.now());
+    let (moves, immovable_volume) = match suggested_moves(view, &node.id, shared.now()) {
+        Ok(moves) => (moves, String::new()),
+        Err(volume) => (Vec::new(), volume),
+    };
+    let message = |(volume, to): (String, NodeId)| v1::SuggestedMove {
+        volume,
+        node_id: to.to_string(),
+        node_name: view.node_name(&to),
+    };
+    Ok(v1::PreviewNodeLeaveResponse {
+        effects,
+        moves: moves.into_iter().map(message).collect(),
+        immovable_volume,
+    })
 }
 
 pub(super) async fn update(

@@ -23,14 +23,22 @@ use crate::shared::Shared;
 use crate::status::denied;
 use crate::volume_move::{AGAIN, connect, outdated};
 
-/// Restores a volume, and returns the progress. If the caller disconnects before all data is there, nothing changes.
+/// Restores volumes with one stop of their tasks, and returns the progress. If the caller disconnects before the data of a single
+/// volume is there, nothing changes.
 pub(crate) async fn start(
     shared: &Arc<Shared>,
     request: v1::RestoreVolumeRequest,
 ) -> Result<BackupStream, Status> {
-    let CheckedRestore { name, node, is_new, source, warnings } = Box::pin(check(shared, request)).await?;
-    let restore = shared.write(|draft, _| volume_backup::begin_restore(draft, &name, node, is_new)).await?;
-    Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, restore, name, source, warnings))))
+    let checked = Box::pin(super::together::check(shared, request)).await?;
+    let begin = |draft: &mut Draft, _: &mut Context<'_>| {
+        checked
+            .iter()
+            .map(|one| volume_backup::begin_restore(draft, &one.name, one.node, one.is_new))
+            .collect()
+    };
+    let restores: Vec<Restore> = shared.write(begin).await?;
+    let parts = checked.into_iter().zip(restores).collect();
+    Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, parts))))
 }
 
 /// A restore whose backup or snapshot exists, and fits on the node.
@@ -41,8 +49,8 @@ pub(crate) struct CheckedRestore {
     pub(crate) node: Option<NodeId>,
     /// True if the volume must not exist yet.
     pub(crate) is_new: bool,
-    source: Source,
-    /// Places that may have nearer data, and do not answer.
+    pub(super) source: Source,
+    /// Places that may have nearer data and do not answer, and volumes that keep their data.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -56,12 +64,11 @@ impl CheckedRestore {
     }
 }
 
-/// Finds the backup or snapshot, and checks that it can be restored. Changes nothing.
-pub(crate) async fn check(
+/// Finds the backup or snapshot of one volume, and checks that it can be restored. Changes nothing.
+pub(super) async fn check(
     shared: &Arc<Shared>,
     request: v1::RestoreVolumeRequest,
 ) -> Result<CheckedRestore, Status> {
-    shared.barrier().await?;
     let node = match request.node.as_str() {
         "" => None,
         node => Some(resolve::node(&shared.state.view(), node).map_err(|e| denied(&e))?.id),
@@ -199,51 +206,34 @@ fn free_bytes(disk_bytes: u64, pool: Option<v1::PoolState>) -> Option<u64> {
     }
 }
 
-async fn run(
-    shared: Arc<Shared>,
-    report: Report,
-    restore: Restore,
-    name: String,
-    source: Source,
-    warnings: Vec<String>,
-) {
-    let place = shared.state.view().node_name(&restore.moving.to);
-    for warning in warnings {
-        // The tasks are stopping, and must not wait for a caller that does not read.
-        report.progress(v1::VolumeBackupProgress { warning, node: place.clone(), ..Default::default() });
+async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Restore)>) {
+    let names: Vec<String> = parts.iter().map(|(one, _)| one.name.clone()).collect();
+    let mut place = String::new();
+    for (one, restore) in &parts {
+        place = shared.state.view().node_name(&restore.moving.to);
+        for warning in one.warnings.iter().cloned() {
+            // The tasks are stopping, and must not wait for a caller that does not read.
+            report.progress(v1::VolumeBackupProgress { warning, node: place.clone(), ..Default::default() });
+        }
+        if !volume_backup::running_users(&shared.state.view(), &one.name).is_empty() {
+            report.step(Step::Stopping, &one.name, &place);
+        }
     }
-    let (taken_at, fetched) = match source {
-        Source::Backup(copy) => {
-            let fetched = fetch(&shared, &report, &restore, &name, &copy, &place).await;
-            let taken_at = Timestamp(copy.taken_at_ms);
-            let backup = Some(message(&shared, *copy, &BTreeMap::new()));
-            (
-                taken_at,
-                fetched.map(|replaced| v1::VolumeBackupProgress { backup, replaced, ..Default::default() }),
-            )
-        }
-        Source::Snapshot(one) => {
-            (one.1.taken_at, snapshot::put_back(&shared, &report, &restore, &name, &one).await)
-        }
+    let (e, is_mixed) = match report.unless_left(unused(&shared, &names)).await {
+        Ok(()) => match Box::pin(replace_all(&shared, &report, &parts)).await {
+            Ok(()) => return,
+            Err(e) => (e, parts.len() > 1),
+        },
+        Err(e) => (e, false),
     };
-    let done = match fetched {
-        Ok(done) => {
-            let restored = shared.write(|draft, _| volume_backup::restored(draft, &restore)).await;
-            restored.map(|()| done)
-        }
-        Err(e) => Err(e),
-    };
-    let e = match done {
-        Ok(done) => {
-            tracing::info!(volume.name = name, node.id = %restore.moving.to, %taken_at, "volume restored");
-            let done =
-                v1::VolumeBackupProgress { step: Step::Done.into(), volume: name, node: place, ..done };
-            return report.send(Ok(done)).await;
-        }
-        Err(e) => e,
-    };
+    let (names, why) = (names.join(", "), e.message());
     let give_up = |draft: &mut Draft, _: &mut Context<'_>| {
-        volume_backup::not_restored(draft, &restore);
+        for (_, restore) in &parts {
+            match is_mixed {
+                true => volume_backup::interrupted(draft, &restore.id, &restore.moving, why),
+                false => volume_backup::not_restored(draft, restore),
+            }
+        }
         Ok(())
     };
     // The tasks depend on it.
@@ -251,14 +241,51 @@ async fn run(
         tracing::info!(error = e.message(), "tasks cannot start again after a restore yet, will retry");
         tokio::time::sleep(AGAIN).await;
     }
-    let why = e.message();
-    tracing::info!(volume.name = name, error = why, "volume not restored");
-    report
-        .send(Err(Status::failed_precondition(format!("restore volume {name} on node {place}: {why}"))))
-        .await;
+    tracing::info!(volume.name = names, error = why, "volume not restored");
+    let mut text = format!("restore volume {names} on node {place}: {why}");
+    if is_mixed {
+        text += ". The tasks stay stopped, because only some volumes may be restored: repeat the command, or take the data as \
+                 it is with `swarmctl volume use --node NODE VOLUME` for each volume";
+    }
+    report.send(Err(Status::failed_precondition(text))).await;
 }
 
-/// Lets the node fetch the copy once no task uses the volume. Returns the volume of the node that has the replaced data.
+/// Replaces the data of the volumes, which no task uses, and lets the tasks of all of them start at the same time.
+async fn replace_all(
+    shared: &Arc<Shared>,
+    report: &Report,
+    parts: &[(CheckedRestore, Restore)],
+) -> Result<(), Status> {
+    // With one id, the replaced data counts as saved together.
+    let (replaced_id, mut results) = (shared.new_id(), Vec::new());
+    for (CheckedRestore { name, source, .. }, restore) in parts {
+        let node = shared.state.view().node_name(&restore.moving.to);
+        let done = match source {
+            Source::Backup(copy) => {
+                let replaced = fetch(shared, report, restore, name, copy, &node).await?;
+                let backup = Some(message(shared, v1::SavedVolume::clone(copy), &BTreeMap::new()));
+                v1::VolumeBackupProgress { backup, replaced, ..Default::default() }
+            }
+            Source::Snapshot(one) => snapshot::put_back(shared, restore, name, one, &replaced_id).await?,
+        };
+        results.push(v1::VolumeBackupProgress {
+            step: Step::Done.into(),
+            volume: name.clone(),
+            node,
+            ..done
+        });
+    }
+    shared
+        .write(|draft, _| parts.iter().try_for_each(|(_, one)| volume_backup::restored(draft, one)))
+        .await?;
+    for ((one, restore), done) in parts.iter().zip(results) {
+        tracing::info!(volume.name = one.name, node.id = %restore.moving.to, source = one.describe(), "volume restored");
+        report.send(Ok(done)).await;
+    }
+    Ok(())
+}
+
+/// Lets the node fetch the copy. Returns the volume of the node that has the replaced data.
 async fn fetch(
     shared: &Arc<Shared>,
     report: &Report,
@@ -282,12 +309,7 @@ async fn fetch(
         generation: restore.generation,
         needs_reflinks: view.volume(&restore.id).is_some_and(|volume| volume.spec.needs_reflinks(by_default)),
     };
-    let names = [name.to_owned()];
-    if !volume_backup::running_users(&view, name).is_empty() {
-        report.step(Step::Stopping, name, place);
-    }
     let work = async {
-        unused(shared, &names).await?;
         let (mut node, _open) = connect(shared, restore.moving.to).await?;
         report.step(Step::Copying, name, place);
         let answers = node.restore_saved_volume(request).await;

@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use swarm_manager_core::control::volume_backup::{Restore, running_users};
-use swarm_manager_core::control::volume_snapshot::{Located, chosen, used_beside};
+use swarm_manager_core::control::volume_backup::Restore;
+use swarm_manager_core::control::volume_snapshot::{Located, chosen};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::time::Timestamp;
 use tonic::{Code, Status};
-use v1::volume_backup_progress::Step;
 
-use super::{Report, repository, restore, unused};
+use super::{repository, restore};
 use crate::shared::Shared;
 use crate::status::denied;
-use crate::volume_snapshot::{list_on, listed, restore_on};
+use crate::volume_snapshot::{listed, restore_on};
 
 /// Length of an id as tables show it. No backup begins with as many characters of a snapshot's id.
 const SHORT_ID: usize = 12;
@@ -23,6 +22,16 @@ const SHORT_ID: usize = 12;
 pub(super) enum Source {
     Backup(Box<v1::SavedVolume>),
     Snapshot(Located),
+}
+
+impl Source {
+    /// Returns the value of `--id` that selects it.
+    pub(super) fn id(&self) -> &str {
+        match self {
+            Source::Backup(backup) => &backup.snapshot_id,
+            Source::Snapshot((_, snapshot)) => snapshot.id.as_str(),
+        }
+    }
 }
 
 /// Returns the snapshot or backup that a request means, and a warning for each place that may have a nearer one. `node`: the
@@ -82,28 +91,7 @@ pub(super) async fn find(
         let (holder, newest) = (view.node_name(&snapshot.0), view.node_name(&newest));
         warnings.push(on_other_node(name, &holder, &newest, is_ready).map_err(Status::failed_precondition)?);
     }
-    if request.new_name.is_empty() {
-        Box::pin(check_alone(shared, &snapshot)).await?;
-    }
     Ok((Source::Snapshot(snapshot), warnings))
-}
-
-/// Refuses to restore one of several volumes that were saved together while their task is running: it would start with
-/// data of two different times.
-async fn check_alone(shared: &Shared, (node, snapshot): &Located) -> Result<(), Status> {
-    let (name, id) = (&snapshot.volume, snapshot.id);
-    let others = used_beside(&shared.state.view(), name);
-    for (other, service) in others {
-        let (snapshots, _) =
-            list_on(shared, *node, &other, None).await.map_err(Status::failed_precondition)?;
-        if snapshots.iter().any(|one| one.id == id) {
-            return Err(Status::failed_precondition(format!(
-                "snapshot {id} also has volume {other}, and service {service} would start with an old {name} and a new \
-                 {other}: run `swarmctl service scale {service}=0`, restore each volume, then scale the service up again"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Refuses a snapshot on another node than the newest data, because `holder` would keep its own older copy as what was
@@ -126,19 +114,14 @@ fn is_nearer(backup: &v1::SavedVolume, (_, snapshot): &Located, request: &v1::Re
     fits && backup.taken_at_ms > snapshot.taken_at.0
 }
 
-/// Lets the node restore the snapshot into the volume `name` once no task uses that. Returns the fields of the last message.
+/// Lets the node restore the snapshot into the volume `name`. Returns the fields of the last message.
 pub(super) async fn put_back(
     shared: &Shared,
-    report: &Report,
     restore: &Restore,
     name: &str,
     (node, snapshot): &Located,
+    replaced_id: &str,
 ) -> Result<v1::VolumeBackupProgress, Status> {
-    let (place, names) = (shared.state.view().node_name(node), [name.to_owned()]);
-    if !running_users(&shared.state.view(), name).is_empty() {
-        report.step(Step::Stopping, name, &place);
-    }
-    report.unless_left(unused(shared, &names)).await?;
     let labels = shared.state.view().volume(&restore.id).map(|volume| volume.spec.annotations.labels.clone());
     let request = v1::RestoreOwnSnapshotRequest {
         volume: snapshot.volume.clone(),
@@ -146,7 +129,7 @@ pub(super) async fn put_back(
         name: name.to_owned(),
         labels: labels.unwrap_or_default(),
         generation: restore.generation,
-        replaced_id: shared.new_id(),
+        replaced_id: replaced_id.to_owned(),
         replaced_at_ms: shared.now().0,
     };
     // From here on without the caller: whether the node has replaced the data must be known.

@@ -247,6 +247,7 @@ pub(super) fn full_volume() -> Volume {
             },
         )]
         .into(),
+        restore_error: "interrupted".into(),
         deploy_snapshot: Some(Box::new(DeploySnapshot {
             id: "s".into(),
             node: "n".into(),
@@ -268,6 +269,10 @@ fn full_standby() -> Standby {
         unleased: ["t".into()].into(),
         node: "o".into(),
         copy: Some(StandbyCopy { snapshot: "s".into(), taken_at: Timestamp(16), is_current: true }),
+        previous: Some((
+            "n9".into(),
+            StandbyCopy { snapshot: "r".into(), taken_at: Timestamp(15), is_current: false },
+        )),
         since: Timestamp(17),
         error: "slow".into(),
         obstacle: "full".into(),

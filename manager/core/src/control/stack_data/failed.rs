@@ -1,6 +1,6 @@
-//! A rollback that has failed: the tasks of all its volumes stay stopped, as some of these may be restored and others not.
+//! A failed rollback or restore of several volumes: their tasks stay stopped, as some may be restored and others not.
 //!
-//! Reads:   Volume: `moving`, `deploy_snapshot`.
+//! Reads:   Volume: `moving`, `deploy_snapshot`, `restore_error`.
 //! Writes:  the same, when a user has decided.
 //! Never:   lets tasks start by itself.
 //! Start:   [`advice`], [`release`].
@@ -18,6 +18,11 @@ pub fn snapshot(volume: &Volume) -> Option<&DeploySnapshot> {
     volume.deploy_snapshot.as_deref().filter(|one| one.restoring.is_some() && !one.error.is_empty())
 }
 
+/// True if a failed rollback or restore keeps the tasks of a volume stopped.
+pub fn keeps_stopped(volume: &Volume) -> bool {
+    snapshot(volume).is_some() || !volume.restore_error.is_empty()
+}
+
 /// Returns the id that the failed rollback of a stack has given to the replaced data. The next attempt uses it again: a
 /// volume that is restored already has that data under this id.
 pub fn replaced(view: &View, stack: &str) -> Option<SnapshotId> {
@@ -26,21 +31,28 @@ pub fn replaced(view: &View, stack: &str) -> Option<SnapshotId> {
 
 /// Returns the reason why the tasks of a volume stay stopped, and the commands that let them start.
 pub fn advice(view: &View, volume: &Volume) -> Option<String> {
-    let DeploySnapshot { stack, node, error, .. } = snapshot(volume)?;
-    let (name, node) = (&volume.spec.annotations.name, view.node_name(node));
+    let (error, command, node) = match snapshot(volume) {
+        Some(one) => (&one.error, format!("stack rollback --data {}", one.stack), one.node),
+        None if keeps_stopped(volume) => {
+            (&volume.restore_error, "volume restore".to_owned(), volume.moving?.from)
+        }
+        None => return None,
+    };
+    let (name, node) = (&volume.spec.annotations.name, view.node_name(&node));
     Some(format!(
-        "the tasks of volume {name} stay stopped, because {error}. Repeat `swarmctl stack rollback --data {stack}`, or take \
-         the data as it is with `swarmctl volume use --node {node} {name}`"
+        "the tasks of volume {name} stay stopped, because {error}. Repeat `swarmctl {command}`, or take the data as it is \
+         with `swarmctl volume use --node {node} {name}`"
     ))
 }
 
-/// Lets the tasks of a volume start. Returns false if no failed rollback has stopped them.
+/// Lets the tasks of a volume start. Returns false if no failed rollback or restore has stopped them.
 pub fn release(draft: &mut Draft, id: &VolumeId) -> bool {
-    let Some(volume) = draft.volume(id).filter(|volume| snapshot(volume).is_some()).cloned() else {
+    let Some(volume) = draft.volume(id).filter(|volume| keeps_stopped(volume)).cloned() else {
         return false;
     };
     let mut volume = Arc::unwrap_or_clone(volume);
     volume.moving = None;
+    volume.restore_error.clear();
     if let Some(one) = &mut volume.deploy_snapshot {
         one.restoring = None;
     }

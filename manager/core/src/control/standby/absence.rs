@@ -107,7 +107,16 @@ pub(crate) fn advice(view: &View, volume: &Volume) -> Option<String> {
     let (name, from) = (name_of(volume), view.node_name(&group.holder));
     let to = view.node_name(&standby.node);
     if is_ready(view, &group.holder) {
-        let error = if standby.error.is_empty() { String::new() } else { format!(": {}", standby.error) };
+        let is_drained = view.node(&group.holder).is_some_and(|node| !node.description.is_shutting_down);
+        let error = match standby.error.as_str() {
+            "" => String::new(),
+            error if is_drained => {
+                format!(
+                    ": {error}; `swarmctl node update --availability active {from}` cancels the switchover"
+                )
+            }
+            error => format!(": {error}"),
+        };
         let text = format!("volume {name} is switching over from {from} to {to}{error}");
         return switchover::is_wanted(view, &group).then_some(text);
     }

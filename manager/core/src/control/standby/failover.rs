@@ -136,8 +136,9 @@ pub(crate) fn carry_out(draft: &mut Draft, volume: &Volume, job: &FailoverJob, s
         super::change_holder(standby, job.to, now);
         if !job.is_planned {
             (standby.node, standby.copy) = (NodeId::default(), None);
+            // A switchover keeps the extension: it may be part of the work on managers that the extension is for.
+            standby.extended_until = Timestamp::ZERO;
         }
-        standby.extended_until = Timestamp::ZERO;
         standby.error.clear();
     });
     if let Some(old) = volume.copies.get_mut(&job.from).filter(|old| old.ended_at.is_zero()) {

@@ -18,7 +18,7 @@ use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::volume::Volume;
 
 use super::fit::misfit;
-use super::{is_ready, is_used_since, name_of, newest_node};
+use super::{is_ready, is_used_since, name_of, newest_node, previous};
 use crate::store::View;
 
 /// Volumes that are copied and fail over together.
@@ -127,6 +127,9 @@ impl Group {
 
     /// Returns the node that is to have the standby copy; empty: none fits.
     pub(crate) fn choose_node(&self, view: &View) -> NodeId {
+        if let Some(node) = previous::preferred(view, self) {
+            return node;
+        }
         let known = self.states().filter(|standby| standby.node != self.holder);
         let known = known.filter_map(|standby| Some((view.node(&standby.node)?, standby.copy.is_some())));
         let present = known.min_by_key(|(node, has_copy)| (!*has_copy, node.id));

@@ -27,7 +27,8 @@ pub fn removable(view: &View, name: &str, node: &NodeId, snapshots: &[VolumeSnap
     match standby.filter(|standby| standby.holder == *node || standby.node == *node) {
         // The record of the newest one may still be committed.
         Some(standby) => {
-            ids.skip(1).filter(|id| standby.copy.is_none_or(|copy| copy.snapshot != *id)).collect()
+            let recorded = standby.copy.or(standby.previous.map(|(_, copy)| copy));
+            ids.skip(1).filter(|id| recorded.is_none_or(|copy| copy.snapshot != *id)).collect()
         }
         None if is_replaced(view, volume, newest.taken_at) => ids.collect(),
         None => Vec::new(),

@@ -18,7 +18,9 @@ pub fn mark(draft: &mut Draft) {
     let volumes: Vec<Arc<Volume>> = draft.volumes().filter(|v| v.standby.is_some()).cloned().collect();
     for volume in volumes {
         // The standby nodes have replaced these snapshots since the backup.
-        draft.put_volume(edited(&volume, |standby| (standby.since, standby.copy) = (now, None)));
+        draft.put_volume(edited(&volume, |standby| {
+            (standby.since, standby.copy, standby.previous) = (now, None, None);
+        }));
     }
 }
 

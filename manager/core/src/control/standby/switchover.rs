@@ -11,6 +11,7 @@
 
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeState};
+use swarm_types::volume::Volume;
 
 use super::group::{self, Group};
 use super::{can_be_copied, failover};
@@ -24,6 +25,13 @@ pub fn is_leaving(view: &View, node: &NodeId) -> bool {
     })
 }
 
+/// Returns the holder, if the standby node could take the tasks but has no copy yet, or the last one failed. A drain leaves
+/// the tasks running then: they would be down for as long as the copy takes.
+pub(crate) fn awaits_copy(volume: &Volume) -> Option<NodeId> {
+    let standby = volume.standby.as_deref().filter(|one| !one.node.is_empty() && one.obstacle.is_empty())?;
+    (standby.copy.is_none() || !standby.error.is_empty()).then_some(standby.holder)
+}
+
 /// True if tasks wait to start on the standby node, and only need a final copy for that.
 pub(super) fn is_wanted(view: &View, group: &Group) -> bool {
     if !is_leaving(view, &group.holder) || group.volumes.iter().any(|volume| volume.moving.is_some()) {
@@ -35,7 +43,7 @@ pub(super) fn is_wanted(view: &View, group: &Group) -> bool {
 
 /// True if a copy that is made while no task uses the group is its last one from this holder. On a drained node without
 /// waiting tasks it is not: standalone containers can still write there.
-pub(super) fn needs_final_copy(view: &View, group: &Group) -> bool {
+pub(crate) fn needs_final_copy(view: &View, group: &Group) -> bool {
     view.node(&group.holder).is_some_and(|node| node.description.is_shutting_down) || is_wanted(view, group)
 }
 

@@ -16,7 +16,7 @@ use crate::control::volume_left::{Change, effects};
 
 impl World {
     /// Returns the reason why a task of `db` has no node.
-    fn wait_reason(&self) -> String {
+    pub(super) fn wait_reason(&self) -> String {
         let view = self.bed.view();
         let waiting = view.tasks_of_service(&self.db).find(|task| task.is_wanted() && task.node.is_empty());
         waiting.unwrap().status.err.clone()
@@ -28,6 +28,10 @@ impl World {
     }
     fn lose(&mut self, node: &str) {
         self.bed.set_state(node, NodeState::Down);
+        self.bed.settle(SECOND);
+    }
+    pub(super) fn set_availability(&mut self, node: &str, availability: Availability) {
+        self.bed.edit_node(node, |node| node.spec.availability = availability);
         self.bed.settle(SECOND);
     }
     fn is_pending(&self) -> bool {
@@ -266,11 +270,80 @@ fn a_drain_and_a_removal_name_their_effect_on_the_standby_copy() {
 }
 
 #[test]
-fn volumes_are_used_together_while_a_task_has_them() {
-    let mut world = World::new(&[("data", 0), ("logs", 0)]);
-    let beside = |world: &World| crate::control::volume_snapshot::used_beside(&world.bed.view(), "data");
-    assert_eq!(Vec::from_iter(beside(&world)), [("logs".to_owned(), "db".to_owned())]);
-    world.bed.service(with_volumes("db", &["data", "logs"]).replicas(0).build());
+fn the_copy_of_a_drained_standby_node_stays_usable_until_the_next_is_complete() {
+    let drained = || {
+        let mut world = World::new(&[("data", 1)]);
+        world.copy();
+        world.set_availability("w2", Availability::Drain);
+        assert_eq!((world.state().node, world.state().copy), ("w3".into(), None));
+        world
+    };
+    let mut world = drained();
+    assert_eq!(world.removable("w1", &["c", "b", "s1"]), "b");
+    world.lose("w1");
+    assert!(world.wait_reason().ends_with("`swarmctl volume use --node w2 data`"), "{}", world.wait_reason());
+    world.set_availability("w2", Availability::Active);
+    assert!(world.drive());
+    assert_eq!(world.bed.spread(&world.db), "w1:0 w2:1 w3:0");
+
+    let mut world = drained();
+    world.set_availability("w2", Availability::Active);
+    let job = standby::due(&world.bed.view()).remove(0);
+    assert_eq!((job.to, job.base), ("w2".into(), Some("s1".into())));
+
+    let mut world = drained();
+    world.copy();
+    world.set_availability("w2", Availability::Active);
+    assert_eq!((world.state().node, world.state().previous), ("w3".into(), None));
+}
+
+#[test]
+fn a_drain_stops_no_task_until_a_copy_has_succeeded() {
+    let mut world = World::new(&[("data", 1)]);
+    let effect = effects(&world.bed.view(), &"w1".into(), Change::Drain, world.bed.now).concat();
+    assert!(effect.ends_with("keeps running until then"), "{effect}");
+    world.set_availability("w1", Availability::Drain);
+    assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
+    world.copy();
     world.bed.settle(SECOND);
-    assert!(beside(&world).is_empty());
+    assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:0");
+    let job = standby::due(&world.bed.view()).remove(0);
+    world.bed.change(|draft| standby::copy_failed(draft, &job, "full"));
+    world.bed.settle(SECOND);
+    assert!(world.wait_reason().contains("full; `swarmctl node update --availability active w1`"));
+    world.copy();
+    assert!(world.drive());
+}
+
+#[test]
+fn a_switchover_that_was_held_up_needs_a_new_final_copy() {
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    world.set_availability("w1", Availability::Drain);
+    world.copy();
+    for state in [NodeState::Unknown, NodeState::Ready] {
+        world.bed.set_state("w2", state);
+        world.bed.settle(SECOND);
+    }
+    assert!(!world.drive());
+    world.copy();
+    assert!(world.drive());
+}
+
+#[test]
+fn a_switchover_keeps_the_extension_and_the_former_holder_proves_its_copy() {
+    let mut world = World::new(&[("data", 1)]);
+    world.bed.edit_node("w3", |node| node.spec.availability = Availability::Pause);
+    let id = world.volume().id;
+    world.bed.change(|draft| standby::extend(draft, &id, MANAGER_EXTENSION));
+    world.copy();
+    world.set_availability("w1", Availability::Drain);
+    world.copy();
+    assert!(world.drive());
+    assert!(world.state().extended_until > world.bed.now);
+    let copy = previous::unverified(&world.bed.view()).remove(0);
+    for (id, is_kept) in [("s1", true), ("other", false)] {
+        world.bed.change(|draft| previous::verify(draft, &copy, &[snapshot(id, 1)]));
+        assert_eq!((world.state().node, world.state().copy.is_some()), ("w1".into(), is_kept));
+    }
 }

@@ -1,0 +1,71 @@
+//! Tests of volumes that one task uses together: their moves before a drain, and their restore.
+//!
+//! Reads:   everything.
+//! Writes:  everything, through the testbed.
+//! Never:   is part of a build.
+//! Start:   [`World`].
+
+use swarm_types::node::Availability;
+
+use super::*;
+use crate::control::stack_data::failed;
+use crate::control::volume_backup;
+use crate::control::volume_left::suggested_moves;
+
+#[test]
+fn volumes_are_used_together_while_a_task_has_them() {
+    let mut world = World::new(&[("data", 0), ("logs", 0)]);
+    let beside = |world: &World| crate::control::volume_snapshot::used_beside(&world.bed.view(), "data");
+    assert_eq!(Vec::from_iter(beside(&world)), [("logs".to_owned(), "db".to_owned())]);
+    world.bed.service(with_volumes("db", &["data", "logs"]).replicas(0).build());
+    world.bed.settle(SECOND);
+    assert!(beside(&world).is_empty());
+}
+
+#[test]
+fn a_drain_suggests_moves_for_the_volumes_that_do_not_switch_over() {
+    let moves = |volumes: &[(&str, u32)], is_alone: bool| {
+        let mut world = World::new(volumes);
+        for node in ["w2", "w3"].into_iter().filter(|_| is_alone) {
+            world.set_availability(node, Availability::Pause);
+        }
+        let moves = suggested_moves(&world.bed.view(), &"w1".into(), world.bed.now)?;
+        Ok::<_, String>(moves.iter().map(|(name, to)| format!("{name}>{to} ")).collect::<String>())
+    };
+    assert_eq!(moves(&[("data", 1)], false).as_deref(), Ok(""));
+    assert_eq!(moves(&[("app", 0), ("data", 1)], false).as_deref(), Ok("data>w2 app>w2 "));
+    assert_eq!(moves(&[("data", 0)], true), Err("data".to_owned()));
+}
+
+#[test]
+fn tasks_stay_stopped_after_a_restore_of_several_volumes_was_interrupted() {
+    let mut world = World::new(&[("data", 0), ("logs", 0)]);
+    let begin = |world: &mut World, names: &[&str]| {
+        let mut restores = Vec::new();
+        world.bed.change(|draft| {
+            restores.extend(
+                names.iter().map(|name| volume_backup::begin_restore(draft, name, None, false).unwrap()),
+            );
+        });
+        world.bed.settle(SECOND);
+        restores
+    };
+    begin(&mut world, &["data", "logs"]);
+    for _leader in 0..2 {
+        let now = world.bed.now;
+        world.bed.change(|draft| assert!(crate::control::volume_move::resume(draft, now).is_empty()));
+        world.bed.settle(SECOND);
+        assert!(world.wait_reason().contains("Repeat `swarmctl volume restore`"), "{}", world.wait_reason());
+    }
+    let restore = begin(&mut world, &["data"]).remove(0);
+    world.bed.change(|draft| volume_backup::restored(draft, &restore).unwrap());
+    world.bed.settle(SECOND);
+    assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:0");
+    let view = world.bed.view();
+    let logs = view.volume_by_name("logs").unwrap();
+    assert!(failed::advice(&view, logs).unwrap().ends_with("`swarmctl volume use --node w1 logs`"));
+    let logs = logs.id;
+    world.bed.change(|draft| volume::use_copy(draft, &logs, Choice::Of("w1".into())).unwrap());
+    world.bed.settle(SECOND);
+    assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
+}
