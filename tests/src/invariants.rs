@@ -2,6 +2,7 @@
 
 pub mod addresses_are_unique;
 pub mod data_is_followed;
+pub mod discarded_writes_stay_away;
 pub mod living_hosts_keep_tasks;
 pub mod logs_agree;
 pub mod loss_is_reported;

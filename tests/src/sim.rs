@@ -7,6 +7,7 @@ pub mod clock;
 pub mod command;
 pub mod containers;
 pub mod contents;
+pub mod data;
 pub mod disk;
 pub mod event;
 pub mod faults;

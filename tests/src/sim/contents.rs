@@ -6,12 +6,17 @@ use swarm_manager_core::control::standby::unrecorded::Holdings;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_worker_core::pool::standby_bases_to_remove;
 
 use super::Sim;
 use super::net::Host;
 use crate::invariants::{
-    loss_is_reported, newest_copy_is_kept, planned_work_loses_nothing, stale_copy_waits,
+    discarded_writes_stay_away, loss_is_reported, newest_copy_is_kept, planned_work_loses_nothing,
+    stale_copy_waits,
 };
+
+/// Time for a copy between two nodes that have no snapshot in common.
+const FULL_COPY_MS: u64 = 3000;
 
 /// Numbers of confirmed writes.
 pub type Writes = BTreeSet<usize>;
@@ -48,7 +53,7 @@ impl Copies {
 pub struct Contents {
     /// True time of each confirmed write, by its number.
     pub written_ms: Vec<u64>,
-    /// Writes that were missing when the tasks continued with another copy.
+    /// Writes that were missing when the tasks last continued with another copy.
     pub lost: Writes,
     pub hosts: BTreeMap<Host, Copies>,
     /// True while only planned work happens.
@@ -59,6 +64,10 @@ pub struct Contents {
     pub checked_until: Timestamp,
     /// Number of times that another copy took over.
     pub takeovers: u64,
+    /// Contents of the backup or the set-aside data that a user is restoring.
+    pub restoring: Option<Writes>,
+    /// Source, destination and start of the full copy that is in progress.
+    full_copy: Option<(Host, Host, Timestamp)>,
     /// Host whose data got the last write, unless that data was replaced since.
     writer: Option<Host>,
 }
@@ -93,17 +102,40 @@ impl Contents {
         true
     }
 
-    /// Takes a snapshot on `from` and sends it to `to`; false if that fails.
-    pub fn copy(&mut self, from: Host, to: Host, id: SnapshotId, taken_at: Timestamp) -> bool {
-        let writes = self.on(from).data.as_ref().map(|(writes, _)| writes.clone()).unwrap_or_default();
-        let about = VolumeSnapshot { id, kind: SnapshotKind::Standby, taken_at, ..VolumeSnapshot::default() };
-        [from, to].into_iter().all(|host| {
-            let copies = self.on(host);
-            if !copies.is_full {
-                copies.snapshots.insert(0, (about.clone(), writes.clone()));
+    /// Gives a host the data that a user is restoring. The user has accepted the loss of all other writes.
+    pub fn restore_chosen(&mut self, host: Host, now: Timestamp) {
+        let writes = self.restoring.clone().unwrap_or_default();
+        self.lost = (0..self.written_ms.len()).filter(|number| !writes.contains(number)).collect();
+        self.replace(host, Some((writes, now)));
+    }
+
+    /// Takes a snapshot on `from` and sends it to `to`; false if that fails or needs more time.
+    pub fn copy(&mut self, from: Host, to: Host, base: Option<SnapshotId>, about: VolumeSnapshot) -> bool {
+        let holder = self.on(from);
+        if holder.is_full {
+            let snapshots = holder.holdings().snapshots;
+            for base in standby_bases_to_remove(&snapshots, about.taken_at) {
+                holder.snapshots.retain(|(other, _)| other.id != base.id);
             }
-            !copies.is_full
-        })
+        }
+        if self.on(from).is_full || self.on(to).is_full {
+            return false;
+        }
+        let has_base = |host| self.on(host).snapshots.iter().any(|(other, _)| Some(other.id) == base);
+        if [from, to].map(has_base) != [true; 2] {
+            let began = self.full_copy.filter(|copy| (copy.0, copy.1) == (from, to));
+            let began = began.map_or(about.taken_at, |copy| copy.2);
+            self.full_copy = Some((from, to, began));
+            if about.taken_at.0 < began.0 + FULL_COPY_MS {
+                return false;
+            }
+        }
+        self.full_copy = None;
+        let writes = self.on(from).data.as_ref().map(|(writes, _)| writes.clone()).unwrap_or_default();
+        let about = VolumeSnapshot { kind: SnapshotKind::Standby, ..about };
+        self.on(from).snapshots.insert(0, (about.clone(), writes.clone()));
+        self.on(to).snapshots.insert(0, (about, writes));
+        true
     }
 }
 
@@ -130,6 +162,7 @@ impl Sim {
             ("planned_work_loses_nothing", planned_work_loses_nothing::check(self, &missing)),
             ("loss_is_reported", loss_is_reported::check(self, &missing)),
             ("stale_copy_waits", stale_copy_waits::check(self, &missing)),
+            ("discarded_writes_stay_away", discarded_writes_stay_away::check(self, &data)),
         ] {
             if let Err(text) = checked {
                 self.broken(invariant, text);
@@ -138,6 +171,7 @@ impl Sim {
         let failovers = self.view().volumes().flat_map(|volume| volume.failovers.values());
         let last = failovers.map(|failover| failover.at).max().unwrap_or_default();
         let contents = &mut self.contents;
+        contents.lost.retain(|number| !data.contains(number));
         contents.lost.append(&mut missing);
         (contents.is_chosen, contents.checked_until) = (false, contents.checked_until.max(last));
         contents.takeovers += u64::from(!contents.written_ms.is_empty());

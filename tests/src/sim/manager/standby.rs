@@ -1,17 +1,19 @@
-//! Leases, standby copies, failovers and moves of a leader, driven like in `manager/server`. Data needs no time to be copied.
+//! Leases, standby copies, failovers, moves and restores of a leader, driven like in `manager/server`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_manager_core::control::standby::removal::removable;
-use swarm_manager_core::control::standby::{self, failover};
+use swarm_manager_core::control::standby::{self, failover, previous};
+use swarm_manager_core::control::volume_backup::{self, Restore};
 use swarm_manager_core::control::volume_move::{self, Action};
 use swarm_manager_core::lease::Leases;
 use swarm_manager_core::store::{Draft, View};
 use swarm_manager_server::codec;
 use swarm_types::id::{NodeId, SessionId, SnapshotId, TaskId};
 use swarm_types::standby::{COPY_EVERY, FAILOVER_MAX};
-use swarm_types::volume::MoveStep;
+use swarm_types::volume::{MoveStep, Purpose};
+use swarm_types::volume_snapshot::VolumeSnapshot;
 
 use super::Waiter;
 use crate::sim::Sim;
@@ -123,12 +125,18 @@ impl Sim {
         let now = self.manager_now(host);
         let skipped = if self.leases.skips_wait { FAILOVER_MAX } else { Duration::ZERO };
         let uptime = Duration::from_millis(self.now_ms) + skipped;
-        let Some(view) = self.running(host).map(|running| running.store.view()) else { return };
+        let leader = self.running(host).filter(|running| running.leading.is_some());
+        let Some(view) = leader.map(|running| running.store.view()) else { return };
         let mut draft = Draft::new(view.clone(), now);
         let Some(leases) = self.leases_of(host) else { return };
         leases.maintain(&mut draft, uptime);
         let reachable = self.reachable_from(host);
         // One step for each draft, because the leases rely on the stored version of a volume.
+        for copy in previous::unverified(&view) {
+            if let Some(&on) = reachable.get(&copy.node).filter(|_| draft.is_empty()) {
+                previous::verify(&mut draft, &copy, &self.contents.on(on).holdings().snapshots);
+            }
+        }
         for job in failover::due(&view) {
             if let Some(&to) = reachable.get(&job.to)
                 && draft.is_empty()
@@ -155,6 +163,16 @@ impl Sim {
     fn drive_moves(&mut self, view: &View, draft: &mut Draft, reachable: &Reachable) {
         for volume in view.volumes() {
             let Some(moving) = volume.moving.filter(|_| draft.is_empty()) else { continue };
+            if moving.purpose == Purpose::Restore {
+                let is_unused = volume_backup::running_users(view, &volume.spec.annotations.name).is_empty();
+                if let Some(&to) = reachable.get(&moving.to).filter(|_| is_unused) {
+                    self.contents.restore_chosen(to, draft.now());
+                    let restore =
+                        Restore { id: volume.id, moving, is_new: false, generation: volume.generation };
+                    volume_backup::restored(draft, &restore).expect("it is in progress");
+                }
+                continue;
+            }
             let hosts = reachable.get(&moving.from).zip(reachable.get(&moving.to));
             // A refused step is taken again at the next tick.
             match (volume_move::next(view, volume, &moving, draft.now()), hosts) {
@@ -177,24 +195,35 @@ impl Sim {
     fn drive_copies(&mut self, view: &View, draft: &mut Draft, reachable: &Reachable) {
         for volume in view.volumes() {
             for (node, host) in reachable {
+                if self.contents.on(*host).snapshots.is_empty() {
+                    continue;
+                }
                 let snapshots = self.contents.on(*host).holdings().snapshots;
                 for id in removable(view, &volume.spec.annotations.name, node, &snapshots) {
                     self.remove_snapshot(*host, id);
                 }
             }
         }
-        let (now, snapshot) = (draft.now(), SnapshotId::new(format!("s{}", self.now_ms)));
+        let now = draft.now();
         for job in standby::due(view) {
             let Some((&from, &to)) = reachable.get(&job.from).zip(reachable.get(&job.to)) else { continue };
             // Not the recorded copy: the real driver waits for the record before it makes the next one.
             let last = self.contents.on(to).snapshots.first().map(|(about, _)| about.taken_at);
             let pause = if job.is_final { COPY_EVERY / 8 } else { COPY_EVERY };
-            if last.is_none_or(|last| now.since(last) >= pause)
-                && draft.is_empty()
-                && self.contents.copy(from, to, snapshot, now)
-            {
+            if last.is_some_and(|last| now.since(last) < pause) || !draft.is_empty() {
+                continue;
+            }
+            let id = SnapshotId::new(format!("s{}", self.now_ms));
+            if self.contents.copy(
+                from,
+                to,
+                job.base,
+                VolumeSnapshot { id, taken_at: now, ..VolumeSnapshot::default() },
+            ) {
                 // A refused copy is made again later.
-                drop(standby::copied(draft, &job, snapshot, now));
+                drop(standby::copied(draft, &job, id, now));
+            } else if self.contents.on(from).is_full || self.contents.on(to).is_full {
+                standby::copy_failed(draft, &job, "the pool is full");
             }
         }
     }
