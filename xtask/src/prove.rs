@@ -5,6 +5,7 @@
 mod quick_start;
 mod reader;
 mod shutdown;
+mod standby;
 mod testbed;
 mod tutorial;
 mod upgrade;
@@ -57,12 +58,18 @@ const PROOFS: &[Proof] = &[
         run: |options, name| options.on_machines(name, shutdown::run),
     },
     Proof {
+        name: "machines/standby",
+        about: "Postgres with a standby copy under load, through a drain, a reboot and a power cut",
+        run: |options, name| options.on_machines(name, standby::run),
+    },
+    Proof {
         name: "machines/upgrade",
         about: "an upgrade by package from the releases in SWARM_OLD_RELEASE, under requests",
         run: upgrade::run,
     },
     Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
     Proof { name: "releases", about: "no release in SWARM_OLD_RELEASE can undo a setting", run: releases },
+    Proof { name: "sim/data", about: "10 000 seeds of the simulation of a volume's contents", run: sim_data },
 ];
 
 /// The result of a long form that did not fail.
@@ -178,6 +185,14 @@ fn releases(_: &Options, _: &'static str) -> Result<Verdict> {
         return Ok(Verdict::Skipped(format!("{} names no directory with a release", upgrade::RELEASES)));
     }
     rings::run_long_form("upgrade::every_setting", "SWARM_TEST_ALL_RELEASES").map(|()| Verdict::Passed)
+}
+
+fn sim_data(_: &Options, _: &'static str) -> Result<Verdict> {
+    const SEEDS: &str = "SIM_DATA_SEEDS";
+    let mut test = program::cargo_command();
+    test.args(["test", "--workspace", "--test", "sim_data", "--", "--nocapture"]);
+    test.env(SEEDS, std::env::var_os(SEEDS).unwrap_or_else(|| "10000".into()));
+    program::show(&mut test).map(|()| Verdict::Passed)
 }
 
 fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {
