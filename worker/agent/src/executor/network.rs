@@ -201,7 +201,7 @@ pub struct TaskLinks {
     pub given: Vec<Attachment>,
     /// Address of the host on the network by which a container of `docker run` reaches other hosts.
     pub gateway: Option<IpAddr>,
-    /// True if the node answers the container's name lookups at 127.0.0.11. Only for containers of `docker run`.
+    /// True if the node answers the container's name lookups at 127.0.0.11. Only on networks of the node.
     pub has_names: bool,
 }
 

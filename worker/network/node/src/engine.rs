@@ -8,6 +8,7 @@ mod config;
 mod connections;
 mod listening;
 mod node_networks;
+mod relay;
 mod standalone;
 mod status;
 
@@ -43,10 +44,10 @@ use crate::https::{self, CertificateEnds, Https};
 use crate::keys::Keys;
 use crate::mtu_probe::MtuProbe;
 use crate::node_networks::OwnNetworks;
-use crate::plane::Settings;
 use crate::port_reservation::PortReservations;
 use crate::record::Records;
 use crate::resolver::Resolver;
+use crate::settings::Settings;
 use crate::site;
 use crate::standalone::Standalones;
 use crate::tunnel::Keeper;
@@ -113,6 +114,8 @@ pub(crate) struct Engine {
     standalone: Standalones,
     /// Last check of each task for programs that listen on its published ports.
     listening: BTreeMap<TaskId, listening::Seen>,
+    /// Relays for IPv6 clients of tasks.
+    relays: BTreeMap<TaskId, relay::Relays>,
     /// Callers that wait until their container is connected.
     connecting: BTreeMap<TaskId, Done<Connected>>,
     configs: Configs,
@@ -169,6 +172,7 @@ impl Engine {
             broken: None,
             standalone,
             listening: BTreeMap::new(),
+            relays: BTreeMap::new(),
             connecting: BTreeMap::new(),
             configs,
             given: BTreeMap::new(),
@@ -315,6 +319,7 @@ impl Engine {
         self.miss(&planned.unknown);
         self.plan = planned.plan;
         self.plan_own();
+        self.plan_relays();
         // An open socket would keep its removed namespace alive.
         self.names.close_others(&self.set, &self.plan);
         self.until_addresses_are_free().await;
@@ -338,6 +343,7 @@ impl Engine {
         self.planner = Planner::new();
         self.planned.clear();
         self.unknown.clear();
+        self.relays.clear();
         self.plan = Plan::default();
         self.plan.namespaces.insert(Place::Host, Arc::default());
         // A device may have learnt its IPv6 route from a router since the last pass, and must keep it.
@@ -376,10 +382,6 @@ impl Engine {
         self.facts.narrowest = self.wires.narrowest(self.facts.underlay_mtu);
         self.facts.listeners = self.holds.listeners();
         self.facts.listeners.extend(self.container_ports());
-        self.read_host_addrs();
-    }
-
-    fn read_host_addrs(&mut self) {
         self.host_addrs = self.underlay().map(site::beside).unwrap_or_default();
     }
 
@@ -390,7 +392,11 @@ impl Engine {
         // A node outside of a cluster needs this too: it may create a cluster.
         self.site = site::look(&self.resolv_conf);
         if self.set.own.is_none() {
-            self.read_host_addrs();
+            let mtu = self.facts.bridge_mtu();
+            self.look_at_host();
+            if self.facts.bridge_mtu() != mtu {
+                self.pass().await;
+            }
             if self.has_set && self.names.has_failed() {
                 self.names.listen(&self.set, &self.plan, &self.kernel).await;
             }

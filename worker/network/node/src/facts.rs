@@ -1,7 +1,8 @@
 //! Facts about the host that the planner needs.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -16,11 +17,13 @@ const DEVICES: &str = "/proc/sys/net/ipv6/conf";
 /// Reads the current facts. `underlay`: the host's address for the networks, if it is configured; `seen`: the
 /// address under which managers see the host.
 pub(crate) fn look(underlay: Option<IpAddr>, seen: Option<IpAddr>, tunnel_mtu: Option<u32>) -> Facts {
-    let device = underlay.or(seen).and_then(device_with).or_else(way_out);
+    let mtu = |device: String| sys::mtu(&device).ok();
+    let outbound_mtu = way_out().and_then(mtu).unwrap_or(0);
     let ipv6 = read("/proc/sys/net/ipv6/conf/all/disable_ipv6").is_some_and(|text| text.trim() == "0");
     Facts {
         underlay,
-        underlay_mtu: device.and_then(|name| sys::mtu(&name).ok()).unwrap_or(0),
+        underlay_mtu: underlay.or(seen).and_then(device_with).and_then(mtu).unwrap_or(outbound_mtu),
+        outbound_mtu,
         narrowest: None,
         listeners: BTreeSet::new(),
         tunnel_mtu,
@@ -35,18 +38,24 @@ fn device_with(addr: IpAddr) -> Option<String> {
     all.find(|one| one.address.as_ref().and_then(ip) == Some(addr)).map(|one| one.interface_name)
 }
 
-/// Returns the device of the default route. It is used if the host's address is not known yet, or belongs to a
-/// router in front of it.
+/// Returns the device of the default route. It stands for the underlay if the host's address is not known yet, or belongs
+/// to a router in front of it.
 fn way_out() -> Option<String> {
+    // Read line by line, because a router's tables are long.
+    let lines = |path: &str| {
+        File::open(path).into_iter().flat_map(|file| BufReader::new(file).lines().map_while(Result::ok))
+    };
     // the device is the first column of the IPv4 table, and the last one of the IPv6 table
-    let v4 = read("/proc/net/route").unwrap_or_default();
-    let v4 =
-        v4.lines().filter_map(|line| line.split_once('\t')).find(|(_, rest)| rest.starts_with("00000000"));
+    let v4 = |line: String| {
+        let (device, rest) = line.split_once('\t')?;
+        rest.starts_with("00000000").then(|| device.to_owned())
+    };
     let all = format!("{:032x} 00 ", 0);
-    let v6 = read("/proc/net/ipv6_route").unwrap_or_default();
-    let v6 =
-        v6.lines().filter(|line| line.starts_with(&all)).filter_map(|line| line.split_whitespace().last());
-    v4.map(|(device, _)| device).or_else(|| v6.into_iter().find(|device| *device != "lo")).map(str::to_owned)
+    let v6 = |line: String| {
+        let device = line.strip_prefix(&all)?.split_whitespace().last()?;
+        (device != "lo").then(|| device.to_owned())
+    };
+    lines("/proc/net/route").find_map(v4).or_else(|| lines("/proc/net/ipv6_route").find_map(v6))
 }
 
 pub(crate) fn ip(addr: &SockaddrStorage) -> Option<IpAddr> {

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::plane::Settings;
+use crate::settings::Settings;
 
 /// Program of this daemon, also after its file was replaced.
 const PROGRAM: &str = "/proc/self/exe";

@@ -24,6 +24,7 @@ mod port_reservation;
 mod proxy;
 mod record;
 mod resolver;
+mod settings;
 mod site;
 mod standalone;
 mod sys;
@@ -31,4 +32,5 @@ mod tunnel;
 
 pub use swarm_worker_network_kernel::missing_features;
 
-pub use plane::{DataPlane, OpenError, Settings};
+pub use plane::{DataPlane, OpenError};
+pub use settings::Settings;

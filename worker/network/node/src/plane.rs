@@ -15,7 +15,7 @@ use swarm_types::endpoint::Port;
 use swarm_types::id::{IdSource, NetworkId, ServiceId, TaskId};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::network_set::{NetworkDifference, NetworkSet};
-use swarm_types::node_network::{NodeNetworks, has_names};
+use swarm_types::node_network::{NodeNetworks, bridge};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::{
@@ -28,80 +28,22 @@ use swarm_worker_network_kernel::{Kernel, KernelError, Settings as KernelSetting
 use swarm_worker_network_plan::kernel::Place as KernelPlace;
 use swarm_worker_network_plan::node_network;
 use swarm_worker_network_plan::planner::LocalTask;
-use swarm_worker_network_wireguard::helper::Place;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::config::Configs;
 use crate::engine::{Command, Engine, Kept, OwnCommand};
 use crate::https::CertificateEnds;
-use crate::keys::{Keys, Random, seed};
+use crate::keys::{Keys, seed};
 use crate::node_networks::OwnNetworks;
 use crate::record::Records;
+use crate::settings::Settings;
 use crate::standalone::Standalones;
 
 /// Time limit for managers to assign an address to a container that is not a task.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(20);
 /// Time limit for a task's networks to arrive from managers.
 const SET_PATIENCE: Duration = Duration::from_secs(30);
-
-/// Folders, programs and other settings of a node's networks.
-#[derive(Debug, Clone)]
-pub struct Settings {
-    /// Folder for state that does not survive a reboot: network namespaces (`netns`), and the sockets of the
-    /// processes for the tunnel (`tunnel`), DNS (`names`) and HTTPS (`https`). Each daemon needs its own folder.
-    pub run_dir: PathBuf,
-    /// Folder for keys and for the records of tasks.
-    pub state_dir: PathBuf,
-    /// Path of `swarmd-shim`, which runs the encrypted tunnel and holds the DNS sockets.
-    pub shim: PathBuf,
-    /// UDP port of the encrypted tunnel; `None`: the port after the cluster's data path port.
-    pub tunnel_port: Option<u16>,
-    /// False to run the tunnel in user space even if the kernel has WireGuard, so that tests reach both on any host.
-    pub kernel_wireguard: bool,
-    /// Path of the file that lists the host's resolvers.
-    pub resolv_conf: PathBuf,
-    /// Source of random octets for keys.
-    pub random: Random,
-    /// True if networks of this node get the chain `DOCKER-USER`, to which administrators add rules with iptables.
-    pub docker_user: bool,
-    /// Name of this node, for the log of requests to domains.
-    pub hostname: String,
-}
-
-impl Settings {
-    /// Returns settings with the default tunnel port and `/etc/resolv.conf`.
-    pub fn new(
-        run_dir: impl Into<PathBuf>,
-        state_dir: impl Into<PathBuf>,
-        shim: impl Into<PathBuf>,
-        random: Random,
-    ) -> Self {
-        Self {
-            run_dir: run_dir.into(),
-            state_dir: state_dir.into(),
-            shim: shim.into(),
-            tunnel_port: None,
-            kernel_wireguard: true,
-            resolv_conf: "/etc/resolv.conf".into(),
-            random,
-            docker_user: false,
-            hostname: String::new(),
-        }
-    }
-
-    /// Returns the folder of the process for HTTPS.
-    pub(crate) fn https(&self) -> PathBuf {
-        self.run_dir.join("https")
-    }
-
-    /// Returns the folder, program and arguments of the tunnel's process.
-    pub(crate) fn tunnel(&self) -> Place {
-        // Same value as `swarm_worker_shim::tunnel::ARGUMENT`.
-        let arguments = vec!["--tunnel".into()];
-        Place { dir: self.run_dir.join("tunnel"), program: self.shim.clone(), arguments }
-    }
-}
 
 /// Error that prevents networks on this node.
 #[derive(Debug, thiserror::Error)]
@@ -120,6 +62,8 @@ pub struct DataPlane {
     commands: mpsc::UnboundedSender<Command>,
     /// Folder of the process for HTTPS.
     https: PathBuf,
+    /// Path of the file that lists the host's resolvers.
+    resolv_conf: PathBuf,
     tasks: watch::Receiver<Arc<BTreeMap<TaskId, Arc<LocalTask>>>>,
     /// Tasks whose attachment was requested. The engine may not have processed the request yet, and the caller
     /// may have stopped waiting.
@@ -168,7 +112,20 @@ impl DataPlane {
         running.spawn(engine.run(orders));
         let (tasks, set, status) = watched;
         let (own, begun, https) = (own_networks, Mutex::default(), settings.https());
-        Ok(Self { kernel, commands, tasks, begun, set, own, status, certificates, https, _engine: running })
+        let resolv_conf = settings.resolv_conf;
+        Ok(Self {
+            kernel,
+            commands,
+            tasks,
+            begun,
+            set,
+            own,
+            status,
+            certificates,
+            https,
+            resolv_conf,
+            _engine: running,
+        })
     }
 
     async fn run<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Result<T, ExecError> {
@@ -328,6 +285,10 @@ impl TaskNetworks for DataPlane {
             if task.is_standalone() {
                 task.spec.networks.iter().for_each(|place| node_network::choose(&mut local, place));
                 node_network::name_devices(&mut local);
+                // Otherwise it gets a copy of the host's file, as in Docker.
+                local.lacks_host_resolver = local.resolvers.is_empty()
+                    && local.attachments.iter().any(|place| place.network == bridge())
+                    && !crate::site::has_reachable_resolver(&self.resolv_conf);
             }
             self.begun().insert(task.id);
             self.run(|reply| Command::Attach(local, reply)).await??;
@@ -367,7 +328,7 @@ impl TaskNetworks for DataPlane {
             namespace: self.kernel.path(KernelPlace::Task(task)),
             ports: if is_open { local.ports.clone() } else { Vec::new() },
             gateway: node_network::gateway(local, &own),
-            has_names: given.iter().any(|place| has_names(place.network)),
+            has_names: local.uses_node_resolver(),
             given,
         }
     }

@@ -1,6 +1,7 @@
 //! Forwards IPv6 traffic for a published port to the same port of a loopback IPv4 address, from where a
 //! firewall rule redirects it to a task. This replaces the missing IPv6 rule if the ingress network has no
-//! IPv6, and for ports published on `[::1]` only. The task does not see the client's address.
+//! IPv6, and for ports published on `[::1]` only. The relays of tasks that listen on IPv4 only forward to the task's own
+//! address instead. The task does not see the client's address.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};

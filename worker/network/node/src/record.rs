@@ -6,8 +6,9 @@
 //! port (`port PROTOCOL TARGET PUBLISHED [ADDRESS]`), and if it has any, one line for its own resolvers (`resolvers
 //! ADDRESS…`) and one for its search domains (`domains NAME…`). MAC addresses and names of devices that the user chose
 //! have lines of their own (`mac ID ADDRESS`, `device ID NAME`), and so have link-local addresses (`local ID ADDRESS…`)
-//! and links (`link ALIAS NAME`). A task of a service on the default bridge has the line `outbound-only`. The file is written before anything for the task is created, and removed after all of
-//! it is gone.
+//! and links (`link ALIAS NAME`). A task of a service on the default bridge has the line `outbound-only`, and a
+//! container that reaches none of the host's DNS servers `node-resolver`. The file is written before anything for the task is
+//! created, and removed after all of it is gone.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -109,6 +110,9 @@ fn text(task: &LocalTask) -> String {
     if task.outbound_only {
         text.push_str("outbound-only\n");
     }
+    if task.lacks_host_resolver {
+        text.push_str("node-resolver\n");
+    }
     text.push_str("end\n");
     text
 }
@@ -166,6 +170,7 @@ fn parse(id: TaskId, text: &str) -> Option<LocalTask> {
                 task.links.insert(words.next()?.to_owned(), words.next()?.to_owned());
             }
             "outbound-only" => task.outbound_only = true,
+            "node-resolver" => task.lacks_host_resolver = true,
             "end" => return Some(task),
             _ => return None,
         }
@@ -212,6 +217,7 @@ mod tests {
             links: [("db".to_owned(), "shop-postgres-1".to_owned())].into(),
             standalone: false,
             outbound_only: true,
+            lacks_host_resolver: true,
         }
     }
 

@@ -3,7 +3,7 @@
 
 mod kept;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsFd, OwnedFd};
@@ -16,7 +16,6 @@ use nix::sys::socket::{setsockopt, sockopt};
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::NetworkDriver;
 use swarm_types::network_set::{NetworkEntry, NetworkProblem, NetworkSet};
-use swarm_types::node_network::has_names;
 use swarm_worker_network_dns::{Attachments, Listener, OwnResolver, OwnResolvers, Server, Settings, Sockets};
 use swarm_worker_network_kernel::Kernel;
 use swarm_worker_network_plan::kernel::{Place, Plan};
@@ -39,6 +38,8 @@ pub(crate) struct Resolver {
     kept: Keeping,
     attachments: Arc<Attachments>,
     resolvers: OwnResolvers,
+    /// Tasks on networks of this node whose lookups it answers.
+    local: BTreeSet<TaskId>,
     failed: BTreeMap<Listener, NetworkProblem>,
 }
 
@@ -51,6 +52,7 @@ impl Resolver {
             kept: Keeping::new(dir, shim),
             attachments: Arc::default(),
             resolvers: OwnResolvers::new(),
+            local: BTreeSet::new(),
             failed: BTreeMap::new(),
         }
     }
@@ -71,6 +73,7 @@ impl Resolver {
             self.attachments = Arc::new(attachments);
             self.server.set_attachments(Arc::clone(&self.attachments));
         }
+        self.local = tasks.values().filter(|task| task.uses_node_resolver()).map(|task| task.id).collect();
         let has_own = |task: &LocalTask| {
             !(task.resolvers.is_empty() && task.domains.is_empty() && task.links.is_empty())
         };
@@ -188,7 +191,7 @@ impl Resolver {
         };
         let within = |(id, networks): (&TaskId, &Vec<NetworkId>)| {
             let parts = networks.iter().filter_map(|id| set.networks.get(id)).map(|entry| &*entry.network);
-            let is_within = networks.iter().any(|id| has_names(*id)) || task::resolves_within(parts);
+            let is_within = self.local.contains(id) || task::resolves_within(parts);
             let wants = plan.namespaces.contains_key(&Place::Task(*id)) && is_within;
             wants.then(|| (Listener::Task(*id), vec![SocketAddr::V4(task::WITHIN)]))
         };

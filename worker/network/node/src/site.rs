@@ -23,8 +23,16 @@ pub(crate) fn look(resolv_conf: &Path) -> Vec<SitePrefix> {
     let addrs = addresses();
     let mut routes = routes_v4(&read("/proc/net/route"));
     routes.extend(routes_v6(&read("/proc/net/ipv6_route")));
-    let resolvers = [resolv_conf, Path::new(BEHIND_STUB)].map(swarm_worker_network_dns::resolvers).concat();
-    gather(addrs, &resolvers, routes)
+    gather(addrs, &resolvers(resolv_conf), routes)
+}
+
+fn resolvers(resolv_conf: &Path) -> Vec<IpAddr> {
+    [resolv_conf, Path::new(BEHIND_STUB)].map(swarm_worker_network_dns::resolvers).concat()
+}
+
+/// True if a container on the default bridge, which has only IPv4, can reach one of the host's resolvers.
+pub(crate) fn has_reachable_resolver(resolv_conf: &Path) -> bool {
+    resolvers(resolv_conf).iter().any(|addr| addr.is_ipv4() && !addr.is_loopback())
 }
 
 /// Combines the addresses. Leaves out local ones, and routes that an address or another route already covers.

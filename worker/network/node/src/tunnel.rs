@@ -23,7 +23,7 @@ use self::carrier::Carrier;
 use self::in_kernel::InKernel;
 use self::process::Process;
 use crate::keys::Keys;
-use crate::plane::Settings;
+use crate::settings::Settings;
 use crate::sys;
 
 /// Interval of checks for peers that do not answer.

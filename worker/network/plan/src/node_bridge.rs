@@ -18,7 +18,7 @@ use swarm_types::endpoint::Port;
 use swarm_types::hash::fnv;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::Network;
-use swarm_types::node_network::{NodeNetworks, bridge, has_names};
+use swarm_types::node_network::{NodeNetworks, bridge};
 
 use super::address::{self, GATEWAY_MAC, MAIN, Version};
 use super::firewall::{
@@ -26,11 +26,12 @@ use super::firewall::{
 };
 use super::ingress::{ESTABLISHED, RELATED};
 use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, Way};
-use super::node_network::{device_name, is_on, way_out};
+use super::node_network::{device_name, is_on, mtu, way_out};
 use super::planner::LocalTask;
 use super::port::PortKey;
 use super::sandbox::{DNAT, DSTNAT, FILTER, LOCAL, RAW, SRCNAT};
 use super::task;
+use super::underlay::Facts;
 
 /// Table of the default bridge in the host's namespace. Those of other networks have their ids appended.
 const TABLE: &str = "sw_bridge";
@@ -50,6 +51,8 @@ struct Endpoint<'a> {
     /// More addresses of the container there (`--link-local-ip`).
     link_local: &'a [Ipv4Addr],
     mac: Mac,
+    /// MTU of both devices; 0: the default.
+    mtu: u32,
     /// Name of the container's device.
     inside: String,
     /// Name of the host's device.
@@ -65,7 +68,7 @@ impl Endpoint<'_> {
     }
 }
 
-fn endpoints<'a>(task: &'a LocalTask, networks: &'a NodeNetworks) -> Vec<Endpoint<'a>> {
+fn endpoints<'a>(task: &'a LocalTask, networks: &'a NodeNetworks, facts: &Facts) -> Vec<Endpoint<'a>> {
     let out = way_out(task, networks).map(|network| network.id);
     let mut all = Vec::new();
     for (n, place) in task.attachments.iter().enumerate() {
@@ -86,6 +89,7 @@ fn endpoints<'a>(task: &'a LocalTask, networks: &'a NodeNetworks) -> Vec<Endpoin
                     Some(chosen) => *chosen,
                     None => address::task_mac(task.id, &place.addrs),
                 },
+                mtu: mtu(network, facts),
                 inside: device_name(task, n),
                 outside: device(task.id, network.id),
                 is_way_out: out == Some(network.id),
@@ -104,17 +108,16 @@ fn device(task: TaskId, network: NetworkId) -> String {
     format!("sw-{number:012x}")
 }
 
-/// Adds the containers on these networks to a plan. `router_devices`: devices of the host that learn IPv6 routes from
-/// routers, which a host that forwards does on request only.
+/// Adds the containers on these networks to a plan.
 pub fn extend<'a>(
     plan: &mut Plan,
     tasks: impl Iterator<Item = &'a LocalTask>,
     networks: &'a NodeNetworks,
-    router_devices: &BTreeSet<String>,
+    facts: &Facts,
 ) {
     let mut tables: BTreeMap<(NetworkId, Version), Vec<Endpoint<'_>>> = BTreeMap::new();
     for task in tasks.filter(|task| is_on(task)) {
-        let endpoints = endpoints(task, networks);
+        let endpoints = endpoints(task, networks, facts);
         plan.namespaces.insert(task.place(), Arc::new(container(&endpoints)));
         for endpoint in endpoints {
             tables.entry((endpoint.network.id, endpoint.version)).or_default().push(endpoint);
@@ -134,7 +137,7 @@ pub fn extend<'a>(
     if tables.keys().any(|(_, version)| *version == Version::V6) {
         host.sysctls.insert("ipv6/conf/all/forwarding".into(), "1".into());
         let learns = |device: &String| (format!("ipv6/conf/{device}/accept_ra"), "2".to_owned());
-        host.sysctls.extend(router_devices.iter().map(learns));
+        host.sysctls.extend(facts.router_devices.iter().map(learns));
     }
     host.tables.extend(tables.values().filter_map(|endpoints| table(endpoints)));
 }
@@ -143,8 +146,7 @@ pub fn extend<'a>(
 fn connect(host: &mut Namespace, endpoint: &Endpoint<'_>) -> Vec<Route> {
     let name = &endpoint.outside;
     let kind = LinkKind::Veth { peer: endpoint.task.place(), peer_name: endpoint.inside.clone() };
-    let mtu = endpoint.network.spec.mtu;
-    host.links.insert(name.clone(), Link { kind, mac: Some(GATEWAY_MAC), mtu });
+    host.links.insert(name.clone(), Link { kind, mac: Some(GATEWAY_MAC), mtu: endpoint.mtu });
     host.addrs.insert((name.clone(), address::host_net(endpoint.gateway)));
     let addrs: Vec<IpAddr> = endpoint.addrs().collect();
     host.neighbours.extend(addrs.iter().map(|addr| ((name.clone(), *addr), endpoint.mac)));
@@ -179,7 +181,7 @@ fn container(endpoints: &[Endpoint<'_>]) -> Namespace {
     for endpoint in endpoints {
         let name = &endpoint.inside;
         let kind = LinkKind::Veth { peer: Place::Host, peer_name: endpoint.outside.clone() };
-        ns.links.insert(name.clone(), Link { kind, mac: Some(endpoint.mac), mtu: endpoint.network.spec.mtu });
+        ns.links.insert(name.clone(), Link { kind, mac: Some(endpoint.mac), mtu: endpoint.mtu });
         ns.addrs.insert((name.clone(), task::seen(endpoint.addr, endpoint.net)));
         ns.neighbours.insert((name.clone(), endpoint.gateway), GATEWAY_MAC);
         if endpoint.version == Version::V6 {
@@ -208,7 +210,7 @@ fn container(endpoints: &[Endpoint<'_>]) -> Namespace {
         routes.insert(Route { table: MAIN, to: link_local(), way, src: Some(addr.into()), metric: 0 });
     }
     ns.routes = Arc::new(routes);
-    if endpoints.iter().any(|endpoint| has_names(endpoint.network.id)) {
+    if endpoints.iter().any(|endpoint| endpoint.task.uses_node_resolver()) {
         ns.tables.push(task::dns_standalone());
     }
     ns
@@ -419,7 +421,12 @@ mod tests {
 
     fn planned(tasks: &[LocalTask], networks: &NodeNetworks) -> Plan {
         let mut plan = Plan::default();
-        extend(&mut plan, tasks.iter(), networks, &["eth0".to_owned()].into());
+        extend(
+            &mut plan,
+            tasks.iter(),
+            networks,
+            &Facts { router_devices: ["eth0".to_owned()].into(), ..Facts::default() },
+        );
         plan
     }
 
@@ -493,5 +500,24 @@ mod tests {
             table.chains["c_fwd"].rules.iter().map(|rule| rule.statements.last().cloned().unwrap());
         let (accept, drop) = (Statement::Verdict(Verdict::Accept), Statement::Verdict(Verdict::Drop));
         assert_eq!(verdicts.collect::<Vec<_>>(), [accept, drop.clone(), drop]);
+    }
+
+    #[test]
+    fn networks_have_the_mtu_of_the_host_unless_the_user_chose_one() {
+        let task = on("a", &[("bridge", [172, 17, 0, 2]), (WEB, [172, 18, 0, 2])]);
+        for (underlay_mtu, outbound_mtu, chosen, expected) in [
+            (9000, 0, 0, [0, 0]),
+            (1400, 1500, 0, [1400, 1400]),
+            (65_536, 1450, 1500, [1450, 1500]),
+            (0, 1200, 0, [1200, 1280]),
+        ] {
+            let (mut plan, mut networks) = (Plan::default(), networks(false));
+            Arc::make_mut(networks.get_mut(&WEB.into()).unwrap()).spec.mtu = chosen;
+            let facts = Facts { underlay_mtu, outbound_mtu, ..Facts::default() };
+            extend(&mut plan, [&task].into_iter(), &networks, &facts);
+            let mtus = |place| plan.namespaces[&place].links.values().map(|link| link.mtu);
+            assert_eq!(mtus(task.place()).collect::<Vec<_>>(), expected);
+            assert_eq!(mtus(Place::Host).collect::<BTreeSet<_>>(), expected.into());
+        }
     }
 }

@@ -20,15 +20,14 @@ use swarm_types::node_network::{NodeNetworks, has_names};
 use super::node_network::is_on;
 use super::planner::LocalTask;
 
-/// Returns an entry for each network of the containers that have names. That of the default bridge has no names: it lets
+/// Returns an entry for each network of the containers that use the node as their resolver. That of the default bridge has no names: it lets
 /// these containers look up names of the outside.
 pub fn entries<'a>(
     tasks: impl Iterator<Item = &'a LocalTask>,
     networks: &NodeNetworks,
 ) -> BTreeMap<NetworkId, NetworkEntry> {
     let mut all = BTreeMap::new();
-    let is_named = |task: &&LocalTask| task.attachments.iter().any(|place| has_names(place.network));
-    for task in tasks.filter(|task| is_on(task)).filter(is_named) {
+    for task in tasks.filter(|task| is_on(task) && task.uses_node_resolver()) {
         for place in &task.attachments {
             let Some(network) = networks.get(&place.network) else { continue };
             let entry = all.entry(network.id).or_insert_with(|| NetworkEntry {

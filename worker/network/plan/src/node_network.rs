@@ -27,6 +27,7 @@ use super::kernel::Mac;
 use super::node_subnet::has_ipv4;
 use super::planner::LocalTask;
 use super::port::{Holder, PortKey};
+use super::underlay::{Facts, LEAST_V6};
 
 /// Option of an attachment with the name of the container's device.
 pub const DEVICE: &str = "com.docker.network.endpoint.ifname";
@@ -206,6 +207,19 @@ pub(crate) fn way_out<'a>(task: &LocalTask, networks: &'a NodeNetworks) -> Optio
         by_version().then_with(|| rank(a).cmp(&rank(b))).then_with(by_name)
     });
     first.map(|network| &**network)
+}
+
+/// Returns the MTU that the user chose for a network, or else that of the host: larger segments from a server would be dropped
+/// before they reach the host, often without an ICMP message.
+pub(crate) fn mtu(network: &Network, facts: &Facts) -> u32 {
+    match (network.spec.mtu, facts.bridge_mtu()) {
+        (0, 0) => 0,
+        (0, of_host) if network.subnets.iter().any(|subnet| subnet.gateway.is_ipv6()) => {
+            of_host.max(LEAST_V6)
+        }
+        (0, of_host) => of_host,
+        (chosen, _) => chosen,
+    }
 }
 
 /// Applies the network's host address to published ports without one.

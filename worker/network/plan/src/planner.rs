@@ -16,6 +16,7 @@ use swarm_types::endpoint::Port;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::network::{Attachment, NetworkDriver};
 use swarm_types::network_set::{NetworkPart, NetworkProblem, NetworkSet};
+use swarm_types::node_network::has_names;
 
 use super::address::{self, WAY_OUT};
 use super::host::{self, Host};
@@ -54,9 +55,18 @@ pub struct LocalTask {
     pub standalone: bool,
     /// True for a task of a service on the node's default bridge, where it accepts no connections.
     pub outbound_only: bool,
+    /// True for a container on the default bridge that could reach none of the host's DNS servers when it started.
+    pub lacks_host_resolver: bool,
 }
 
 impl LocalTask {
+    /// True if the task is on networks of this node, and the node answers its name lookups.
+    pub fn uses_node_resolver(&self) -> bool {
+        self.outbound_only
+            || self.lacks_host_resolver
+            || self.attachments.iter().any(|place| has_names(place.network))
+    }
+
     /// Returns the task's namespace.
     pub fn place(&self) -> Place {
         if self.standalone { Place::Standalone(self.id) } else { Place::Task(self.id) }

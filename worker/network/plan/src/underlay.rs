@@ -26,6 +26,8 @@ pub struct Facts {
     pub underlay: Option<IpAddr>,
     /// Largest packet in bytes of the device that has this address; 0: 1500.
     pub underlay_mtu: u32,
+    /// Largest packet in bytes of the device of the default route; 0: there is none.
+    pub outbound_mtu: u32,
     /// Largest packet that gets through to all other nodes, if that is less.
     pub narrowest: Option<u32>,
     /// Largest packet of the encrypted tunnel; none: there is no tunnel.
@@ -43,6 +45,12 @@ impl Facts {
     /// Returns the largest packet that this node can send to all others; 0: unknown.
     pub fn wire(&self) -> u32 {
         self.narrowest.map_or(self.underlay_mtu, |narrowest| narrowest.min(known(self.underlay_mtu)))
+    }
+
+    /// Returns the MTU of the node's own networks if the host's is below the default; otherwise 0.
+    pub fn bridge_mtu(&self) -> u32 {
+        let least = known(self.underlay_mtu).min(known(self.outbound_mtu));
+        if least < ETHERNET { least } else { 0 }
     }
 }
 

@@ -68,9 +68,7 @@ impl NodeNetworks {
     /// Connects a standalone container to the cluster's networks. Returns DNS servers and addresses.
     async fn join(&self, task: &Task, links: &TaskLinks) -> Result<(Resolvers, Vec<Attachment>), ExecError> {
         if !task.is_standalone() {
-            // The default bridge has no names.
-            let resolvers = if task.spec.is_on_node_bridge() { Resolvers::Host } else { Resolvers::Node };
-            return Ok((resolvers, Vec::new()));
+            return Ok((Resolvers::Node, Vec::new()));
         }
         let mut resolvers = if links.has_names { Resolvers::Node } else { Resolvers::Host };
         let mut given = Vec::new();

@@ -12,6 +12,7 @@ use swarm_types::id::TaskId;
 use swarm_types::network_set::NetworkProblem;
 use swarm_worker_network_kernel::all_listeners;
 use swarm_worker_network_plan::listening::unanswered;
+use swarm_worker_network_plan::relay::Target;
 
 use super::Engine;
 
@@ -32,12 +33,13 @@ pub(super) struct Seen {
 }
 
 impl Engine {
-    /// Checks the tasks that are due.
+    /// Checks the tasks that are due, and updates their relays.
     pub(super) async fn look_at_listeners(&mut self) {
         let (now, serving) = (Instant::now(), self.serving_ports());
         self.listening.retain(|task, seen| serving.get(task).is_some_and(|(ports, _)| *ports == seen.ports));
         let is_due = |task: &TaskId| self.listening.get(task).is_none_or(|seen| seen.due <= now);
         let due: Vec<_> = serving.into_iter().filter(|(task, _)| is_due(task)).take(AT_ONCE).collect();
+        let mut has_other_relays = false;
         for (task, (ports, addrs)) in due {
             let Some(place) = self.tasks.get(&task).map(|task| task.place()) else { continue };
             let look = || {
@@ -48,10 +50,16 @@ impl Engine {
             let found: Result<std::io::Result<BTreeSet<Listener>>, _> = self.kernel.enter(place, look).await;
             // A task whose namespace cannot be entered may be about to end.
             let listeners = found.ok().and_then(Result::ok);
+            if let Some(listeners) = &listeners {
+                has_other_relays |= self.update_relays(task, Target::all(&addrs, &ports), listeners).await;
+            }
             let problems = listeners.map(|all| unanswered(&self.task_name(task), &addrs, &ports, &all));
             let problems = problems.unwrap_or_default();
             let due = now + if problems.is_empty() { REST } else { SHORT_REST };
             self.listening.insert(task, Seen { ports, due, problems });
+        }
+        if has_other_relays {
+            self.pass().await;
         }
     }
 

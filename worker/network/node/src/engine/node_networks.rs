@@ -11,7 +11,7 @@ use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::meta::Meta;
 use swarm_types::network::{Attachment, AttachmentSpec, Network, NetworkSpec};
 use swarm_types::network_set::NetworkSet;
-use swarm_types::node_network::{bridge, has_names, is_of_node, new_id};
+use swarm_types::node_network::{bridge, is_of_node, new_id};
 use swarm_types::site::{SiteKind, SitePrefix};
 use swarm_types::time::Timestamp;
 use swarm_types::valid::PREDEFINED;
@@ -277,8 +277,7 @@ impl Engine {
     pub(super) fn plan_own(&mut self) {
         self.provide_user_chain();
         let networks = self.own.all();
-        let devices = &self.facts.router_devices;
-        node_bridge::extend(&mut self.plan, self.tasks.values().map(Arc::as_ref), &networks, devices);
+        node_bridge::extend(&mut self.plan, self.tasks.values().map(Arc::as_ref), &networks, &self.facts);
     }
 
     /// Makes the DNS server answer from this set and from the names of this node's own networks.
@@ -295,9 +294,10 @@ impl Engine {
 
     /// Returns the networks of the cluster that containers with names have joined.
     fn cluster_networks(&self) -> BTreeMap<TaskId, Vec<NetworkId>> {
-        let is_named = |task: &&LocalTask| task.attachments.iter().any(|place| has_names(place.network));
         let mut all = BTreeMap::new();
-        for task in self.local_tasks().filter(|task| node_network::is_on(task)).filter(is_named) {
+        for task in
+            self.local_tasks().filter(|task| node_network::is_of_user(task) && task.uses_node_resolver())
+        {
             let Some(own) = self.held(Place::Task(task.id)) else { continue };
             let is_same =
                 |(_, one): &(&TaskId, &Standalone)| identity(&one.namespace).is_ok_and(|other| other == own);

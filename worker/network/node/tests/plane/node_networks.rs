@@ -269,6 +269,7 @@ fn a_container_moves_from_the_default_bridge_to_a_network_with_names() {
         plane.apply(Arc::default()).await;
         let own = create(&plane, spec("own")).await;
         let (tool, mover) = (container("tool", &[]), container("mover", &[own]));
+        std::fs::write(place.dir.path().join("resolv.conf"), "nameserver 192.0.2.1\n").unwrap();
         let links = plane.attach(&tool).await.unwrap();
         assert!(!links.has_names && links.given[0].network == bridge());
         let (_, mover_addr) = attach(&plane, &mover).await;
@@ -410,5 +411,63 @@ fn tasks_on_the_default_bridge_connect_to_others_and_accept_nothing() {
         plane.keep_only(&["second".into()].into()).await.unwrap();
         let is_attached = |id: &str| plane.links(id.into()).namespace.is_some();
         assert_eq!(["first", "second", "other"].map(is_attached), [false, true, true]);
+    });
+}
+
+/// Answers the queries to an address of the test's host with `198.51.100.LAST`, until none has come for a while.
+fn serve_names(addr: &str, last: u8) {
+    let socket = UdpSocket::bind((addr, 53)).unwrap();
+    socket.set_read_timeout(Some(DEADLINE)).unwrap();
+    std::thread::spawn(move || {
+        let mut query = [0; 512];
+        while let Ok((_, client)) = socket.recv_from(&mut query) {
+            let end = 12 + query[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
+            let head = [0x81, 0x80, 0, 1, 0, 1, 0, 0, 0, 0];
+            let record = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 198, 51, 100, last];
+            socket.send_to(&[&query[..2], &head, &query[12..end], &record].concat(), client).unwrap();
+        }
+    });
+}
+
+#[test]
+fn the_default_bridge_follows_the_resolvers_of_the_host() {
+    alone(|place| async move {
+        let plane = place.open();
+        plane.apply(Arc::default()).await;
+        let file = place.dir.path().join("resolv.conf");
+        std::fs::write(&file, "nameserver 127.0.0.1\n").unwrap();
+        let mut task = Task { id: "task".into(), service: "web".into(), ..Task::default() };
+        Arc::make_mut(&mut task.spec).node_bridge = true;
+        let mut namespaces = Vec::new();
+        for one in [task, container("tool", &[])] {
+            let links = plane.attach(&one).await.unwrap();
+            assert!(links.has_names, "{}", one.id);
+            namespaces.extend(links.namespace);
+        }
+        for (server, last) in [("127.0.0.1", 1), ("192.0.2.1", 2)] {
+            serve_names(server, last);
+            std::fs::write(&file, format!("nameserver {server}\n")).unwrap();
+            for namespace in &namespaces {
+                while lookup(namespace, "files.example.org").await != [Ipv4Addr::new(198, 51, 100, last)] {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn running_containers_follow_the_mtu_of_the_host() {
+    alone(|place| async move {
+        here("ip route add default via 192.0.2.9; ip link set under0 mtu 1400");
+        let plane = place.open();
+        plane.apply(Arc::default()).await;
+        let (namespace, _) = attach(&plane, &container("tool", &[])).await;
+        let device = || run(&namespace, "ip link show eth0").1;
+        assert!(device().contains("mtu 1400"), "{}", device());
+        here("ip link set under0 mtu 1300");
+        while !device().contains("mtu 1300") {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     });
 }
