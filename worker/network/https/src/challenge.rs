@@ -22,14 +22,26 @@ pub(crate) fn key() -> String {
     lock(&KEY).clone()
 }
 
-/// Returns the answer to the request for `path`, if it is a challenge. The same account requests certificates for all
-/// names, so the name does not matter.
+/// Returns the token in `path`, if it is that of a challenge.
+pub(crate) fn token(path: &str) -> Option<&str> {
+    path.strip_prefix(FOLDER).filter(|token| is_base64url(token))
+}
+
+fn is_base64url(text: &str) -> bool {
+    let is_letter = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
+    (1..=LONGEST).contains(&text.len()) && text.bytes().all(is_letter)
+}
+
+/// Returns the cluster's answer to the request for `path`, if it is a challenge. The same account requests certificates for
+/// all names, so the name does not matter.
 pub(crate) fn answer(path: &str) -> Option<String> {
-    let token = path.strip_prefix(FOLDER)?;
-    let is_token = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
-    let is_one = (1..=LONGEST).contains(&token.len()) && token.bytes().all(is_token);
-    let key = lock(&KEY);
-    (is_one && !key.is_empty()).then(|| format!("{token}.{key}"))
+    let (token, key) = (token(path)?, key());
+    (!key.is_empty()).then(|| format!("{token}.{key}"))
+}
+
+/// True if `text` is the answer of any account to the request for `path`.
+pub(crate) fn is_answer(path: &str, text: &str) -> bool {
+    text.split_once('.').is_some_and(|(first, key)| token(path) == Some(first) && is_base64url(key))
 }
 
 #[cfg(test)]

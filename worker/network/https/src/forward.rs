@@ -1,5 +1,6 @@
 //! Forwards requests to tasks. A request that did not reach a task is sent to another one.
 
+mod challenge;
 mod login;
 mod send;
 

@@ -225,11 +225,22 @@ impl Server {
         Some(stream)
     }
 
-    async fn answer_http1(&self, request: Request<Incoming>, client: Peer, scheme: Scheme) -> Response<Body> {
+    async fn answer_http1(
+        &self,
+        mut request: Request<Incoming>,
+        client: Peer,
+        scheme: Scheme,
+    ) -> Response<Body> {
         let own_answer = match scheme {
             Scheme::Http if self.forwarder.is_ping(&request) => Some("OK".to_owned()),
-            Scheme::Http => crate::challenge::answer(request.uri().path()),
-            Scheme::Https => None,
+            Scheme::Http if crate::challenge::token(request.uri().path()).is_some() => {
+                let (parts, body) = request.into_parts();
+                let head = Request::from_parts(parts, ());
+                let answer = Box::pin(self.forwarder.answer_challenge(&head, client.addr)).await;
+                request = head.map(|()| body);
+                answer
+            }
+            Scheme::Http | Scheme::Https => None,
         };
         let mut response = match (own_answer, scheme) {
             (Some(answer), _) => Response::new(crate::body::text(answer)),

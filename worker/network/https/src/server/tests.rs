@@ -23,6 +23,7 @@ use crate::route::{Route, Routes, Target};
 use swarm_types::domain::rule::Rules;
 
 mod access;
+mod challenge;
 mod connection;
 mod proxy_header;
 mod rule;
