@@ -66,6 +66,8 @@ pub struct FakeContainer {
     pub log: Vec<LogLine>,
     /// Result of the health checks.
     pub health: Option<HealthStatus>,
+    /// True if its processes are paused.
+    pub is_paused: bool,
     task: Arc<Task>,
 }
 
@@ -330,6 +332,7 @@ impl Executor for FakeExecutor {
             let new = FakeContainer {
                 state: FoundState::Created,
                 starts: 0,
+                is_paused: false,
                 log: vec![],
                 health: None,
                 task: Arc::new(task.clone()),
@@ -398,6 +401,11 @@ impl Executor for FakeExecutor {
             })
         }
         .boxed()
+    }
+
+    fn pause(&self, task: TaskId, paused: bool) -> Result<(), ExecError> {
+        self.lock().containers.entry(task).and_modify(|container| container.is_paused = paused);
+        Ok(())
     }
 
     fn remove(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>> {

@@ -272,7 +272,10 @@ impl Shared {
                 (false, Next::Remove)
             }
             Some(FoundState::Running) => {
-                container.state = State::Running;
+                // The record counts: the earlier daemon may have ended during a pause, a stop or a commit.
+                let is_paused = container.state == State::Paused;
+                let is_applied = self.executor.pause(id, is_paused).is_ok();
+                container.state = if is_paused && is_applied { State::Paused } else { State::Running };
                 (true, Next::Rest)
             }
             Some(FoundState::Exited(exit)) => {

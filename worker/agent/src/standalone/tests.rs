@@ -213,3 +213,22 @@ async fn on_other_networks_than_the_default_bridge_a_linked_container_may_start_
     assert_eq!(daemon.start(&web).await, Ok(true));
     assert_eq!(daemon.start(&db).await, Ok(true));
 }
+
+#[tokio::test]
+async fn the_next_daemon_keeps_a_pause_and_ends_the_freeze_of_a_commit() {
+    let world = World::new();
+    let daemon = world.daemon().await;
+    let id = daemon.create(container("box", "app", Restart::No, false)).await.unwrap();
+    daemon.start(&id).await.unwrap();
+    daemon.pause(&id, true).await.unwrap();
+    let task = daemon.list().await[0].task.id;
+    let is_frozen = || world.executor.containers()[&task].is_paused;
+    drop(daemon);
+    let daemon = world.daemon().await;
+    assert_eq!((state(&daemon, &id).await, is_frozen()), (Some(State::Paused), true));
+    daemon.pause(&id, false).await.unwrap();
+    Executor::pause(&*world.executor, task, true).unwrap();
+    drop(daemon);
+    let daemon = world.daemon().await;
+    assert_eq!((state(&daemon, &id).await, is_frozen()), (Some(State::Running), false));
+}
