@@ -164,7 +164,7 @@ pub fn after(task: &Task, op: Op, outcome: &Outcome, now: Timestamp) -> Option<T
         }
         (Op::Start, Outcome::EndedAtOnce(container, exit)) => {
             let mut status = ended(task, verdict(task, exit), exit, now)?;
-            let (exit_code, oom_killed) = (exit.code, exit.oom_killed);
+            let (exit_code, oom_killed) = (exit.code, is_oom_kill(exit));
             status.container = Some(ContainerStatus { pid: 0, exit_code, oom_killed, ..container.clone() });
             Some(status)
         }
@@ -248,7 +248,7 @@ fn ended(task: &Task, state: TaskState, exit: &Exit, now: Timestamp) -> Option<T
     let container = status.container.get_or_insert_default();
     container.pid = 0;
     container.exit_code = exit.code;
-    container.oom_killed = exit.oom_killed;
+    container.oom_killed = is_oom_kill(exit);
     container.health = exit.health.clone().or(container.health.take());
     if state == TaskState::Failed || exit.is_host_shutdown {
         let reason = if exit.interrupted.is_none() { TaskReason::ExitCode } else { TaskReason::Other };
@@ -257,12 +257,23 @@ fn ended(task: &Task, state: TaskState, exit: &Exit, now: Timestamp) -> Option<T
     Some(status)
 }
 
+/// True if the OOM killer caused the exit: the program got SIGKILL, or reports that of a child as shells do. The kernel's
+/// counter also includes children whose end the program has survived.
+fn is_oom_kill(exit: &Exit) -> bool {
+    const KILLED: i32 = 128 + 9;
+    exit.oom_killed && exit.code == KILLED
+}
+
 /// Returns Docker's text for a failed exit, or the reason of an interruption, which Docker does not give.
 fn exit_words(exit: &Exit) -> String {
     if let Some(why) = &exit.interrupted {
         return why.clone();
     }
-    let oom = if exit.oom_killed { ": OOM killed" } else { "" };
+    let oom = match (is_oom_kill(exit), exit.oom_killed) {
+        (true, _) => ": OOM killed",
+        (false, true) => ": earlier, a child process ran out of memory",
+        (false, false) => "",
+    };
     format!("task: non-zero exit ({}){oom}", exit.code)
 }
 

@@ -177,3 +177,11 @@ fn the_node_keeps_the_time_at_which_a_task_began_to_run() {
     task.status = advance(&task, Running, NOW).unwrap();
     assert_eq!(advance(&task, Failed, Timestamp(2000)).unwrap().running_since, NOW);
 }
+
+#[test]
+fn an_earlier_kill_of_a_child_is_not_the_cause_of_an_exit() {
+    let end = Exit { code: 3, oom_killed: true, ..Exit::default() };
+    let status = after(&task(Running, Running), Op::Wait, &Outcome::Ended(end), NOW).unwrap();
+    assert_eq!(status.err, "task: non-zero exit (3): earlier, a child process ran out of memory");
+    assert!(!status.container.unwrap().oom_killed);
+}
