@@ -6,6 +6,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FallocateFlags, fallocate};
@@ -136,14 +137,32 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) fn open(dir: &Path, settings: LogSettings) -> io::Result<Self> {
-        let current = OpenOptions::new().create(true).append(true).open(file(dir, 0))?;
-        let size = current.metadata()?.len();
-        Ok(Self { dir: dir.to_owned(), settings, current, size, room: size })
+        let current = OpenOptions::new().create(true).read(true).append(true).open(file(dir, 0))?;
+        let (size, mut last) = (current.metadata()?.len(), [b'\n']);
+        if size > 0 {
+            current.read_exact_at(&mut last, size - 1)?;
+        }
+        let mut writer = Self { dir: dir.to_owned(), settings, current, size, room: size };
+        // A power loss may have left an incomplete line. A full disk must not prevent the start.
+        if last != [b'\n'] {
+            let _ended = writer.put(b"\n");
+        }
+        Ok(writer)
+    }
+
+    /// Adopts the size of a file that an administrator has truncated.
+    fn follow_truncation(&mut self) -> io::Result<()> {
+        let size = self.current.metadata()?.len();
+        if size < self.size {
+            (self.size, self.room) = (size, size);
+        }
+        Ok(())
     }
 
     /// Appends complete lines, and rotates the files when the current one is full. On a full disk, lines that
     /// do not fit are lost.
     pub(crate) fn append(&mut self, lines: &[u8]) -> io::Result<()> {
+        self.follow_truncation()?;
         let mut rest = lines;
         while !rest.is_empty() {
             if self.size > 0 && self.size >= self.settings.max_size {
@@ -181,7 +200,8 @@ impl Writer {
     }
 
     /// Frees the allocated space that is not used.
-    fn trim(&self) -> io::Result<()> {
+    fn trim(&mut self) -> io::Result<()> {
+        self.follow_truncation()?;
         if self.room > self.size { self.current.set_len(self.size) } else { Ok(()) }
     }
 
@@ -322,5 +342,19 @@ mod tests {
         }
         assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 1);
         assert_eq!(fs::read(file(dir.path(), 0)).expect("current"), b"0123456789\n");
+    }
+
+    #[test]
+    fn lines_after_a_power_loss_or_a_truncation_are_whole() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = file(dir.path(), 0);
+        fs::write(&path, "1 o F to").expect("write");
+        let mut writer = Writer::open(dir.path(), LogSettings::default()).expect("open");
+        writer.append(b"2 o F next\n").expect("append");
+        assert_eq!(fs::read_to_string(&path).expect("read"), "1 o F to\n2 o F next\n");
+        fs::write(&path, "").expect("truncate");
+        writer.append(b"3 o F last\n").expect("append");
+        drop(writer);
+        assert_eq!(fs::read_to_string(&path).expect("read"), "3 o F last\n");
     }
 }

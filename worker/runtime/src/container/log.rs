@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -259,6 +259,11 @@ impl Reader {
     fn read_piece(&mut self) -> io::Result<bool> {
         const PIECE: u64 = 64 << 10;
         let part = self.files.front_mut().expect("there is one");
+        // An administrator has truncated the file.
+        if part.file.metadata()?.len() < part.file.stream_position()? {
+            part.file.rewind()?;
+            self.buffer.clear();
+        }
         let piece = self.left.map_or(PIECE, |left| left.min(PIECE));
         let n = Read::by_ref(&mut part.file).take(piece).read_to_end(&mut self.buffer)? as u64;
         self.left = self.left.map(|left| left - n);
@@ -378,5 +383,18 @@ mod tests {
             assert!(seen.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{seen:?}");
         }
         writer.join().expect("the writer does not panic");
+    }
+
+    #[test]
+    fn a_follower_continues_after_a_truncation() {
+        let dir = tempfile::tempdir().expect("dir");
+        let path = format::file(dir.path(), 0);
+        fs::write(&path, "1 o F a long first line\n").expect("write");
+        let options = LogOptions { follow: true, ..LogOptions::default() };
+        let mut reader = Reader::open(dir.path().to_owned(), options).expect("open");
+        let mut next = || reader.next().expect("read").map(|line| line.time_ns);
+        assert_eq!([next(), next()], [Some(1), None]);
+        fs::write(&path, "2 o F short\n").expect("write");
+        assert_eq!([next(), next()], [Some(2), None]);
     }
 }
