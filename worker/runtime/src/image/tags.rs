@@ -30,6 +30,23 @@ impl ImageStore {
         reference: &Reference,
         auth: Option<&RegistryAuth>,
     ) -> Result<Vec<String>, PullError> {
+        let listed = self.tags_at(reference, auth).await;
+        // A mirror may list only the tags that it has cached, so it comes last.
+        if listed.is_err() {
+            for mirror in self.inner.settings.registry.mirrors_of(reference) {
+                if let Ok(tags) = self.tags_at(&mirror, None).await {
+                    return Ok(tags);
+                }
+            }
+        }
+        listed
+    }
+
+    async fn tags_at(
+        &self,
+        reference: &Reference,
+        auth: Option<&RegistryAuth>,
+    ) -> Result<Vec<String>, PullError> {
         let registry =
             Registry::new(&self.inner.settings.registry, &self.inner.pauses, reference, auth).await?;
         let what = format!("list the tags of {}", reference.familiar_name());
