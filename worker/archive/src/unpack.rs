@@ -1,7 +1,8 @@
 //! Unpacks an archive into one directory, and never writes outside of it.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, Read};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
 use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
@@ -15,14 +16,20 @@ use tar::Archive;
 /// If the archive is damaged or truncated, a name in it leads out of the directory (`..`, or through a symbolic link),
 /// or a file cannot be written. Files unpacked by then stay.
 pub fn unpack(from: impl Read, into: &Path) -> io::Result<()> {
-    unpack_as(from, into, None)
+    unpack_as(from, into, None, |_| true)
 }
 
-/// Does the same as [`unpack`], and gives all files to one user and group.
+/// Does the same as [`unpack`], and gives all files to one user and group. `is_mapped` accepts the ids that this process's user
+/// namespace has: root takes the place of the others.
 ///
 /// # Errors
 /// As [`unpack`], or if the process may not change owners.
-pub fn unpack_as(from: impl Read, into: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
+pub fn unpack_as(
+    from: impl Read,
+    into: &Path,
+    owner: Option<(u32, u32)>,
+    is_mapped: impl Fn(u32) -> bool,
+) -> io::Result<()> {
     let mut archive = Archive::new(from);
     archive.set_preserve_permissions(true);
     archive.set_preserve_mtime(true);
@@ -30,6 +37,22 @@ pub fn unpack_as(from: impl Read, into: &Path, owner: Option<(u32, u32)>) -> io:
     archive.set_preserve_ownerships(nix::unistd::geteuid().is_root());
     archive.set_overwrite(true);
     let into = into.canonicalize()?;
+    let put = |entry: &mut tar::Entry<'_, _>| {
+        let path = entry.path()?.into_owned();
+        if let Err(error) = place(entry, &path, &into) {
+            // `EINVAL` from chown(2), which comes after the content and before the mode.
+            let header = entry.header();
+            let mapped = |id: io::Result<u64>| u32::try_from(id.ok()?).ok().filter(|id| is_mapped(*id));
+            let (user, group) = (mapped(header.uid()), mapped(header.gid()));
+            if error.kind() != io::ErrorKind::InvalidInput || user.and(group).is_some() {
+                return Err(error);
+            }
+            if !header.entry_type().is_symlink() {
+                complete(&into.join(relative(&path)), (user, group), header.mode()?).map_err(|_| error)?;
+            }
+        }
+        owner.map_or(Ok(()), |owner| give(&into, &path, owner))
+    };
     // Directories get their times and permissions last: one may be read-only, and its time changes with each file.
     let mut folders = Vec::new();
     for entry in archive.entries()? {
@@ -38,24 +61,29 @@ pub fn unpack_as(from: impl Read, into: &Path, owner: Option<(u32, u32)>) -> io:
             folders.push(entry);
             continue;
         }
-        let path = entry.path()?.into_owned();
-        place(&mut entry, &path, &into)?;
-        owner.map_or(Ok(()), |owner| give(&into, &path, owner))?;
+        put(&mut entry)?;
     }
     // Deepest first: creating a directory changes the time of its parent.
     folders.sort_by(|a, b| b.path_bytes().cmp(&a.path_bytes()));
-    for mut folder in folders {
-        let path = folder.path()?.into_owned();
-        place(&mut folder, &path, &into)?;
-        owner.map_or(Ok(()), |owner| give(&into, &path, owner))?;
-    }
-    Ok(())
+    folders.iter_mut().try_for_each(put)
+}
+
+fn relative(path: &Path) -> PathBuf {
+    Path::new(".")
+        .join(path.components().filter(|part| matches!(part, Component::Normal(_))).collect::<PathBuf>())
+}
+
+/// Sets the mapped part of a file's owner, and its mode without the bits that would run it as root.
+fn complete(path: &Path, (user, group): (Option<u32>, Option<u32>), mode: u32) -> io::Result<()> {
+    let file =
+        File::options().read(true).custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits()).open(path)?;
+    fchown(&file, user, group)?;
+    file.set_permissions(Permissions::from_mode(mode & 0o1777))
 }
 
 /// Changes the owner of an unpacked file. Follows no link, which another process may have put there meanwhile.
 fn give(into: &Path, path: &Path, (user, group): (u32, u32)) -> io::Result<()> {
-    let parts = path.components().filter(|part| matches!(part, Component::Normal(_)));
-    let path = Path::new(".").join(parts.collect::<PathBuf>());
+    let path = relative(path);
     let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let inside = ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS;
     let folder = File::open(into)?;
@@ -204,7 +232,7 @@ mod tests {
         fs::write(from.join("a"), "1").unwrap();
         symlink("/etc/hostname", from.join("link")).unwrap();
         let before = fs::metadata("/etc/hostname").map(|meta| meta.uid()).ok();
-        unpack_as(&packed(&from, "to", false).0[..], dir.path(), Some((12, 34))).unwrap();
+        unpack_as(&packed(&from, "to", false).0[..], dir.path(), Some((12, 34)), |_| true).unwrap();
         for name in ["to", "to/a", "to/link"] {
             let meta = fs::symlink_metadata(dir.path().join(name)).unwrap();
             assert_eq!((meta.uid(), meta.gid()), (12, 34), "{name}");

@@ -98,7 +98,7 @@ pub use swarm_worker_core::image_collection::Rules;
 use volumes::NodeVolumes;
 
 use crate::limits::container_limits;
-use crate::user_namespace::Ranges;
+use crate::user_namespace::{LayerOwners, Ranges};
 
 /// Runs the containers of tasks on this machine.
 pub struct RuntimeExecutor {
@@ -120,6 +120,7 @@ pub struct RuntimeExecutor {
     paths: PathChecks,
     /// Ids of the containers' user namespaces.
     ranges: Ranges,
+    layer_owners: LayerOwners,
     /// Clients that attach to a container before it is started.
     starts: Starts,
 }

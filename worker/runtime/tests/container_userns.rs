@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use support::build::Node;
 use support::{Place, bind, within};
-use swarm_types::container::{ContainerNetwork, Mount as SpecMount, MountKind, VolumeMount};
+use swarm_types::container::{ContainerNetwork, Mount as SpecMount, MountKind, Propagation, VolumeMount};
 use swarm_types::data::{DataKind, DataObject, DataReference};
 use swarm_types::isolation::Ipc;
 use swarm_types::task::{ContainerStatus, STANDALONE, Task, TaskSpec};
@@ -200,6 +200,18 @@ async fn exec_cp_and_debug_see_the_ids_of_the_container() {
     assert!(written.status.success(), "{written:?}");
     assert_eq!(owners(&place.path("containers/c/upper/tmp/copy/file")), (12, 34));
 
+    // The file of a user whom the container does not have.
+    let (mut foreign, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    header.set_size(0);
+    header.set_mode(0o4600);
+    header.set_uid(197_609);
+    header.set_gid(34);
+    foreign.append_data(&mut header, "key", std::io::empty()).expect("append");
+    let write = files(FileWork::Write { path: "/tmp".into(), owner: None });
+    let written = enter(&place, &write, &foreign.into_inner().expect("archive")).await;
+    assert!(written.status.success(), "{written:?}");
+    assert_eq!(output_of(&place, &shell("stat -c %u:%g:%a /tmp/key")).await, "0:34:600");
+
     let script = "touch /made; stat -c %u /made /bin/busybox /proc/1/root/a/file";
     let debug = ExecConfig { layers: vec![place.path("image")], ..shell(script) };
     assert_eq!(output_of(&place, &debug).await, "0\n0\n12");
@@ -324,6 +336,63 @@ async fn the_high_ids_of_an_image_are_mapped() {
     }
 }
 
+#[tokio::test]
+async fn high_owners_in_layers_bind_mounts_and_variables_are_mapped() {
+    let place = Place::default();
+    for (dir, owner) in [("image/opt/app", 197_609), ("home/alice/private", 1_234_567)] {
+        fs::create_dir_all(place.path(dir).join("below")).expect("mkdir");
+        chown(place.path(dir), Some(owner), Some(owner + 1)).expect("chown");
+        set_mode(&place.path(dir), 0o700);
+    }
+    let executor = daemon(&place).await;
+    let with_home = |id: &str, script: &str, userns| {
+        container(id, &format!("{script}; {ROOT_ID} | head -n 1"), |spec| {
+            let propagation = Propagation::RPrivate;
+            let kind =
+                MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: false };
+            let source = place.path("home").display().to_string();
+            spec.container.mounts =
+                vec![SpecMount { kind, source, target: "/home".into(), read_only: false }];
+            (spec.container.env, spec.container.privileges.userns) = (vec!["PUID=300000".into()], userns);
+        })
+    };
+    let script = "rm -r /opt/app; cd /home/alice/private; chown $PUID below; stat -c %u . below";
+    let root = IdRange::nth(0).expect("a range").root();
+    let output = run(&executor, &with_home("few", script, Userns::Private)).await;
+    assert_eq!(output, format!("1234567\n300000\n{root}"));
+
+    for user in 400_000..400_200 {
+        let home = place.path(&format!("home/{user}"));
+        fs::create_dir(&home).expect("mkdir");
+        chown(&home, Some(user), None).expect("chown");
+    }
+    assert_eq!(run(&executor, &with_home("many", "true", Userns::Private)).await, "0");
+    // It has the range of `few`, with which it shares the mount.
+    assert_eq!(run(&executor, &with_home("required", "true", Userns::Required)).await, root.to_string());
+    for id in ["few", "many", "required"] {
+        executor.remove(id.into()).await.expect("remove");
+    }
+}
+
+#[tokio::test]
+async fn only_a_container_with_net_admin_uses_the_tun_device() {
+    let place = Place::default();
+    let executor = daemon(&place).await;
+    let script = "t=/dev/net/tun; (mkdir -p /dev/net; [ -c $t ] || mknod $t c 10 200; chmod 600 $t && true <>$t) 2>&-; echo $?";
+    for (id, userns, capability, expected) in [
+        ("own", Userns::Required, "CAP_NET_ADMIN", "0"),
+        ("host", Userns::Host, "CAP_NET_ADMIN", "0"),
+        ("plain", Userns::Host, "CAP_CHOWN", "1"),
+    ] {
+        let task = container(id, script, |spec| {
+            (spec.container.privileges.userns, spec.container.privileges.cap_add) =
+                (userns, vec![capability.into()]);
+        });
+        assert_eq!(run(&executor, &task).await, expected, "{id}");
+        executor.remove(task.id).await.expect("remove");
+    }
+}
+
 fn namespace(status: &ContainerStatus) -> String {
     fs::read_link(format!("/proc/{}/ns/user", status.pid)).expect("it runs").display().to_string()
 }
@@ -397,11 +466,14 @@ async fn steps_of_a_build_have_a_user_namespace() {
     let node = Node::new("userns");
     let text = format!(
         "FROM scratch\nCOPY busybox /bin/busybox\nRUN [\"/bin/busybox\", \"--install\", \"-s\", \"/bin\"]\n\
-         RUN {ROOT_ID}; touch /a; chown 12:34 /a\nRUN stat -c owners=%u:%g /a\n"
+         RUN {ROOT_ID}; touch /a; chown 12:34 /a\nRUN stat -c owners=%u:%g /a\n\
+         COPY --chown=100001:197121 busybox /app/b\nRUN touch /app/c; chown 2000000000 /app/c; rm /app/b\n\
+         USER 2000000000\nRUN echo >/app/c; stat -c high=%u /app/c; {ROOT_ID} | sed s/^/last=/\n"
     );
     let build = Build { user_namespaces: true, no_network: true, ..Build::default() };
     let (_, output) = node.build(&text, &[], build).await.expect("build");
     let root = IdRange::nth(16_000).expect("a range").root().to_string();
     assert!(output.contains(&root) && output.contains("owners=12:34"), "{output}");
+    assert!(output.contains("high=2000000000") && output.contains(&format!("last={root}")), "{output}");
     node.assert_clean().await;
 }

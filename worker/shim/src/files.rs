@@ -14,6 +14,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};
 
+use crate::config::IdMap;
 use crate::exec::reason;
 use crate::id_mapping::IdMapping;
 use crate::{init, root, sys};
@@ -73,6 +74,7 @@ pub(crate) fn run(work: &FileWork, mapping: Option<IdMapping>) -> i32 {
         Some(mapping) => sys::close_from_except(3, mapping.descriptor()),
         None => sys::close_from(3),
     }
+    let ids = mapping.as_ref().map(IdMapping::ids);
     let enter = move || mapping.map_or(Ok(()), IdMapping::enter_as_root);
     umask(Mode::empty());
     let done = confine().and_then(|()| match work {
@@ -80,7 +82,7 @@ pub(crate) fn run(work: &FileWork, mapping: Option<IdMapping>) -> i32 {
             enter().and_then(|()| read(path, *only_look, name, *follow))
         }
         FileWork::Export => export(enter),
-        FileWork::Write { path, owner } => enter().and_then(|()| write(path, owner.as_deref())),
+        FileWork::Write { path, owner } => enter().and_then(|()| write(path, owner.as_deref(), ids.as_ref())),
     });
     match done {
         Ok(()) => 0,
@@ -162,7 +164,7 @@ fn look(path: &Path, file: &Path, follow: bool) -> io::Result<Found> {
     })
 }
 
-fn write(path: &str, owner: Option<&str>) -> io::Result<()> {
+fn write(path: &str, owner: Option<&str>, ids: Option<&IdMap>) -> io::Result<()> {
     let user = owner.map(|owner| init::find_user(owner, &[])).transpose();
     let user = user.map_err(|failure| io::Error::other(failure.message))?;
     let owner = user.map(|user| (user.uid, user.gid));
@@ -171,7 +173,10 @@ fn write(path: &str, owner: Option<&str>) -> io::Result<()> {
         _ => e,
     })?;
     nix::unistd::fchdir(folder)?;
-    swarm_worker_archive::unpack_as(io::stdin().lock(), Path::new("."), owner).map_err(|e| match e.kind() {
+    let is_mapped = |id| ids.is_none_or(|ids| ids.to_host(id).is_some());
+    swarm_worker_archive::unpack_as(io::stdin().lock(), Path::new("."), owner, is_mapped).map_err(|e| match e
+        .kind()
+    {
         io::ErrorKind::NotFound => io::Error::other(e.to_string()),
         _ => e,
     })

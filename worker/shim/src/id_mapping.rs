@@ -117,6 +117,11 @@ impl IdMapping {
         Ok(Some(Self { namespace: user_namespace::of_process(first)?, ids, network: None }))
     }
 
+    /// Returns the ids of the namespace.
+    pub(crate) fn ids(&self) -> IdMap {
+        self.ids.clone()
+    }
+
     /// Returns the descriptor of the namespace.
     pub(crate) fn descriptor(&self) -> RawFd {
         self.namespace.as_raw_fd()
@@ -130,7 +135,9 @@ impl IdMapping {
 
     /// Maps the owners of all that the container mounts. Files that this process creates afterwards belong to its root.
     pub(crate) fn map_mounts(&self, bundle: &Bundle, config: &ContainerConfig, binds: &[Prepared]) -> Done {
-        let given = change_secret_owners(&config.files, |id| self.ids.to_host(id));
+        // Another step of the same build may have changed them already.
+        let to_host = |id: u32| self.ids.to_host(id).filter(|_| self.ids.to_container(id).is_none());
+        let given = change_secret_owners(&config.files, to_host);
         step("give secrets to the container's users", given)?;
         for (target, tree) in binds.iter().filter_map(Prepared::bind) {
             self.map_bind(target, tree)?;

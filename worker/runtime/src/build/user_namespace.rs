@@ -3,7 +3,7 @@
 use swarm_worker_shim::config::{ContainerConfig, Network, UserNamespace};
 
 use super::Builder;
-use crate::user_namespace::Linux;
+use crate::user_namespace::{Groups, Linux};
 
 impl Builder {
     /// True if user namespaces are on for this node, whose state folder contains the builder's.
@@ -16,7 +16,7 @@ impl Builder {
         if !Linux::running().maps_layers() {
             return;
         }
-        match self.ranges.take(build) {
+        match self.ranges.take(build, &Groups::default()) {
             Ok(Some(_)) => {}
             Ok(None) => tracing::warn!(build, "a build has no user namespace: all ranges of ids are in use"),
             Err(error) => tracing::warn!(build, %error, "a build has no user namespace"),
@@ -27,7 +27,7 @@ impl Builder {
     pub(super) fn in_user_namespace(&self, build: &str, config: ContainerConfig) -> ContainerConfig {
         let range = self.ranges.get(build).filter(|_| config.network != Network::Host);
         let user_namespace = range.map_or(UserNamespace::Host, UserNamespace::Range);
-        // The namespace is older than the users that steps add.
+        // Ids from 2^31 - 1 on are not mapped.
         ContainerConfig { user_namespace, has_unknown_ids: true, ..config }
     }
 

@@ -28,7 +28,7 @@ use super::volumes::NodeVolumes;
 use crate::build::{Builder, ProcessSettings};
 use crate::container::OpenError;
 use crate::image::{ImageStore, OpenError as ImageOpenError, RegistrySettings, Settings as ImageSettings};
-use crate::user_namespace::{OF_CONTAINERS, Ranges};
+use crate::user_namespace::{LayerOwners, OF_CONTAINERS, Ranges};
 use crate::volume::Volumes;
 use crate::volume::saved::{Saving, open_folder};
 
@@ -134,6 +134,7 @@ impl RuntimeExecutor {
         let description = describe::describe(&settings, containers.tasks.controllers());
         let paths = PathChecks::new(settings.shim.clone());
         let ranges = Ranges::open(settings.dir.join("id-ranges"), OF_CONTAINERS);
+        let layer_owners = LayerOwners::open(settings.dir.join("layer-owners"));
         Ok(RuntimeExecutor {
             settings,
             description,
@@ -149,6 +150,7 @@ impl RuntimeExecutor {
             etc_files,
             paths,
             ranges,
+            layer_owners,
             starts: Starts::default(),
         })
     }

@@ -10,6 +10,7 @@ use super::config::{config, image_config};
 use super::work::Operation;
 use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
 use crate::container::State;
+use crate::user_namespace::allow_tun;
 
 impl RuntimeExecutor {
     pub(super) async fn prepare(&self, task: &Task) -> Result<(), ExecError> {
@@ -31,7 +32,7 @@ impl RuntimeExecutor {
         let process = merge(&plan, &wanted).map_err(fatal)?;
         let data = self.data.make(task, &self.facts(), &process.env)?;
         let volumes = self.volumes.prepare(&id, &plan, &wanted.volumes).await?;
-        let user_namespace = self.choose_user_namespace(task, &image, &process.user, &volumes).await?;
+        let user_namespace = self.choose_user_namespace(task, &image, (&plan, &process), &volumes).await?;
         let attaching = self.networks.attach(task, &mut plan, shared);
         let (links, resolvers) = self.containers.work.time(Operation::Attach, attaching).await?;
         // Keeps the image until `remove` releases it.
@@ -49,7 +50,8 @@ impl RuntimeExecutor {
         config.limits.files = kernel_limits.map_err(ExecError::Fatal)?.0;
         isolation::apply(&self.containers, &task.spec.standalone.isolation, &mut config)?;
         Box::pin(self.confine(&id, &plan, &mut config)).await?;
-        let config = isolation::add_devices(&task.spec.standalone.isolation, config).await?;
+        let mut config = isolation::add_devices(&task.spec.standalone.isolation, config).await?;
+        allow_tun(&mut config);
         let making = async {
             match is_again {
                 true => containers.renew(&id, config).await,

@@ -1,11 +1,17 @@
 //! Chooses the user namespace of a container, before its network namespace is created in it.
 
-use swarm_types::container::ContainerNetwork;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use swarm_types::container::{ContainerNetwork, MountKind};
 use swarm_types::id::TaskId;
 use swarm_types::isolation::Ipc;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::user_namespace::{Userns, refusal};
 use swarm_worker_agent::executor::ExecError;
+use swarm_worker_core::container::ContainerPlan;
+use swarm_worker_core::image_config;
 use swarm_worker_shim::config::{ContainerConfig, IdMap, UserNamespace};
 use swarm_worker_shim::record::Process;
 use swarm_worker_shim::user_namespace::{create, of_process};
@@ -13,7 +19,13 @@ use swarm_worker_shim::user_namespace::{create, of_process};
 use super::volumes::VolumeMounts;
 use super::{RuntimeExecutor, blocking};
 use crate::image::Image;
-use crate::user_namespace::{Linux, extra_ids, hidden_core_sysctl, mounts_accounts, network_in, obstacle};
+use crate::user_namespace::{
+    Groups, Linux, extra_ids, hidden_core_sysctl, ids_in_variables, in_bind, mounts_accounts, network_in,
+    obstacle,
+};
+
+/// Time limit for the search for owners in bind mounts, whose disk may be slow.
+const SEARCH: Duration = Duration::from_secs(2);
 
 /// User namespace of a container, with the fields of its [`ContainerConfig`] that depend on it.
 #[derive(Default)]
@@ -37,7 +49,7 @@ impl RuntimeExecutor {
         &self,
         task: &Task,
         image: &Image,
-        user: &str,
+        (plan, process): (&ContainerPlan, &image_config::Process),
         volumes: &VolumeMounts,
     ) -> Result<Choice, ExecError> {
         let userns = task.spec.container.privileges.userns;
@@ -58,11 +70,16 @@ impl RuntimeExecutor {
             return ruled_out(why);
         }
         let shared = others.into_iter().next().and_then(|(first, config)| Some((first, config.id_map()?)));
-        let (layers, user, groups) =
-            (image.layers.clone(), user.to_owned(), task.spec.container.groups.clone());
-        let volumes: Vec<_> = volumes.values().cloned().collect();
-        let needed = blocking(move || Ok(extra_ids(&layers, &user, &groups, &volumes))).await?;
-        let id = task.id.as_str();
+        let (id, in_binds) = (task.id.as_str(), owners_in_binds(plan).await);
+        // A container that has had a user namespace keeps it, with the ids that fit.
+        let may_fall_back = userns != Userns::Required && self.ranges.get(id).is_none();
+        if may_fall_back && in_binds.len() > IdMap::SPARE.len() {
+            return ruled_out(format!(
+                "its bind mounts have more than {} owners above 65535",
+                IdMap::SPARE.len()
+            ));
+        }
+        let (needed, in_layers) = self.needed_ids(task, image, process, volumes, in_binds).await?;
         let failed =
             |e: std::io::Error| ExecError::Temporary(format!("record the container's range of ids: {e}"));
         let (ids, new) = match shared {
@@ -70,18 +87,41 @@ impl RuntimeExecutor {
                 self.ranges.share(id, ids.range).map_err(failed)?;
                 (ids, network_in(move || of_process(first)))
             }
-            None => match self.ranges.take(id).map_err(failed)? {
+            None => match self.ranges.take(id, &Groups::of(task, &plan.mounts)).map_err(failed)? {
                 Some(range) => {
-                    let ids = IdMap { range, extra: needed.clone() };
+                    let ids =
+                        IdMap { range, extra: IdMap::extra_ids(needed.iter().copied().chain(in_layers)) };
                     (ids.clone(), network_in(move || create(&ids)))
                 }
                 None => return ruled_out("all ranges of ids of the node are in use".into()),
             },
         };
         self.networks.service.create_namespace_with(task.id, Some(new));
+        // Only the map of another container can lack ids that would have fitted.
+        let is_missing = |id: &u32| ids.to_host(*id).is_none();
         let has_unknown_ids =
-            mounts_accounts(&task.spec.container) || needed.iter().any(|id| ids.to_host(*id).is_none());
+            mounts_accounts(&task.spec.container) || IdMap::extra_ids(needed).iter().any(is_missing);
         Ok(Choice { namespace: UserNamespace::Range(ids.range), extra_ids: ids.extra, has_unknown_ids })
+    }
+
+    /// Returns the ids that the container's programs need, and the owners of the image's files, which get the places that are left.
+    async fn needed_ids(
+        &self,
+        task: &Task,
+        image: &Image,
+        process: &image_config::Process,
+        volumes: &VolumeMounts,
+        in_binds: BTreeSet<u32>,
+    ) -> Result<(Vec<u32>, Vec<u32>), ExecError> {
+        let (layers, user, groups) =
+            (image.layers.clone(), process.user.clone(), task.spec.container.groups.clone());
+        let (volumes, cache) = (Vec::from_iter(volumes.values().cloned()), self.layer_owners.clone());
+        let others = ids_in_variables(&process.env).chain(in_binds).collect();
+        blocking(move || {
+            let in_layers = layers.iter().flat_map(|layer| cache.of(layer)).collect();
+            Ok((extra_ids(&layers, &user, &groups, &volumes, others), in_layers))
+        })
+        .await
     }
 
     /// Returns the first process and the settings of a running container.
@@ -98,6 +138,17 @@ impl RuntimeExecutor {
             Some(UserNamespace::Host | UserNamespace::Range(_)) | None => String::new(),
         }
     }
+}
+
+/// Returns the owners in a container's bind mounts that have to be mapped one by one.
+async fn owners_in_binds(plan: &ContainerPlan) -> BTreeSet<u32> {
+    let binds = plan.mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Bind { .. }));
+    let sources: Vec<PathBuf> = binds.map(|mount| PathBuf::from(&mount.source)).collect();
+    if sources.is_empty() {
+        return BTreeSet::new();
+    }
+    let search = blocking(move || Ok(sources.iter().flat_map(|source| in_bind(source)).collect()));
+    tokio::time::timeout(SEARCH, search).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Returns the containers whose network, PID or IPC namespace a container joins.

@@ -12,10 +12,16 @@ use crate::build::view::View;
 
 const ACCOUNTS: [&str; 2] = ["/etc/passwd", "/etc/group"];
 
-/// Returns [`IdMap::extra`] for the user, the owners in `volumes`, and the other accounts of an image, in this order.
+/// Returns the candidates for [`IdMap::extra`]: the user, the owners in `volumes`, `others`, and the other accounts of an image, in this order.
 ///
 /// What cannot be read is left out: the container does not start if it needs such an id.
-pub(crate) fn extra_ids(layers: &[PathBuf], user: &str, groups: &[String], volumes: &[Mount]) -> Vec<u32> {
+pub(crate) fn extra_ids(
+    layers: &[PathBuf],
+    user: &str,
+    groups: &[String],
+    volumes: &[Mount],
+    others: Vec<u32>,
+) -> Vec<u32> {
     let view = View::of_layers(layers);
     let [passwd, group] = ACCOUNTS.map(|path| view.read(path).ok().flatten().unwrap_or_default());
     let [passwd, group] = [&passwd, &group].map(|text| String::from_utf8_lossy(text));
@@ -28,7 +34,17 @@ pub(crate) fn extra_ids(layers: &[PathBuf], user: &str, groups: &[String], volum
             add_owners(&view, Path::new(target), &mut owners).ok();
         }
     }
-    IdMap::extra_ids(own.into_iter().chain(owners).chain(accounts))
+    let all = own.into_iter().chain(owners).chain(others).chain(accounts);
+    all.filter(|id| IdMap::may_be_extra(*id)).collect()
+}
+
+/// Returns the values of variables such as `PUID` and `GROUP_ID`, to which entrypoints change their user and files.
+pub(crate) fn ids_in_variables(env: &[String]) -> impl Iterator<Item = u32> {
+    env.iter().filter_map(|pair| {
+        let (name, value) = pair.split_once('=')?;
+        let is_id = ["UID", "GID", "USER_ID", "GROUP_ID"].iter().any(|end| name.ends_with(end));
+        value.parse().ok().filter(|_| is_id)
+    })
 }
 
 /// Adds the owners of a directory and of all files below it.

@@ -48,6 +48,7 @@ pub(crate) fn obstacle(spec: &TaskSpec, joined: &[UserNamespace], linux: Linux) 
         (privileges.host_pid, "it uses the host's PID namespace"),
         (privileges.host_ipc, "it uses the host's IPC namespace"),
         (has_devices, "it uses devices of the host"),
+        (mounts_ssh_agent(container), "it uses an SSH agent of the host, which checks the user id"),
         (
             joined.iter().any(|other| other.range().is_none()),
             "it shares a namespace with a container that has none",
@@ -64,6 +65,13 @@ pub(crate) fn obstacle(spec: &TaskSpec, joined: &[UserNamespace], linux: Linux) 
         .or_else(|| user(container))
         .or_else(|| container.mounts.iter().find_map(mount))
         .or_else(|| container.sysctls.keys().map(String::as_str).find_map(sysctl))
+}
+
+/// True if `SSH_AUTH_SOCK` is in a bind mount. Only the spec's variables count, because an image must not choose.
+fn mounts_ssh_agent(container: &ContainerSpec) -> bool {
+    let sockets = container.env.iter().filter_map(|pair| pair.strip_prefix("SSH_AUTH_SOCK="));
+    let binds = || container.mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Bind { .. }));
+    sockets.map(std::path::Path::new).any(|socket| binds().any(|mount| socket.starts_with(&mount.target)))
 }
 
 fn capability(added: &[String]) -> Option<String> {
@@ -138,6 +146,8 @@ mod tests {
         let adds = |name: &str| why(|c| c.privileges.cap_add.push(name.into()));
         let sets = |name: &str| why(|c| c.sysctls = [(name.to_owned(), "1".to_owned())].into());
         let mounts = |mount: Mount| why(|c| c.mounts.push(mount));
+        let with_agent =
+            |mount| why(|c| (c.mounts, c.env) = (vec![mount], vec!["SSH_AUTH_SOCK=/m/s".into()]));
         let unmapped = "the mount at /m cannot map owners";
         for (found, expected) in [
             (why(|_| {}), ""),
@@ -163,6 +173,11 @@ mod tests {
             (mounts(bind("/sys/fs/cgroup", Propagation::Private)), unmapped),
             (mounts(volume("nfs4")), unmapped),
             (mounts(bind("/srv", Propagation::RSlave)), "the mount at /m propagates mounts"),
+            (with_agent(volume("tmpfs")), ""),
+            (
+                with_agent(bind("/run/agent", Propagation::RPrivate)),
+                "it uses an SSH agent of the host, which checks the user id",
+            ),
             (sets("net.core.somaxconn"), ""),
             (sets("net/ipv6/route/flush"), "it sets net/ipv6/route/flush, which the kernel hides in one"),
         ] {

@@ -40,6 +40,8 @@ impl IdRange {
     pub const SIZE: u32 = 1 << 16;
     /// Number of ranges. They end below 2^31, where programs that use signed ids fail, and below systemd's foreign range.
     pub const COUNT: u32 = 16_382;
+    /// Number of the first range for builds. Those below it are for containers.
+    pub const FIRST_OF_BUILDS: u32 = 16_000;
     /// First id of the first range, above those that `useradd` and LXD put into `/etc/subuid`.
     const FIRST: u32 = 1 << 30;
 
@@ -80,6 +82,10 @@ impl IdMap {
     /// Ids that neither Debian nor systemd assigns. A map with more lines would not fit into the page that the kernel reads.
     pub const SPARE: Range<u32> = 60_578..60_578 + 128;
 
+    /// Ids from 65536 to 2^31 - 2 in a build, whose steps choose owners after the namespace was created. They are above all
+    /// ranges on the host, and the same for all builds: only users who may access all stacks can build.
+    const HIGH: [u32; 3] = [IdRange::SIZE, (1 << 31) + IdRange::SIZE, (1 << 31) - 1 - IdRange::SIZE];
+
     /// Returns those of the `needed` ids that have to be mapped one by one. If there are too many, the first ones count.
     pub fn extra_ids(needed: impl IntoIterator<Item = u32>) -> Vec<u32> {
         let mut extra = Vec::new();
@@ -100,7 +106,8 @@ impl IdMap {
     fn runs(&self) -> Vec<[u32; 3]> {
         let (root, Range { start, end }) = (self.range.root(), Self::SPARE);
         if self.extra.is_empty() {
-            return vec![[0, root, IdRange::SIZE]];
+            let is_of_build = Some(self.range) >= IdRange::nth(IdRange::FIRST_OF_BUILDS);
+            return [[0, root, IdRange::SIZE]].into_iter().chain(is_of_build.then_some(Self::HIGH)).collect();
         }
         let extra = self.extra.iter().zip(Self::SPARE).map(|(id, place)| [*id, root + place, 1]);
         [[0, root, start], [end, root + end, IdRange::SIZE - end]].into_iter().chain(extra).collect()
@@ -164,5 +171,16 @@ mod tests {
         assert_eq!((IdRange::containing(second.root() + 7), IdRange::containing(7)), (Some(second), None));
         let last = IdMap::from(IdRange::nth(IdRange::COUNT - 1).unwrap());
         assert_eq!((last.to_host(65_535), IdRange::nth(IdRange::COUNT)), (Some(0x7ffd_ffff), None));
+    }
+
+    #[test]
+    fn only_builds_share_ids_and_none_of_them_is_in_a_range() {
+        let first = IdRange::FIRST_OF_BUILDS;
+        let [container, build] = [first - 1, first].map(|number| IdMap::from(IdRange::nth(number).unwrap()));
+        for id in [65_536, 197_609, 2_147_483_646] {
+            let on_host = build.to_host(id).unwrap();
+            assert_eq!((IdRange::containing(on_host), build.to_container(on_host)), (None, Some(id)));
+            assert!(on_host < u32::MAX && container.to_host(id).is_none());
+        }
     }
 }
