@@ -81,30 +81,32 @@ impl Schedule {
     fn parse_times(text: &str, zone: TimeZone) -> Result<Schedule, String> {
         if let Some(period) = text.strip_prefix("@every ") {
             let is_whole = |period: &Duration| !period.is_zero() && period.subsec_nanos() == 0;
-            let period = duration::parse(period, Units::Go).ok().filter(is_whole);
-            let period = period
-                .ok_or_else(|| format!("schedule `{text}`: use whole seconds, as in `@every 1h30m`"))?;
-            return Ok(Schedule {
-                text: text.to_owned(),
-                zone,
-                times: Arc::new(Times::Every(period.as_secs())),
-            });
+            let time = duration::parse(period, Units::Compose).ok().filter(is_whole);
+            let time = time.ok_or_else(|| {
+                format!(
+                    "schedule `{text}`: use a duration in whole seconds, as in `@every 1h30m` or `@every 2d`"
+                )
+            })?;
+            // Releases do not read days and weeks.
+            let text = match duration::parse(period, Units::Go) {
+                Ok(_) => text.to_owned(),
+                Err(_) => format!("@every {}", duration::format(time)),
+            };
+            return Ok(Schedule { text, zone, times: Arc::new(Times::Every(time.as_secs())) });
         }
         let word = text.strip_prefix('@').unwrap_or(text);
         let known = WORDS.iter().find(|(name, _)| *name == word);
         let text = ALIASES.iter().find(|(name, _)| *name == word).map_or(text, |(_, fields)| *fields);
-        let mut fields: Vec<&str> = known.map_or(text, |(_, fields)| *fields).split(' ').collect();
-        if fields.len() == 5 {
-            fields.insert(0, "0");
-        }
-        let Ok(fields) = <[&str; 6]>::try_from(fields) else {
+        let line = known.map_or(text, |(_, fields)| *fields);
+        let Some(fields) = six_fields(line).map(field::plain) else {
             return Err(format!(
                 "`{text}` is no schedule: use hourly, daily, weekly, monthly, or five fields as in `30 2 * * *` (minute, hour, \
                  day, month, day of the week)"
             ));
         };
-        let times = Arc::new(Times::Fields(Fields::parse(fields)?));
-        let schedule = Schedule { text: known.map_or(text, |(name, _)| *name).to_owned(), zone, times };
+        let times = Arc::new(Times::Fields(Fields::parse(fields.each_ref().map(String::as_str))?));
+        let given = fields[6 - line.split(' ').count()..].join(" ");
+        let schedule = Schedule { text: known.map_or(given, |(name, _)| (*name).to_owned()), zone, times };
         match schedule.next(SOME_DAY) {
             Timestamp::MAX => Err(format!("schedule `{text}`: there is no such day")),
             _ => Ok(schedule),
@@ -175,6 +177,22 @@ impl Schedule {
         }
     }
 
+    /// Returns a warning if the schedule is valid, but probably not what its author meant.
+    pub fn warning(&self) -> Option<String> {
+        let fields = six_fields(&self.text).filter(|_| matches!(*self.times, Times::Fields(_)))?;
+        let is_shifted = self.text.split(' ').count() == 6
+            && fields[2] == "*"
+            && fields[1].parse::<u8>().is_ok_and(|n| n > 0);
+        let why = match field::with_idle_step(fields) {
+            Some(name) => format!(
+                "a step cannot exceed the range of its field ({name}); use @every for longer intervals"
+            ),
+            None if is_shifted => "the first of six fields is the second".to_owned(),
+            None => return None,
+        };
+        Some(format!("schedule `{}` runs {}: {why}", self.text, self.in_words()))
+    }
+
     /// Returns the level of managers that can read the schedule; 0: all.
     pub fn level(&self) -> u32 {
         let is_plain = match &*self.times {
@@ -193,6 +211,15 @@ impl fmt::Display for Schedule {
         }
         f.write_str(&self.text)
     }
+}
+
+/// Splits a line of five or six fields, and adds the seconds if they are missing.
+fn six_fields(line: &str) -> Option<[&str; 6]> {
+    let mut fields: Vec<&str> = line.split(' ').collect();
+    if fields.len() == 5 {
+        fields.insert(0, "0");
+    }
+    fields.try_into().ok()
 }
 
 /// Returns the zone with which a text begins, and the rest in lower case with single spaces.
@@ -266,6 +293,40 @@ mod tests {
     }
 
     #[test]
+    fn newer_forms_are_stored_as_releases_read_them() {
+        for (text, stored) in [
+            ("0 9 * * sat-sun", "0 9 * * 6,0"),
+            ("0 9 * * mon-sun", "0 9 * * 1,2,3,4,5,6,0"),
+            ("0 9 * * 7-1", "0 9 * * 0,1"),
+            ("0 22-6/4 * nov-January *", "0 22,2,6 * 11,12,1 *"),
+            ("5 0 9 * April Monday-friday,sunday#2", "5 0 9 * apr mon-fri,sun#2"),
+            ("@every 1d", "@every 24h0m0s"),
+            ("@every 90m", "@every 90m"),
+        ] {
+            assert_eq!(Schedule::parse(text).unwrap().to_string(), stored);
+        }
+        assert!(Schedule::parse("50-10 * * * *").unwrap_err().ends_with("write `50-59,0-10`"));
+    }
+
+    #[test]
+    fn likely_mistakes_get_a_warning() {
+        let warning = |text: &str| Schedule::parse(text).unwrap().warning().unwrap_or_default();
+        assert!(warning("0 9 * * * *").ends_with("the first of six fields is the second"));
+        assert!(warning("*/90 * * * *").contains("(minute); use @every"));
+        for text in [
+            "daily",
+            "9 * * * *",
+            "*/60 * * * *",
+            "0 0 * * * *",
+            "*/10 * * * * *",
+            "0 30 2 * * *",
+            "@every 90m",
+        ] {
+            assert_eq!(warning(text), "", "{text}");
+        }
+    }
+
+    #[test]
     fn what_is_printed_is_read_again() {
         for text in ["daily", "@hourly", "@yearly", "30 2 * * 1-5", "TZ=Asia/Tokyo @every 90s"] {
             let schedule = Schedule::parse(text).unwrap();
@@ -332,7 +393,7 @@ mod tests {
 
         #[test]
         fn any_text_is_refused_or_has_times_in_order(
-            text in r"(TZ=America/Nuuk )?([0-5]?[0-9]|\*|\*/[0-9]|1-[0-9]) ((\*|\*|\*|[0-9]|[1-4],5|l|5l|1#[0-6]|\?) ){4,5}",
+            text in r"(TZ=America/Nuuk )?([0-5]?[0-9]|\*|\*/[0-9]|1-[0-9]) ((\*|\*|\*|[0-9]|[1-4],5|[0-9]-[0-9](/[0-3])?|friday|l|5l|1#[0-6]|\?) ){4,5}",
             after in 1_700_000_000_000_u64..1_900_000_000_000,
             hours in 0_u64..9000,
         ) {

@@ -8,10 +8,16 @@ use super::decimal::refused;
 
 /// Parses a duration that is not zero, and may have days and weeks.
 pub(crate) fn parse_long(text: &str) -> Result<Duration, String> {
-    match duration::parse(text, Units::Compose).map(duration::whole_millis) {
-        Ok(time) if time.is_zero() => Err("expected more than 0s".into()),
-        time => time.map_err(|why| refused(text, why, "a duration: write it like 3d or 1h30m")),
+    match parse_with_days(text)? {
+        Duration::ZERO => Err("expected more than 0s".into()),
+        time => Ok(time),
     }
+}
+
+/// Parses a duration that may have days and weeks.
+pub(crate) fn parse_with_days(text: &str) -> Result<Duration, String> {
+    let time = duration::parse(text, Units::Compose).map(duration::whole_millis);
+    time.map_err(|why| refused(text, why, "a duration: write it like 3d or 1h30m"))
 }
 
 /// Parses a duration in the format of Go.

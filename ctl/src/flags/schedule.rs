@@ -8,6 +8,7 @@ use swarm_types::service::ServiceSpec;
 use swarm_types::time_zone::TimeZone;
 
 use super::{decimal, duration};
+use crate::output;
 
 /// Flags for the schedule of a job.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -22,23 +23,23 @@ pub(crate) struct ScheduleFlags {
     #[arg(long, value_name = "ACTION", value_parser = Overlap::parse)]
     schedule_overlap: Option<Overlap>,
     /// Time by which a run may start late after an outage [default: half the time to the next run, at most 1h]
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse_with_days)]
     schedule_deadline: Option<Duration>,
     /// Start all runs later by one random time up to this one [default: 0s]
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse_with_days)]
     schedule_jitter: Option<Duration>,
     /// Number of ended runs whose logs stay [default: 5]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     schedule_history: Option<u64>,
     /// Time after which a run of the schedule is stopped (0: never)
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse_with_days)]
     timeout: Option<Duration>,
 }
 
 impl ScheduleFlags {
     /// True if the flags set the times of a schedule.
     pub(crate) fn has_times(&self) -> bool {
-        self.schedule.as_ref().is_some_and(|text| text != "off")
+        self.schedule.as_ref().is_some_and(|text| !is_off(text))
     }
 
     fn has_settings(&self) -> bool {
@@ -63,7 +64,7 @@ impl ScheduleFlags {
         let before = spec.schedule.take().map(|schedule| *schedule);
         let schedule = match self.schedule.as_deref() {
             None => before,
-            Some("off") => None,
+            Some(text) if is_off(text) => None,
             Some(text) => {
                 let zone = before.as_ref().map(|schedule| schedule.times.zone().clone()).unwrap_or_default();
                 let times = Schedule::parse_as_cron(text, &zone)?;
@@ -77,6 +78,8 @@ impl ScheduleFlags {
             return Err("--time-zone, --timeout and --schedule-* need a schedule: add --schedule".into());
         }
         spec.schedule = schedule.map(|schedule| Box::new(self.with_settings(schedule)));
+        let given = spec.schedule.as_ref().filter(|_| self.has_times());
+        output::warnings(given.and_then(|schedule| schedule.times.warning()).as_slice());
         Ok(())
     }
 
@@ -92,4 +95,8 @@ impl ScheduleFlags {
             is_from_labels: old.is_from_labels,
         }
     }
+}
+
+fn is_off(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("off")
 }

@@ -22,7 +22,12 @@ const KEYS: [&str; 7] = ["cron", "time_zone", "overlap", "deadline", "jitter", "
 pub(super) fn add(service: &Service, spec: &mut ServiceSpec, context: &mut Context<'_>) {
     let Some(node) = service.extensions.node(Extension::Schedule) else { return };
     match read(node) {
-        Ok(schedule) => spec.schedule = Some(Box::new(schedule)),
+        Ok(schedule) => {
+            if let Some(warning) = schedule.times.warning() {
+                context.warning(service.at, format!("{KEY}: {warning}"));
+            }
+            spec.schedule = Some(Box::new(schedule));
+        }
         Err(why) => return context.error(service.at, format!("{KEY}: {why}")),
     }
     spec.mode = match spec.mode {

@@ -9,6 +9,26 @@ const MOST_DAYS: u64 = 40 * 366;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+const WHOLE_NAMES: [&str; 18] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+    "sunday",
+    "monday",
+    "tuesday",
+    "wednesday",
+    "thursday",
+    "friday",
+    "saturday",
+];
 
 /// Name, lowest and highest value, and names of the values of a field.
 type Kind = (&'static str, u64, u64, &'static [&'static str]);
@@ -117,6 +137,41 @@ impl Fields {
     }
 }
 
+/// Rewrites whole names and ranges that wrap around, such as `saturday-sunday` and `22-6`, in the form that all releases read.
+pub(super) fn plain([seconds, minutes, hours, days, months, weekdays]: [&str; 6]) -> [String; 6] {
+    let part = |part: &str, kind: Kind| {
+        let short = |text: String, name: &&str| text.replace(*name, name.get(..3).unwrap_or(name));
+        let part = WHOLE_NAMES.iter().fold(part.to_owned(), short);
+        unwrapped(&part, kind).unwrap_or(part)
+    };
+    let list = |text: &str, kind| text.split(',').map(|one| part(one, kind)).collect::<Vec<_>>().join(",");
+    let [seconds, minutes, days] = [seconds, minutes, days].map(str::to_owned);
+    [seconds, minutes, list(hours, HOUR), days, list(months, MONTH), list(weekdays, WEEKDAY)]
+}
+
+/// Returns the values of a range that passes the end of its field, as a list.
+fn unwrapped(part: &str, kind: Kind) -> Option<String> {
+    let (range, step) = part.split_once('/').unwrap_or((part, "1"));
+    let (first, last) = range.split_once('-')?;
+    let (first, last) = (value(first, kind)?, value(last, kind)?);
+    let step = step.parse::<usize>().ok().filter(|step| *step > 0 && first > last)?;
+    // Sunday is both 7 and 0.
+    let most = if kind == WEEKDAY { 6 } else { kind.2 };
+    let values = (first..=most).chain(kind.1..=last).step_by(step);
+    Some(values.map(|value| value.to_string()).collect::<Vec<_>>().join(","))
+}
+
+/// Returns the name of the first field with a step that is too large to have an effect, as in `*/90`.
+pub(super) fn with_idle_step(fields: [&str; 6]) -> Option<&'static str> {
+    let is_idle = |text: &str, (_, least, most, _): Kind| {
+        let mut steps = text.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u64>().ok());
+        // `*/60` and `*/24` mean what they say.
+        steps.any(|step| step > most - least + 1)
+    };
+    let mut all = fields.into_iter().zip([SECOND, MINUTE, HOUR, DAY, MONTH, WEEKDAY]);
+    all.find(|(text, kind)| is_idle(text, *kind)).map(|(_, (name, ..))| name)
+}
+
 /// Parses `fri#2`, `fri#l` or `5l`.
 fn numbered_weekday(text: &str) -> Result<(u64, Option<u64>), String> {
     let wrong =
@@ -146,7 +201,9 @@ fn field(text: &str, kind: Kind) -> Result<Field, String> {
         };
         let (Some(first), Some(last)) = (first, last) else { return Err(wrong()) };
         if first > last {
-            return Err(wrong());
+            return Err(format!(
+                "{name} `{text}`: the range is reversed: write `{first}-{most},{least}-{last}`"
+            ));
         }
         values |= (first..=last).step_by(step).fold(0, |all, value| all | 1u64 << value);
     }

@@ -46,7 +46,9 @@ fn warnings(volume: &Volume, has_target: bool, flags: &BackupFlags) -> Vec<Strin
         ),
     ];
     let name = &volume.spec.annotations.name;
-    all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("volume {name} {text}")).collect()
+    let all =
+        all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("volume {name} {text}"));
+    all.chain(volume.spec.backup.as_ref().and_then(|policy| policy.schedule.as_ref()?.warning())).collect()
 }
 
 #[cfg(test)]
