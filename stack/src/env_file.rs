@@ -4,10 +4,14 @@
 //! allow `\n` and variables; both may span lines. A `#` after a space starts a comment. A name without a value gets it
 //! from the environment. A variable in a value that is not set is replaced by nothing.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use crate::interpolate::{Expanded, Lookup, expand};
 use crate::node::quoted;
+
+/// Most bytes that variables add to the values of one file. Each line can double the length of a value.
+const MOST_ADDED: usize = 16 << 20;
 
 /// An error in a line.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,7 +32,7 @@ pub(crate) struct Parsed {
 
 /// Parses a file. Values may refer to earlier variables and to those that `lookup` finds.
 pub(crate) fn parse(text: &str, lookup: Lookup<'_>) -> Parsed {
-    let mut reader = Reader { text, rest: text, lookup, parsed: Parsed::default() };
+    let mut reader = Reader { text, rest: text, lookup, parsed: Parsed::default(), added: Cell::new(0) };
     while !reader.rest.is_empty() {
         reader.line();
     }
@@ -66,6 +70,8 @@ struct Reader<'a> {
     rest: &'a str,
     lookup: Lookup<'a>,
     parsed: Parsed,
+    /// Bytes of the variables that were looked up so far.
+    added: Cell<usize>,
 }
 
 impl<'a> Reader<'a> {
@@ -138,8 +144,27 @@ impl<'a> Reader<'a> {
     }
 
     fn expand(&mut self, at: &str, value: &str) -> Option<String> {
-        let lookup = |name: &str| (self.lookup)(name).or_else(|| self.parsed.found.get(name).cloned());
+        let is_too_large = || self.added.get() > MOST_ADDED;
+        let lookup = |name: &str| {
+            if is_too_large() {
+                return None;
+            }
+            let value = (self.lookup)(name).or_else(|| self.parsed.found.get(name).cloned())?;
+            self.added.set(self.added.get() + value.len());
+            Some(value)
+        };
         match expand(value, &lookup) {
+            _ if is_too_large() => {
+                let most = MOST_ADDED >> 20;
+                self.problem(
+                    at,
+                    format!(
+                        "variables add more than {most} MB to the values: check how they refer to each other"
+                    ),
+                );
+                self.rest = "";
+                None
+            }
             Ok(Expanded { text, unset }) => {
                 let line = self.line_of(at);
                 self.parsed.unset.extend(unset.into_iter().map(|name| (line, name)));
@@ -251,6 +276,17 @@ mod tests {
             let problems = parse(text, &lookup).problems;
             assert!(problems[0].text.starts_with(expected), "{text}: {problems:?}");
             assert_eq!(problems[0].line, line, "{text}");
+        }
+    }
+
+    #[test]
+    fn values_that_multiply_end_with_an_error() {
+        for times in [2, 3, 1000] {
+            let line = |n: usize| format!("V{}={}\n", n + 1, format!("${{V{n}}}").repeat(times));
+            let Parsed { found, problems, .. } =
+                parse(&format!("V0=x\n{}", (0..40).map(line).collect::<String>()), &lookup);
+            assert!(found.values().map(String::len).sum::<usize>() <= MOST_ADDED + 1);
+            assert!(problems.len() == 1 && problems[0].text.contains("more than 16 MB"), "{problems:?}");
         }
     }
 }

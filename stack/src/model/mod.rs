@@ -109,6 +109,10 @@ fn external(node: &mut Node, _context: &mut Context<'_>) {
         }
         node.insert("external", Node::literal(old.at, true));
     }
+    // `name: ${UNSET}` selects the default name, as in Compose.
+    if node.text_of("name") == Some("") {
+        node.remove("name");
+    }
 }
 
 /// Options of a driver, by name. The values are texts or numbers.

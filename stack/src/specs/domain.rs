@@ -18,12 +18,24 @@ pub(super) fn domains(scope: &Scope<'_>, service: &Service, context: &mut Contex
     let mut domains = Vec::new();
     for text in service.extensions.texts(Extension::Domains) {
         match text.map(str::parse::<Domain>) {
+            _ if !domains.is_empty() && text.is_some_and(is_option) => {
+                let option = text.unwrap_or_default();
+                let why = format!(
+                    "`{option}` is an option, and YAML splits lists at commas: quote it with its domain"
+                );
+                context.error(service.at, format!("{KEY}: {why}"));
+            }
             Some(Ok(domain)) => domains.push(with_login_of_stack(scope, domain)),
             Some(Err(error)) => context.error(service.at, format!("{KEY}: {error}")),
             None => context.error(service.at, format!("{KEY}: expected a name, or a list of names")),
         }
     }
     domains
+}
+
+/// True if the text is valid after the comma of a domain.
+fn is_option(text: &str) -> bool {
+    !text.is_empty() && format!("a.example,{text}").parse::<Domain>().is_ok()
 }
 
 /// Gives a login service that is in the same file the name that it has in the cluster.

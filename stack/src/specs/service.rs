@@ -74,6 +74,14 @@ impl Scope<'_> {
                 networks: attachments.names,
                 pull_policy: service.resolved_pull_policy(),
             }),
+            Err(_) if name.contains('.') => {
+                let remedy = format!(
+                    "rename it to {}, and add {name} to its `aliases` under `networks`",
+                    name.replace('.', "-")
+                );
+                context.error(service.at, format!("the name of a service cannot contain a dot: {remedy}"));
+                None
+            }
             Err(error) => {
                 context.error(service.at, error.to_string());
                 None

@@ -486,3 +486,20 @@ fn domains_of_a_service() {
     assert!(domains("[{name: a}]").contains("expected a name, or a list of names"));
     assert!(domains("[a.example, a.example]").contains("a.example is given twice"));
 }
+
+#[test]
+fn mistakes_of_real_files_name_the_remedy() {
+    let errors = |services: &str| lines(&Machine::new(&format!("services: {{{services}}}")).specs().errors);
+    let split = errors("web: {image: a, x-domains: [a.test,compress]}");
+    assert!(split.contains("`compress` is an option, and YAML splits lists at commas"), "{split}");
+    assert_eq!(errors("web: {image: a, x-domains: ['a.test,compress', intranet]}"), "");
+    let dot = errors("wazuh.manager: {image: a}");
+    assert!(dot.contains("rename it to wazuh-manager, and add wazuh.manager to its `aliases`"), "{dot}");
+}
+
+#[test]
+fn an_empty_name_is_the_default_one() {
+    let stack =
+        stack("services: {web: {image: a, networks: [back]}}\nnetworks: {back: {name: '${UNSET:-}'}}");
+    assert_eq!(service(&stack, "shop_web").networks, ["shop_back"]);
+}

@@ -20,6 +20,11 @@ pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, String> {
     if text.starts_with('\u{feff}') {
         text.remove(0);
     }
+    // Line ends of classic Mac OS. In a file with other line ends, a carriage return may be part of a command.
+    if !text.trim_end().contains('\n') {
+        let lines = text.trim_end().len();
+        text = text[..lines].replace('\r', "\n") + &text[lines..];
+    }
     Ok(text)
 }
 
@@ -29,12 +34,17 @@ pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, String> {
 /// See [`decode`]. A pattern that cannot be read would add the files that it excludes to an image.
 pub fn decode_ignore(name: &str, bytes: &[u8]) -> Result<String, String> {
     let is_comment = |line: &[u8]| line.first() == Some(&b'#');
-    let lines = bytes.split(|byte| *byte == b'\n').map(|line| if is_comment(line) { b"" } else { line });
+    let lines = bytes.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+    let lines = lines.flat_map(|line| line.split(|byte| *byte == b'\r'));
+    let lines = lines.map(|line| if is_comment(line) { b"" } else { line });
     decode(name, lines.collect::<Vec<_>>().join(&b'\n'))
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
 
     fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -63,5 +73,23 @@ mod tests {
         assert!(
             decode_ignore("i", b"# f\xfcr alle\nschl\xfcssel\n").unwrap_err().starts_with("i:2: not UTF-8")
         );
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_line_unless_the_file_has_other_line_ends() {
+        assert_eq!(decode("D", b"# a\rFROM b\r\n".to_vec()).as_deref(), Ok("# a\nFROM b\r\n"));
+        assert_eq!(decode("D", b"FROM b\nRUN tr -d '\r'".to_vec()).as_deref(), Ok("FROM b\nRUN tr -d '\r'"));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn no_line_end_hides_a_pattern(lines in prop::collection::vec(("#?[a-z*.]{1,4}", "\r|\n|\r\n"), 0..6)) {
+            let text: String = lines.iter().flat_map(|(line, end)| [line.as_str(), end]).collect();
+            let read = decode_ignore("i", text.as_bytes()).unwrap();
+            let patterns = lines.iter().map(|(line, _)| line).filter(|line| !line.starts_with('#'));
+            prop_assert!(read.split('\n').filter(|line| !line.is_empty()).eq(patterns), "{read:?}");
+        }
     }
 }

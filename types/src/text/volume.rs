@@ -56,6 +56,11 @@ impl<'a> ShortMount<'a> {
             "rw" => self.read_only = false,
             "nocopy" | "volume-nocopy" => self.no_copy = true,
             "z" | "Z" => self.selinux = Some(option),
+            // A missing comma, as in Zabbix's files. Compose accepts them.
+            "roz" | "roZ" | "rwz" | "rwZ" => {
+                let (access, label) = option.split_at(2);
+                (self.read_only, self.selinux) = (access == "ro", Some(label));
+            }
             "cached" | "delegated" | "consistent" => self.consistency = Some(option),
             _ => match Propagation::parse(option) {
                 Some(propagation) => self.propagation = Some(propagation),
@@ -90,6 +95,8 @@ mod tests {
         assert_eq!(parse(&format!("{disk}:/disk")), Ok(named(disk, "/disk")));
         let options = ShortMount { read_only: true, no_copy: true, ..named("db", "/data") };
         assert_eq!(parse("db:/data:ro,nocopy"), Ok(options));
+        assert_eq!(parse("/a:/a:roz"), parse("/a:/a:ro,z"));
+        assert_eq!(parse("/a:/a:rwz"), parse("/a:/a:rw,z"));
         let options = ShortMount {
             propagation: Some(Propagation::RSlave),
             selinux: Some("Z"),

@@ -12,6 +12,9 @@ const TEMPLATE: &str = "918273645091827364";
 /// Actions of Go templates that decide which lines a file has.
 const CONTROL: [&str; 8] = ["if", "else", "end", "range", "with", "define", "block", "template"];
 
+/// Most bytes of the keys that lead to a value. Each label repeats them.
+const LONGEST_PATH: usize = 512;
+
 /// Content of the files that were read so far.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Parts {
@@ -35,6 +38,11 @@ impl Parts {
     }
 
     fn add(&mut self, tree: &Tree) -> Result<(), String> {
+        if longest_path(tree) > LONGEST_PATH {
+            return Err(format!(
+                "the keys of an option have more than {LONGEST_PATH} characters: shorten them"
+            ));
+        }
         for (key, value) in entries("the file", tree)? {
             match key.to_ascii_lowercase().as_str() {
                 "http" => {
@@ -100,6 +108,15 @@ impl Parts {
     fn leave_out(&mut self, path: &str, reason: &'static str) {
         self.left_out.push((path.replace(TEMPLATE, "{{…}}"), reason));
     }
+}
+
+fn longest_path(tree: &Tree) -> usize {
+    let longest = match tree {
+        Tree::Map(all) => all.iter().map(|(key, value)| key.len() + 1 + longest_path(value)).max(),
+        Tree::List(items) => items.iter().map(|item| "[0]".len() + longest_path(item)).max(),
+        Tree::Null | Tree::Text(_) => None,
+    };
+    longest.unwrap_or(0)
 }
 
 fn entries<'a>(path: &str, tree: &'a Tree) -> Result<&'a [(String, Tree)], String> {

@@ -170,3 +170,11 @@ fn both_formats_give_the_labels_that_they_were_written_from() {
         }
     }
 }
+
+#[test]
+fn a_long_key_is_refused_before_each_label_repeats_it() {
+    let key = "k".repeat(LONGEST_PATH);
+    let why = read(format!("http: {{middlewares: {{a: {{headers: {{{key}: {{x: 1}}}}}}}}}}").as_bytes())
+        .unwrap_err();
+    assert!(why.ends_with("more than 512 characters: shorten them"), "{why}");
+}
