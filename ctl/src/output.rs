@@ -23,17 +23,30 @@ use std::io::{IsTerminal, Write};
 const CLOSED_PIPE: i32 = 141;
 
 /// Writes to standard output. After an error, such as a closed pipe (`| head`) or a full disk, exits with a code that
-/// scripts do not take for success.
+/// scripts do not take for success. A terminal gets control characters escaped; scripts get values unchanged.
 pub(crate) fn text(text: &str) {
+    match is_terminal() {
+        true => bytes(harmless(text).as_bytes()),
+        false => bytes(text.as_bytes()),
+    }
+}
+
+/// Writes a text with swarmctl's own escape sequences. The caller has escaped the values in it.
+pub(crate) fn styled(text: &str) {
     bytes(text.as_bytes());
+}
+
+/// Writes a text like [`text`] in place of the terminal's content.
+pub(crate) fn replace_screen(content: &str) {
+    styled(&format!("\x1b[H\x1b[2J{}", harmless(content)));
 }
 
 /// Writes a line like [`text`].
 pub(crate) fn line(line: &str) {
-    bytes(format!("{line}\n").as_bytes());
+    text(&format!("{line}\n"));
 }
 
-/// Writes bytes like [`text`], which do not have to be UTF-8.
+/// Writes bytes like [`text`], but unchanged: the output of a container's program, or a file.
 pub(crate) fn bytes(bytes: &[u8]) {
     #[cfg(test)]
     if printed::keep(false, bytes) {
@@ -58,8 +71,23 @@ pub(crate) fn note(line: &str) {
 /// Escapes control characters, because names from outside (a file in an archive, an image) could contain terminal
 /// escape sequences.
 pub(crate) fn harmless(text: &str) -> String {
-    let steers = |c: char| c.is_control() && c != '\n' && c != '\t';
-    text.chars().map(|c| if steers(c) { c.escape_default().to_string() } else { c.into() }).collect()
+    escape(text, &['\n', '\t'])
+}
+
+/// Escapes like [`harmless`], and also line ends and tabs, with which a value could forge rows and columns.
+pub(crate) fn one_line(text: &str) -> String {
+    escape(text, &[])
+}
+
+fn escape(text: &str, kept: &[char]) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c.is_control() && !kept.contains(&c) {
+            true => out.extend(c.escape_default()),
+            false => out.push(c),
+        }
+    }
+    out
 }
 
 /// Prints an error.
@@ -78,7 +106,7 @@ pub(crate) fn warnings(texts: &[String]) {
 /// it.
 pub(crate) fn progress(text: &str) {
     if std::io::stderr().is_terminal() {
-        error_bytes(format!("\r\x1b[K{text}").as_bytes());
+        error_bytes(format!("\r\x1b[K{}", one_line(text)).as_bytes());
     }
 }
 

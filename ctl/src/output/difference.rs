@@ -26,7 +26,7 @@ pub(crate) fn hide_variables(differences: &mut [Difference]) {
 pub(crate) fn escape(differences: &mut [Difference]) {
     for Difference { field, old, new } in differences {
         for text in [field, old, new] {
-            *text = super::harmless(text).replace('\n', "\\n");
+            *text = super::one_line(text);
         }
     }
 }

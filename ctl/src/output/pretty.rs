@@ -4,8 +4,6 @@ mod container;
 mod data;
 mod standby;
 
-use std::fmt::Write;
-
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::domain::rule::Rules;
@@ -26,7 +24,7 @@ struct Sheet(String);
 
 impl Sheet {
     fn line(&mut self, key: &str, value: impl std::fmt::Display) {
-        writeln!(self.0, "{key:<24}{value}").expect("memory can be written to");
+        self.title(&format!("{key:<24}{value}"));
     }
     fn some(&mut self, key: &str, value: &str) {
         if !value.is_empty() {
@@ -34,7 +32,7 @@ impl Sheet {
         }
     }
     fn title(&mut self, title: &str) {
-        self.0.push_str(title);
+        self.0.push_str(&super::one_line(title));
         self.0.push('\n');
     }
     fn labels(&mut self, labels: &Labels) {

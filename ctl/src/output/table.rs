@@ -3,8 +3,10 @@
 const GAP: usize = 3;
 const LEAST: usize = 10;
 
-/// Returns the rows as aligned text, without blanks at the ends of lines.
+/// Returns the rows as aligned text, without blanks at the ends of lines. Control characters in cells are escaped.
 pub(crate) fn render(rows: &[Vec<String>]) -> String {
+    let escape = |row: &Vec<String>| row.iter().map(|cell| super::one_line(cell)).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(escape).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));
@@ -12,7 +14,7 @@ pub(crate) fn render(rows: &[Vec<String>]) -> String {
     };
     let widths: Vec<usize> = (0..columns).map(width).collect();
     let mut out = String::new();
-    for row in rows {
+    for row in &rows {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
         out.push_str(cells.collect::<String>().trim_end());
         out.push('\n');
@@ -35,5 +37,14 @@ mod tests {
                            b
         "#]]
         .assert_eq(&super::render(&rows));
+    }
+
+    #[test]
+    fn no_cell_adds_a_line_or_reaches_the_terminal_raw() {
+        let cell = |c: char| vec![format!("a{c}b"), "next".to_owned()];
+        let rows: Vec<_> = ('\0'..='\u{a0}').map(cell).collect();
+        let table = super::render(&rows);
+        assert_eq!(table.chars().filter(|c| c.is_control()).count(), rows.len());
+        assert!(table.contains("a\\nb ") && table.contains("a\\u{1b}b "), "{table}");
     }
 }

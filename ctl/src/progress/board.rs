@@ -59,7 +59,7 @@ impl Board {
             lines => format!("\x1b[{lines}A"),
         };
         for line in shown {
-            out += &format!("\x1b[2K{}\n", human::cut(&whole(line), size.0));
+            out += &format!("\x1b[2K{}\n", human::cut(&output::one_line(&whole(line)), size.0));
         }
         out
     }
@@ -102,7 +102,7 @@ impl Place {
         let mut board = self.board.lock().expect("no code panics while it draws");
         let out = board.put(self.at, text, size.unwrap_or((80, 24)));
         if !board.quiet {
-            output::text(&out);
+            output::styled(&out);
         }
     }
 }

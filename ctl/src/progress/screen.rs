@@ -49,7 +49,7 @@ impl Screen {
             }
             // Read each time, because the user may resize the terminal.
             let size = terminal_size::terminal_size().map(|(w, h)| (w.0.into(), h.0.into()));
-            output::text(&self.render(&overall, &lines, size.unwrap_or((80, 24))));
+            output::styled(&self.render(&overall, &lines, size.unwrap_or((80, 24))));
         }
     }
 
@@ -78,9 +78,9 @@ impl Screen {
         };
         self.drawn = self.drawn.max(lines.len() + 1);
         let labels = lines.iter().map(|line| line.label.chars().count()).max().unwrap_or_default();
-        let mut out = format!("{up}\x1b[2K{}\n", human::cut(overall, columns));
+        let mut out = format!("{up}\x1b[2K{}\n", human::cut(&output::one_line(overall), columns));
         for line in lines {
-            out.push_str(&format!("\x1b[2K{}\n", bar(line, labels, columns)));
+            out.push_str(&format!("\x1b[2K{}\n", output::one_line(&bar(line, labels, columns))));
         }
         for _ in lines.len() + 1..self.drawn {
             out.push_str("\x1b[2K\n");

@@ -174,6 +174,6 @@ impl<'a> Watcher<'a> {
     }
 
     fn print(&self, text: &str) {
-        output::line(&format!("{}{text}", self.mark));
+        output::styled(&format!("{}{}\n", self.mark, output::harmless(text)));
     }
 }

@@ -77,7 +77,11 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let now = look(client, &args.references).await?;
         let text = listing(&before, &now, args.sort).render(&args.format)?;
         // Clears the screen, so that the new table replaces the previous one.
-        output::text(&if is_live { format!("\x1b[H\x1b[2J{text}") } else { text });
+        if is_live {
+            output::replace_screen(&text)
+        } else {
+            output::text(&text)
+        }
         for (node, why) in &now.silent {
             output::note(&format!("warning: node {node} is left out: {why}"));
         }

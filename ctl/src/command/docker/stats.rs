@@ -67,7 +67,11 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
             rows.push(row(name, &usage?, flags.no_trunc));
         }
         let text = Listing { columns: COLUMNS, rows }.render(&format)?;
-        output::text(&if is_live { format!("\x1b[H\x1b[2J{text}") } else { text });
+        if is_live {
+            output::replace_screen(&text)
+        } else {
+            output::text(&text)
+        }
         if flags.no_stream {
             return Ok(());
         }

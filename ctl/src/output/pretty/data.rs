@@ -27,7 +27,8 @@ pub(crate) fn data(object: &DataObject, services: &[String], versions: &[DataObj
     out.some("Used by:", &services.join(" "));
     if object.kind == DataKind::Config {
         out.title("Data:");
-        out.title(&String::from_utf8_lossy(&object.spec.content.0));
+        // The last part, and a file with lines of its own.
+        return format!("{}{}\n", out.0, String::from_utf8_lossy(&object.spec.content.0));
     }
     out.0
 }

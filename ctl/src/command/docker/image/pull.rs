@@ -50,7 +50,7 @@ impl Shown {
 
     fn text(self, text: &str) {
         match self {
-            Shown::Output => output::text(text),
+            Shown::Output => output::styled(text),
             Shown::Errors => output::error_bytes(text.as_bytes()),
             Shown::Nothing => {}
         }
