@@ -115,6 +115,16 @@ impl Args {
         self.labels.iter().cloned().collect()
     }
 
+    /// Returns the filter for log lines. One without a default level keeps the warnings and errors of all modules, because a
+    /// word such as `warning` counts as the name of a module.
+    pub(crate) fn log_filter(&self) -> String {
+        let has_default = self
+            .log
+            .split(',')
+            .any(|word| !word.is_empty() && word.parse::<tracing::level_filters::LevelFilter>().is_ok());
+        if has_default { self.log.clone() } else { format!("warn,{}", self.log) }
+    }
+
     /// Returns the settings of the metrics, if there are to be any.
     ///
     /// # Errors
@@ -222,5 +232,14 @@ mod tests {
         assert_eq!(args.engine_labels().get("zone").map(String::as_str), Some("b"));
         assert!(Args::try_parse_from(["swarmd", "--label", "zone"]).is_err());
         assert!(Args::try_parse_from(["swarmd", "--label", "=x"]).is_err());
+    }
+
+    #[test]
+    fn a_log_filter_without_a_level_keeps_warnings() {
+        for (given, filter) in
+            [("warning", "warn,warning"), ("a=debug", "warn,a=debug"), ("a=debug,off", "a=debug,off")]
+        {
+            assert_eq!(<Args as clap::Parser>::parse_from(["swarmd", "--log", given]).log_filter(), filter);
+        }
     }
 }

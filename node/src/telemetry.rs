@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// # Errors
 /// If the log filter is invalid.
 pub(crate) fn start(args: &Args) -> anyhow::Result<Log> {
-    let filter = EnvFilter::try_new(&args.log)?;
+    let filter = EnvFilter::try_new(args.log_filter())?;
     let log = Log::to(io::stderr())?;
     let writer = log.clone();
     // Errors of the writer would be printed, and printing panics if standard error fails.
