@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 /// Fields that can have such values, as JSON pointers.
-const FIELDS: [&str; 11] = [
+const FIELDS: [&str; 17] = [
     "/UpdateConfig/Delay",
     "/UpdateConfig/Monitor",
     "/UpdateConfig/MaxFailureRatio",
@@ -16,6 +16,12 @@ const FIELDS: [&str; 11] = [
     "/TaskTemplate/Placement/Preferences",
     "/TaskTemplate/ContainerSpec/Privileges/SELinuxContext",
     "/TaskTemplate/ContainerSpec/Privileges/AppArmor",
+    "/TaskTemplate/ContainerSpec/CapabilityAdd",
+    "/TaskTemplate/ContainerSpec/CapabilityDrop",
+    "/TaskTemplate/ContainerSpec/Healthcheck/Interval",
+    "/TaskTemplate/ContainerSpec/Healthcheck/Timeout",
+    "/TaskTemplate/ContainerSpec/Healthcheck/StartPeriod",
+    "/TaskTemplate/ContainerSpec/Healthcheck/StartInterval",
 ];
 
 /// Returns the values of `sent` that differ from those of `effective`, for [`restore`]; empty if there are none.
@@ -24,7 +30,10 @@ pub(crate) fn differences(sent: &Value, effective: &Value) -> String {
     for field in FIELDS {
         let Some(value) = sent.pointer(field).filter(|value| !value.is_null()) else { continue };
         let known = effective.pointer(field).unwrap_or(&Value::Null);
-        if !is_same(value, known) {
+        // Docker omits these when they are empty.
+        let is_omitted = field.contains("/Healthcheck/") && *value == 0
+            || field.contains("/Capability") && *value == json!([]);
+        if !is_omitted && !is_same(value, known) {
             all.insert(field.to_owned(), json!([known, value]));
         }
     }

@@ -106,8 +106,9 @@ async fn networks_for(daemon: &Daemon, spec: &Value, stored: Option<&ServiceSpec
 pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     let body = call.json().await?;
     let networks = networks_for(daemon, &body, None).await?;
-    let without_effect = request::service::warnings(&body);
+    let mut without_effect = request::service::warnings(&body);
     let mut spec = request::service::read(body, &networks)?;
+    without_effect.extend(request::service::bridge_warning(&spec, &networks));
     if spec.annotations.name.is_empty() {
         spec.annotations.name = name::name(daemon.ids().next_u64());
     }
@@ -123,13 +124,14 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
     let version = call.object_version()?;
     let rollback = call.text("rollback") == "previous";
     let body = call.json().await?;
-    let without_effect = request::service::warnings(&body);
+    let mut without_effect = request::service::warnings(&body);
     let stored = Service::try_from(sent(get(daemon, id).await?.service)?)?;
     let spec = match rollback {
         true => ServiceSpec::default(),
         false => {
             let networks = networks_for(daemon, &body, Some(&stored.spec)).await?;
             let mut spec = request::service::read_change(body, &stored.spec, &networks)?;
+            without_effect.extend(request::service::bridge_warning(&spec, &networks));
             request::service::number(&mut spec, version);
             spec
         }

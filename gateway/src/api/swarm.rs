@@ -13,6 +13,9 @@ use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
 use crate::reply::{self, Reply};
 
+/// Further attempts to update a recovered cluster, which its new leader changes at the same time.
+const RETRIES: u32 = 3;
+
 /// Returns status 503 instead of 400 if the node refuses a request because of its membership, as Docker does.
 fn place(status: Status) -> Problem {
     match status.code() {
@@ -44,14 +47,38 @@ pub(crate) async fn init(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     let force_new_cluster = init.force_new_cluster && daemon.info().await?.state != "inactive";
     let request = v1::InitRequest {
         availability: v1::Availability::from(init.availability()?).into(),
-        advertise_addr: init.advertise_addr,
-        listen_addr: init.listen_addr,
+        advertise_addr: init.advertise_addr.clone(),
+        listen_addr: init.listen_addr.clone(),
         spec: spec.as_ref().map(Into::into),
-        data_path_addr: init.data_path_addr,
+        data_path_addr: init.data_path_addr.clone(),
         force_new_cluster,
     };
     let answer = daemon.local().init(request).await.map_err(place)?.into_inner();
+    if force_new_cluster && spec.is_some() {
+        apply_settings(daemon, &init).await.map_err(|problem| {
+            let text = "the cluster was recovered, but its settings are unchanged; use `docker swarm update`";
+            Problem::new(problem.status, format!("{text}: {}", problem.message))
+        })?;
+    }
     Ok(reply::json(&answer.node_id.into()))
+}
+
+/// Applies the settings of the request to a recovered cluster, which has kept its own.
+async fn apply_settings(daemon: &Daemon, init: &request::cluster::Init) -> Outcome<()> {
+    let mut retries = 0..RETRIES;
+    loop {
+        let stored = stored(daemon).await?;
+        let spec = init.recovered_spec(&stored.spec)?;
+        if spec == stored.spec {
+            return Ok(());
+        }
+        let (version, spec) = (stored.meta.version, Some((&spec).into()));
+        let request = v1::UpdateClusterRequest { version, spec, ..v1::UpdateClusterRequest::default() };
+        let updated = daemon.control().update_cluster(request).await;
+        if updated.is_ok() || retries.next().is_none() {
+            return Ok(updated.map(drop)?);
+        }
+    }
 }
 
 pub(crate) async fn join(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {

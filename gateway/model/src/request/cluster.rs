@@ -13,7 +13,7 @@ use super::{Refused, invalid, nanos};
 #[serde(default, rename_all = "PascalCase")]
 struct Spec {
     name: String,
-    labels: BTreeMap<String, String>,
+    labels: Option<BTreeMap<String, String>>,
     orchestration: Orchestration,
     raft: Raft,
     dispatcher: Dispatcher,
@@ -130,6 +130,25 @@ impl Init {
         }
         Ok(out)
     }
+    /// Returns the settings of a cluster that `ForceNewCluster` has recovered. Clients also send their defaults, which must
+    /// not unlock the managers or remove labels.
+    ///
+    /// # Errors
+    /// A setting is invalid, or cannot change after the cluster was created.
+    pub fn recovered_spec(&self, stored: &ClusterSpec) -> Result<ClusterSpec, Refused> {
+        let (given, mut out) = (self.spec()?, stored.clone());
+        let has_other_port = self.data_path_port > 0 && given.data_path_port != stored.data_path_port;
+        if has_other_port || !self.default_addr_pool.is_empty() && given.address_pools != stored.address_pools
+        {
+            return invalid("DataPathPort and DefaultAddrPool cannot change after a cluster was created");
+        }
+        self.spec.apply(&mut out)?;
+        (out.autolock, out.force_rotate) = (stored.autolock || given.autolock, stored.force_rotate);
+        if out.annotations.labels.is_empty() {
+            out.annotations.labels.clone_from(&stored.annotations.labels);
+        }
+        Ok(out)
+    }
     /// Returns whether the node accepts tasks.
     ///
     /// # Errors
@@ -170,8 +189,8 @@ impl Spec {
         if !self.name.is_empty() {
             out.annotations.name.clone_from(&self.name);
         }
-        if !self.labels.is_empty() {
-            out.annotations.labels.clone_from(&self.labels);
+        if let Some(labels) = &self.labels {
+            out.annotations.labels.clone_from(labels);
         }
         out.task_history_limit =
             self.orchestration.task_history_retention_limit.unwrap_or(out.task_history_limit);

@@ -220,6 +220,16 @@ fn with_sent(mut spec: ServiceSpec, sent: &Value) -> Result<ServiceSpec, Refused
     Ok(spec)
 }
 
+/// Returns a warning if the network `bridge` has no effect, because all other networks of the service are internal.
+pub fn bridge_warning(spec: &ServiceSpec, networks: &[Network]) -> Option<String> {
+    let is_internal = |id| networks.iter().any(|network| network.id == id && network.spec.internal);
+    let task = &spec.task;
+    let is_closed = !task.networks.is_empty() && task.networks.iter().all(|place| is_internal(place.network));
+    (is_closed && task.container.network == ContainerNetwork::Bridge).then(|| {
+        "the network `bridge` gives no outbound access beside internal networks: add an overlay network that is not internal".into()
+    })
+}
+
 /// Makes the spec differ from that of the version on which the update is based. Docker's clients expect another version of the
 /// service after each update, also after one that changes nothing.
 pub fn number(spec: &mut ServiceSpec, based_on: u64) {
@@ -262,6 +272,8 @@ pub fn read_change(spec: Value, stored: &ServiceSpec, networks: &[Network]) -> R
     sent.certificates.clone_from(&stored.certificates);
     sent.depends_on.clone_from(&stored.depends_on);
     let task = Arc::make_mut(&mut sent.task);
+    let loses_last_network = task.node_bridge
+        && (!stored.task.networks.is_empty() || stored.task.container.network == ContainerNetwork::Host);
     // It ends only if the client names a predefined network, such as `none`.
     task.node_bridge = stored.task.node_bridge && (task.node_bridge || !task.networks.is_empty());
     keep(&mut task.restart, &shown.task.restart, &stored.task.restart);
@@ -271,6 +283,10 @@ pub fn read_change(spec: Value, stored: &ServiceSpec, networks: &[Network]) -> R
         &stored.task.placement.constraints,
     );
     keep_unchanged(&mut task.container, &shown.task.container, &stored.task.container);
+    if loses_last_network {
+        // Managers choose between the two kinds of outbound access only for new services.
+        (task.container.network, task.node_bridge) = (ContainerNetwork::Loopback, true);
+    }
     // Only the label changes the user namespace. Managers add the choice of the host's for it.
     let is_label_removed =
         has_host_label(&stored.annotations.labels) && !has_host_label(&sent.annotations.labels);

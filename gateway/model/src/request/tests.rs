@@ -238,3 +238,54 @@ fn a_secret_is_read() {
     assert_eq!(&*spec.content.0, b"s3cret");
     assert!(data::read(json!({"Name": "db", "Data": "%"})).is_err());
 }
+
+#[test]
+fn a_service_that_loses_its_last_network_has_none() {
+    let stored = service::read(sent(), &[front()]).unwrap();
+    let mut body = crate::inspect::spec(&stored);
+    body["TaskTemplate"]["Networks"] = json!([]);
+    let changed = service::read_change(body, &stored, &[front()]).unwrap();
+    assert!(changed.task.is_on_node_bridge());
+    assert_eq!(crate::endpoint::networks(&changed.task), [Value::Null; 0]);
+    let again = service::read_change(sent(), &changed, &[front()]).unwrap();
+    assert_eq!(crate::endpoint::networks(&again.task), [json!({"Target": "net1"})]);
+}
+
+#[test]
+fn the_bridge_beside_internal_networks_gets_a_warning() {
+    let (mut body, mut network) = (sent(), front());
+    body["TaskTemplate"]["Networks"] = json!([{"Target": "front"}, {"Target": "bridge"}]);
+    let spec = service::read(body, &[front()]).unwrap();
+    assert_eq!(service::bridge_warning(&spec, &[front()]), None);
+    network.spec.internal = true;
+    assert!(service::bridge_warning(&spec, &[network]).is_some());
+}
+
+#[test]
+fn capabilities_and_health_checks_are_shown_as_sent() {
+    let mut body = sent();
+    body["TaskTemplate"]["ContainerSpec"]["CapabilityAdd"] = json!(["sys_time"]);
+    body["TaskTemplate"]["ContainerSpec"]["Healthcheck"] =
+        json!({"Test": ["CMD", "true"], "Interval": 2_003_004_000});
+    let shown = crate::inspect::spec(&service::read(body.clone(), &[front()]).unwrap());
+    for field in ["CapabilityAdd", "Healthcheck/Interval"] {
+        let field = format!("/TaskTemplate/ContainerSpec/{field}");
+        assert_eq!(shown.pointer(&field), body.pointer(&field));
+    }
+}
+
+#[test]
+fn a_recovered_cluster_gets_the_given_settings_and_keeps_the_others() {
+    use swarm_types::cluster::ClusterSpec;
+    let mut stored = ClusterSpec { task_history_limit: 9, ..ClusterSpec::default() };
+    stored.annotations.labels.insert("team".into(), "a".into());
+    let locked = ClusterSpec { autolock: true, ..stored.clone() };
+    let recovered = |body, stored| read::<cluster::Init>(body).unwrap().recovered_spec(stored);
+    assert_eq!(recovered(json!({"AutoLockManagers": true}), &stored).as_ref(), Ok(&locked));
+    let defaults =
+        json!({"SubnetSize": 24, "Spec": {"Labels": {}, "EncryptionConfig": {"AutoLockManagers": false}}});
+    assert_eq!(recovered(defaults, &locked).as_ref(), Ok(&locked));
+    assert!(recovered(json!({"DataPathPort": 7789}), &stored).is_err());
+    let labels = |body| cluster::read_change(body, &stored).unwrap().annotations.labels.len();
+    assert_eq!([labels(json!({})), labels(json!({"Labels": {}}))], [1, 0]);
+}
