@@ -55,7 +55,9 @@ fn way_out() -> Option<String> {
         let device = line.strip_prefix(&all)?.split_whitespace().last()?;
         (device != "lo").then(|| device.to_owned())
     };
-    lines("/proc/net/route").find_map(v4).or_else(|| lines("/proc/net/ipv6_route").find_map(v6))
+    lines("/proc/thread-self/net/route")
+        .find_map(v4)
+        .or_else(|| lines("/proc/thread-self/net/ipv6_route").find_map(v6))
 }
 
 pub(crate) fn ip(addr: &SockaddrStorage) -> Option<IpAddr> {
