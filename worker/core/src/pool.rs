@@ -18,10 +18,18 @@ pub const UNIT_BYTES: u64 = 64 * MIB;
 /// Size of the smallest pool.
 pub const SMALLEST_BYTES: u64 = 512 * MIB;
 const FIRST_BYTES: u64 = 2 * GIB;
+/// Most free space that a pool with little data takes from its disk. The pool never returns it.
+const HEADROOM_MAX: u64 = 8 * GIB;
 /// A pool grows to a multiple of this, so that it does not grow with each write.
 const STEP_BYTES: u64 = 256 * MIB;
 /// Age of a snapshot at which the next standby copy has failed.
 const OVERDUE: Duration = COPY_EVERY.saturating_mul(2);
+
+/// Returns the bytes that a pool keeps free if it could have `available`. Programs see and can allocate only these, because every
+/// block of the pool is reserved on its disk. Images and other volumes need the rest.
+fn headroom(available: u64) -> u64 {
+    (available / 3).clamp(GIB, HEADROOM_MAX)
+}
 
 /// Size and free space of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -55,7 +63,8 @@ impl Space {
 
     /// Returns the size in bytes of a new pool on this disk; none if the disk has no room for one.
     pub fn first_size(self) -> Option<u64> {
-        Some(self.spare().min(FIRST_BYTES)).filter(|size| *size >= SMALLEST_BYTES)
+        let wanted = headroom(self.spare()).max(FIRST_BYTES) / UNIT_BYTES * UNIT_BYTES;
+        Some(self.spare().min(wanted)).filter(|size| *size >= SMALLEST_BYTES)
     }
 }
 
@@ -79,14 +88,14 @@ impl Usage {
         self.pool.free_bytes.saturating_add(self.disk.spare())
     }
 
-    /// Returns the size in bytes at which 1 GiB and a quarter of the pool are free after `coming` more bytes, as far as
+    /// Returns the size in bytes at which the headroom and a quarter of the pool are free after `coming` more bytes, as far as
     /// the disk allows. None: the size stays, also if those bytes cannot fit, because the space would never be returned.
     pub fn grown(self, coming: u64) -> Option<u64> {
         if coming > self.available() {
             return None;
         }
         let used = self.used().saturating_add(coming);
-        let needed = used.saturating_add(GIB.max(used / 3));
+        let needed = used.saturating_add(headroom(self.available() - coming).max(used / 3));
         let largest = self.pool.size_bytes.saturating_add(self.disk.spare());
         let size = needed.div_ceil(STEP_BYTES).saturating_mul(STEP_BYTES).min(largest);
         (needed > self.pool.size_bytes && size > self.pool.size_bytes).then_some(size)
@@ -149,9 +158,14 @@ mod tests {
 
     #[test]
     fn a_new_pool_leaves_the_disk_its_reserve() {
-        for (free, size) in
-            [(10_000, Some(2048)), (2100, Some(1024)), (1536, Some(512)), (1535, None), (0, None)]
-        {
+        for (free, size) in [
+            (16_384, Some(5120)),
+            (7000, Some(2048)),
+            (2100, Some(1024)),
+            (1536, Some(512)),
+            (1535, None),
+            (0, None),
+        ] {
             assert_eq!(disk(free).first_size(), size.map(|mib| mib * MIB), "{free}");
         }
         assert!(disk(1023).is_short() && !disk(1024).is_short());
@@ -161,10 +175,10 @@ mod tests {
     #[test]
     fn a_pool_grows_before_it_is_full() {
         for (pool, coming, size) in [
-            (usage(2048, 1024, 10_000), 0, None),
-            (usage(2048, 1023, 10_000), 0, Some(2304)),
-            (usage(8192, 2048, 10_000), 0, None),
-            (usage(8192, 2000, 10_000), 0, Some(8448)),
+            (usage(2048, 1024, 3000), 0, None),
+            (usage(2048, 1023, 3000), 0, Some(2304)),
+            (usage(8192, 2048, 3000), 0, None),
+            (usage(8192, 2000, 3000), 0, Some(8448)),
             (usage(2048, 2048, 10_000), 6144, Some(8192)),
             (usage(2048, 100, 1160), 0, Some(2176)),
             (usage(2048, 100, 1050), 0, None),
@@ -172,6 +186,14 @@ mod tests {
         ] {
             assert_eq!(pool.grown(coming * MIB), size.map(|mib| mib * MIB), "{pool:?} {coming}");
         }
+    }
+
+    #[test]
+    fn a_pool_offers_a_third_of_the_space_up_to_a_limit() {
+        assert_eq!(usage(2048, 2048, 11_264).grown(0), Some(4 * GIB));
+        assert_eq!(usage(4096, 4096, 9216).grown(0), None);
+        assert_eq!(usage(2048, 1024, 900_000).grown(0), Some(9 * GIB));
+        assert_eq!(disk(900_000).first_size(), Some(8 * GIB));
     }
 
     #[test]
