@@ -120,6 +120,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Dispatcher/UpdateTaskStatus", NODES),
     ("/swarm.v1.Layers/GetManifests", NODES),
     ("/swarm.v1.Layers/ReadLayer", NODES),
+    ("/swarm.v1.Layers/ReadSnapshot", NODES),
     ("/swarm.v1.LocalNode/FollowManagers", MANAGERS),
     // Except for `Info` and `ListBackups`, only available on the local socket and to clients of Docker's API.
     ("/swarm.v1.LocalNode/ConnectContainer", &[Admin]),
@@ -185,6 +186,9 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.NodeApi/GetMachineState", USERS),
     ("/swarm.v1.NodeApi/OfferBuildStep", MANAGERS),
     ("/swarm.v1.NodeApi/OfferImage", MANAGERS),
+    ("/swarm.v1.NodeApi/OfferSnapshot", MANAGERS),
+    ("/swarm.v1.NodeApi/FetchSnapshot", MANAGERS),
+    ("/swarm.v1.NodeApi/CompareOwnSnapshots", MANAGERS),
     // Only available on the local socket and to clients of Docker's API.
     ("/swarm.v1.Standalone/ChangeContainer", &[Admin]),
     ("/swarm.v1.Standalone/CreateContainer", &[Admin]),

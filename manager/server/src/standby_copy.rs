@@ -1,29 +1,31 @@
-//! Keeps the standby copies of volumes up to date: takes the snapshots that `core::control::standby` finds due, and carries
-//! their changes to the standby nodes.
+//! Keeps the standby copies of volumes up to date: takes the snapshots that `core::control::standby` finds due, and has
+//! their changes sent to the standby nodes.
 
 mod removal;
+mod transport;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use swarm_manager_core::control::standby::{self, CopyJob, switchover};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, SnapshotId};
 use swarm_types::node::NodeState;
 use swarm_types::standby::COPY_EVERY;
+use swarm_types::time::Timestamp;
 use swarm_types::volume_snapshot::{LEVEL, SnapshotKind};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep};
-use tonic::{Code, Status};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
 use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
-use crate::volume_move::{Route, lost, pulls};
+use crate::volume_move::{lost, pulls};
 use crate::volume_snapshot;
+use transport::Transport;
 use usage::Usage;
 
 /// Shortest time between two looks at the store.
@@ -32,6 +34,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const FINAL_LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Longest pause after failed copies.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Time limit for the check whether volumes are unchanged.
+const COMPARE_MAX: Duration = Duration::from_secs(30);
 /// Pause after an image could not be pulled.
 const PULL_AGAIN: Duration = Duration::from_secs(60);
 
@@ -128,11 +132,11 @@ async fn copy_repeatedly(shared: &Shared, group: &CopyJob) {
     let due = || standby::due(&shared.state.view()).into_iter().find(is_group);
     let is_final_due =
         || switchover::is_leaving(&shared.state.view(), &group.from) && due().is_some_and(|job| job.is_final);
-    let (mut route, mut last, mut failures) = (None, None, 0u32);
+    let (mut transport, mut failures) = (Transport::default(), 0u32);
     loop {
         let Some(job) = due() else { return };
         let began = Instant::now();
-        match Box::pin(copy(shared, &job, &mut route, &mut last)).await {
+        match Box::pin(copy(shared, &job, &mut transport)).await {
             Ok(()) => failures = 0,
             Err(e) => {
                 failures = failures.saturating_add(1);
@@ -161,71 +165,65 @@ async fn record_failure(shared: &Shared, job: &CopyJob, why: &str) {
     }
 }
 
-/// Makes one copy of all volumes of a group, and records it. `kept`: the connections, which are reused unless this fails.
-/// `last`: the last snapshot that was taken without tasks, and the use of the volumes before it.
-async fn copy(
-    shared: &Shared,
-    job: &CopyJob,
-    kept: &mut Option<Route>,
-    last: &mut Option<(SnapshotId, Usage)>,
-) -> Result<(), Status> {
-    let (checked_at, before) = (shared.now(), Box::pin(Usage::of(shared, job)).await?);
-    if let Some(((snapshot, earlier), now)) = last.as_ref().zip(before.as_ref())
-        && job.base == Some(*snapshot)
-        && !job.is_final
-        && now.is_unchanged_since(earlier)
-    {
-        // The copy is as recent as this check.
-        return shared.write(|draft, _| standby::copied(draft, job, *snapshot, checked_at)).await;
-    }
-    let route = match kept.take() {
-        Some(route) => route,
-        None => Box::pin(Route::open(shared, job.from, job.to)).await?,
+/// Makes one copy of all volumes of a group, or confirms that the last one is current, and records it.
+async fn copy(shared: &Shared, job: &CopyJob, transport: &mut Transport) -> Result<(), Status> {
+    let before = Box::pin(Usage::of(shared, job)).await?;
+    let checked_at = shared.now();
+    // Any doubt leads to a copy, which reports the errors. Released nodes do not have the call.
+    let (snapshot, taken_at) = match timeout(COMPARE_MAX, Box::pin(current_base(shared, job))).await {
+        Ok(Ok(Some(base))) => (base, checked_at),
+        Ok(Ok(None) | Err(_)) | Err(_) => Box::pin(take_and_send(shared, job, transport)).await?,
     };
-    let volumes = BTreeMap::from([(job.from, job.volumes.clone())]);
-    let taken =
-        Box::pin(volume_snapshot::take(shared, &volumes, SnapshotKind::Standby, Duration::ZERO)).await;
-    if let Some((name, why)) = taken.refused.first_key_value() {
-        return Err(Status::failed_precondition(format!("take a snapshot of volume {name}: {why}")));
-    }
-    let mut transfers = Vec::new();
-    for name in &job.volumes {
-        transfers.push(Box::pin(send(shared, &route, name, taken.id, job.base)));
-    }
-    join_all(transfers).await.into_iter().collect::<Result<(), Status>>()?;
-    let after = if job.is_final { Box::pin(Usage::of(shared, job)).await? } else { None };
+    let after = Box::pin(Usage::of(shared, job)).await?;
     let is_final =
         after.as_ref().zip(before.as_ref()).is_some_and(|(after, before)| after.is_unchanged_since(before));
     let (job, containers) =
         (CopyJob { is_final, ..job.clone() }, after.unwrap_or_default().containers.join(", "));
     let written = shared.write(|draft, _| {
-        standby::copied(draft, &job, taken.id, taken.taken_at)?;
+        standby::copied(draft, &job, snapshot, taken_at)?;
         if !containers.is_empty() {
             let why = format!("standalone container {containers} can still write to the volume: remove it");
             standby::copy_failed(draft, &job, &why);
         }
         Ok(())
     });
-    written.await?;
-    (*kept, *last) = (Some(route), before.map(|usage| (taken.id, usage)));
-    Ok(())
+    written.await
 }
 
-/// Gives the standby node a snapshot of one volume: the differences to `base`, or all of it if a node lacks that.
-async fn send(
-    shared: &Shared,
-    route: &Route,
-    name: &str,
-    snapshot: SnapshotId,
-    mut base: Option<SnapshotId>,
-) -> Result<(), Status> {
-    loop {
-        let mut transfer = route.transfer(shared, name, true).await?;
-        match transfer.copy_snapshot(snapshot, base).await {
-            Err(e) if e.code() == Code::NotFound && base.is_some() => base = None,
-            done => return done,
+/// Returns the snapshot of the last copy, if no volume has changed since and the standby node still has it.
+async fn current_base(shared: &Shared, job: &CopyJob) -> Result<Option<SnapshotId>, Status> {
+    let Some(base) = job.base else { return Ok(None) };
+    let request =
+        v1::CompareOwnSnapshotsRequest { volumes: job.volumes.clone(), snapshot_id: base.to_string() };
+    let mut holder = NodeApiClient::new(shared.node_channel(job.from).await?);
+    if !holder.compare_own_snapshots(request).await?.into_inner().unchanged {
+        return Ok(None);
+    }
+    let mut standby = NodeApiClient::new(shared.node_channel(job.to).await?);
+    for name in &job.volumes {
+        let request = v1::ListOwnSnapshotsRequest { volume: name.clone(), changes_since: String::new() };
+        let snapshots = standby.list_own_snapshots(request).await?.into_inner().snapshots;
+        if snapshots.iter().all(|snapshot| snapshot.id != base.as_str()) {
+            return Ok(None);
         }
     }
+    Ok(Some(base))
+}
+
+/// Returns the id and the time of a new snapshot that is on the disk of the standby node.
+async fn take_and_send(
+    shared: &Shared,
+    job: &CopyJob,
+    transport: &mut Transport,
+) -> Result<(SnapshotId, Timestamp), Status> {
+    let volumes = BTreeMap::from([(job.from, job.volumes.clone())]);
+    let taken =
+        Box::pin(volume_snapshot::take(shared, &volumes, SnapshotKind::Standby, Duration::ZERO)).await;
+    if let Some((name, why)) = taken.refused.first_key_value() {
+        return Err(Status::failed_precondition(format!("take a snapshot of volume {name}: {why}")));
+    }
+    Box::pin(transport.send(shared, job, taken.id)).await?;
+    Ok((taken.id, taken.taken_at))
 }
 
 #[cfg(test)]

@@ -294,7 +294,7 @@ impl Move {
         drop(view);
         loop {
             let mut transfer = route.transfer(&self.shared, &self.name, needs_reflinks).await?;
-            let pass = Pass { in_use: true, snapshot: None, base };
+            let pass = Pass { in_use: true, base, ..Pass::default() };
             match transfer.pass(pass, |bytes| self.report(Step::Copying, bytes)).await {
                 Err(e) if e.code() == Code::NotFound && base.is_some() => base = None,
                 done => return done.map(|()| transfer),

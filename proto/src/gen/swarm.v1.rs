@@ -12643,6 +12643,9 @@ pub struct ReadOwnVolumeRequest {
     /// With the first request: a snapshot that both nodes have, so that only the differences are sent. Without it on this node, all is sent.
     #[prost(string, tag = "231")]
     pub base_id: ::prost::alloc::string::String,
+    /// The receiver understands `VolumeStart.delta`.
+    #[prost(bool, tag = "240")]
+    pub accepts_delta: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadOwnVolumeResponse {
@@ -12735,6 +12738,9 @@ pub struct VolumeStart {
     /// As in VolumeOptions. Set by the leader.
     #[prost(bool, tag = "232")]
     pub needs_reflinks: bool,
+    /// The data names only the entries that differ from `base_id`.
+    #[prost(bool, tag = "240")]
+    pub delta: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeContent {
@@ -13695,6 +13701,52 @@ pub struct TakeOwnSnapshotsResponse {
     pub frozen_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareOwnSnapshotsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub snapshot_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareOwnSnapshotsResponse {
+    /// All volumes were equal to their snapshots when the request arrived. False if that is not certain.
+    #[prost(bool, tag = "1")]
+    pub unchanged: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    /// The node that may read it for the next minute.
+    #[prost(string, tag = "3")]
+    pub node_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferSnapshotResponse {
+    /// `host:port` of the open port for other nodes.
+    #[prost(string, tag = "1")]
+    pub addr: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    /// As in ReadOwnVolumeRequest.
+    #[prost(string, tag = "3")]
+    pub base_id: ::prost::alloc::string::String,
+    /// The node that has offered it, and its `host:port`.
+    #[prost(string, tag = "4")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub addr: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchSnapshotResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListOwnSnapshotsRequest {
     #[prost(string, tag = "1")]
     pub volume: ::prost::alloc::string::String,
@@ -14389,6 +14441,81 @@ pub mod node_api_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "RemoveOwnSnapshots"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks whether volumes have changed since a standby snapshot. Freezes nothing.
+        pub async fn compare_own_snapshots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareOwnSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareOwnSnapshotsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/CompareOwnSnapshots",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "CompareOwnSnapshots"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets another node read a snapshot with the service `Layers`.
+        pub async fn offer_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OfferSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferSnapshotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/OfferSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "OfferSnapshot"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads an offered snapshot from another node, and stores it as a standby copy. NOT_FOUND if this node lacks the base.
+        pub async fn fetch_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchSnapshotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/FetchSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "FetchSnapshot"));
             self.inner.unary(req, path, codec).await
         }
         /// Saves volumes of this node into a repository.
@@ -15370,6 +15497,30 @@ pub mod node_api_server {
             request: tonic::Request<super::RemoveOwnSnapshotsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RemoveOwnSnapshotsResponse>,
+            tonic::Status,
+        >;
+        /// Checks whether volumes have changed since a standby snapshot. Freezes nothing.
+        async fn compare_own_snapshots(
+            &self,
+            request: tonic::Request<super::CompareOwnSnapshotsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareOwnSnapshotsResponse>,
+            tonic::Status,
+        >;
+        /// Lets another node read a snapshot with the service `Layers`.
+        async fn offer_snapshot(
+            &self,
+            request: tonic::Request<super::OfferSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferSnapshotResponse>,
+            tonic::Status,
+        >;
+        /// Reads an offered snapshot from another node, and stores it as a standby copy. NOT_FOUND if this node lacks the base.
+        async fn fetch_snapshot(
+            &self,
+            request: tonic::Request<super::FetchSnapshotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchSnapshotResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the SaveVolumes method.
@@ -16588,6 +16739,141 @@ pub mod node_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveOwnSnapshotsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/CompareOwnSnapshots" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareOwnSnapshotsSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::CompareOwnSnapshotsRequest>
+                    for CompareOwnSnapshotsSvc<T> {
+                        type Response = super::CompareOwnSnapshotsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareOwnSnapshotsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::compare_own_snapshots(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareOwnSnapshotsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/OfferSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct OfferSnapshotSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::OfferSnapshotRequest>
+                    for OfferSnapshotSvc<T> {
+                        type Response = super::OfferSnapshotResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OfferSnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::offer_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OfferSnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/FetchSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchSnapshotSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::FetchSnapshotRequest>
+                    for FetchSnapshotSvc<T> {
+                        type Response = super::FetchSnapshotResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchSnapshotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::fetch_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchSnapshotSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -20298,7 +20584,7 @@ pub mod layers_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
-    /// (`NodeApi.OfferImage`, `NodeApi.OfferBuildStep`), and the caller verifies all of it by digests.
+    /// (`NodeApi.OfferImage`, `NodeApi.OfferBuildStep`, `NodeApi.OfferSnapshot`), and the caller verifies all of it by digests.
     #[derive(Debug, Clone)]
     pub struct LayersClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -20428,6 +20714,31 @@ pub mod layers_client {
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Layers", "ReadLayer"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// One pass of `NodeApi.ReadOwnVolume` over a snapshot.
+        pub async fn read_snapshot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadOwnVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadOwnVolumeResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Layers/ReadSnapshot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Layers", "ReadSnapshot"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -20462,9 +20773,23 @@ pub mod layers_server {
             &self,
             request: tonic::Request<super::ReadLayerRequest>,
         ) -> std::result::Result<tonic::Response<Self::ReadLayerStream>, tonic::Status>;
+        /// Server streaming response type for the ReadSnapshot method.
+        type ReadSnapshotStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadOwnVolumeResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// One pass of `NodeApi.ReadOwnVolume` over a snapshot.
+        async fn read_snapshot(
+            &self,
+            request: tonic::Request<super::ReadOwnVolumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ReadSnapshotStream>,
+            tonic::Status,
+        >;
     }
     /// Between two nodes, on the port for other nodes. A node answers only for what the leader has offered to the caller
-    /// (`NodeApi.OfferImage`, `NodeApi.OfferBuildStep`), and the caller verifies all of it by digests.
+    /// (`NodeApi.OfferImage`, `NodeApi.OfferBuildStep`, `NodeApi.OfferSnapshot`), and the caller verifies all of it by digests.
     #[derive(Debug)]
     pub struct LayersServer<T> {
         inner: Arc<T>,
@@ -20617,6 +20942,52 @@ pub mod layers_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadLayerSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Layers/ReadSnapshot" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadSnapshotSvc<T: Layers>(pub Arc<T>);
+                    impl<
+                        T: Layers,
+                    > tonic::server::ServerStreamingService<super::ReadOwnVolumeRequest>
+                    for ReadSnapshotSvc<T> {
+                        type Response = super::ReadOwnVolumeResponse;
+                        type ResponseStream = T::ReadSnapshotStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadOwnVolumeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Layers>::read_snapshot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSnapshotSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

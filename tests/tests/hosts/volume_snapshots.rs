@@ -1,5 +1,6 @@
 //! Snapshots of volumes: the standby copy after a power loss and in planned work, and the rollback of a release with its data.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
@@ -42,6 +43,11 @@ fn line_of<'a>(text: &'a str, key: &str) -> &'a str {
     text.lines().find(|line| line.starts_with(key)).unwrap_or_else(|| panic!("no `{key}` in:\n{text}"))
 }
 
+/// Returns the number of times that the leader has begun to relay a standby copy.
+fn relays(h: &Hosts) -> usize {
+    std::fs::read_to_string(h.cluster.log("m1")).unwrap().matches("standby copy is relayed").count()
+}
+
 #[test]
 fn a_task_continues_with_the_standby_copy_after_a_power_loss() {
     let mut h = Hosts::up(1, 2);
@@ -61,6 +67,7 @@ fn a_task_continues_with_the_standby_copy_after_a_power_loss() {
     });
     let sheet = || h.ok("m1", "volume inspect --pretty db");
     assert_eq!(h.rows("m1", "volume ls")[0]["Standby"], format!("{other}, at most 10s"), "{}", sheet());
+    assert_eq!(relays(&h), 0, "the data goes from node to node");
 
     h.cluster.kill(holder).unwrap();
     let mut next: Option<TaskRow> = None;
@@ -136,6 +143,25 @@ fn a_drain_and_a_shutdown_switch_over_to_the_standby_copy_with_every_write() {
     };
     until_ready(first, second, 0);
 
+    let state = h.cluster.state_dir(first).display().to_string();
+    let snapshots = || h.sh(first, &format!("ls {state}/*/.snapshots/db/*/snapshot.json")).out;
+    let taken_at = || h.inspect("m1", "volume inspect db")["Standby"]["TakenAt"].to_string();
+    let (mut known, mut times) = (snapshots(), BTreeSet::new());
+    until("an idle volume is confirmed without a snapshot", || {
+        times.insert(taken_at());
+        if std::mem::replace(&mut known, snapshots()) != known {
+            times.clear();
+        }
+        times.len() > 1 && known.lines().count() == 1
+    });
+    let rule = "add table inet closed; add chain inet closed in { type filter hook input priority -10; }; \
+                add rule inet closed in tcp dport 2377 reject with tcp reset";
+    let closed = h.sh(first, &format!("nft '{rule}'"));
+    assert_eq!(closed.code, 0, "{closed}");
+    let written = h.sh(first, &format!("touch {state}/volumes/db/_data/host"));
+    assert_eq!(written.code, 0, "{written}");
+    until("the leader relays a write from the host", || relays(&h) > 0);
+
     let drained = h.ctl("m1", &format!("node update --availability drain {first}"));
     assert!(drained.err.contains(&format!("switches over to {second}")), "{drained}");
     until("the task has moved", || h.running("m1", "db").iter().any(|task| task.node == second));
@@ -149,6 +175,7 @@ fn a_drain_and_a_shutdown_switch_over_to_the_standby_copy_with_every_write() {
 
     h.ok("m1", &format!("volume move db {second}"));
     until_ready(second, first, 3);
+    h.ok("m1", "exec db ls /data/host");
     let sheet = h.ok("m1", "volume inspect --pretty db");
     assert!(!sheet.contains("Failover:") && !sheet.contains("Error:"), "{sheet}");
     h.ok("m1", "service rm db");

@@ -1,4 +1,4 @@
-//! Service `Layers`: sends layers to other nodes, as far as the leader has offered them to these nodes.
+//! Service `Layers`: sends layers and standby copies to other nodes, as far as the leader has offered them to these nodes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use crate::executor::Executor;
 use crate::executor::layer::Presence;
-use crate::node_api::status;
+use crate::node_api::{snapshots, status, volumes};
 
 /// Time limit for the daemon to open the port for other nodes. Shorter than the leader waits.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -89,6 +89,15 @@ impl LayerApi {
         Ok(v1::OfferBuildStepResponse { result, addr })
     }
 
+    /// Answers `NodeApi.OfferSnapshot`.
+    pub(crate) async fn offer_snapshot(
+        &self,
+        request: v1::OfferSnapshotRequest,
+    ) -> Result<v1::OfferSnapshotResponse, Status> {
+        let content = Content::Snapshot(request.volume, snapshots::id_in(&request.snapshot_id)?);
+        Ok(v1::OfferSnapshotResponse { addr: self.offer(&request.node_id, content).await? })
+    }
+
     /// Lets a node read `content`, and returns the address of the port when that is open. Without a node it does nothing.
     async fn offer(&self, node_id: &str, content: Content) -> Result<String, Status> {
         if node_id.is_empty() {
@@ -115,6 +124,7 @@ impl LayerApi {
 #[tonic::async_trait]
 impl v1::layers_server::Layers for LayerApi {
     type ReadLayerStream = BoxStream<'static, Result<v1::LayerChunk, Status>>;
+    type ReadSnapshotStream = BoxStream<'static, Result<v1::ReadOwnVolumeResponse, Status>>;
 
     async fn get_manifests(
         &self,
@@ -143,5 +153,60 @@ impl v1::layers_server::Layers for LayerApi {
                 yield chunk.map_err(status);
             }
         })))
+    }
+
+    async fn read_snapshot(
+        &self,
+        request: Request<v1::ReadOwnVolumeRequest>,
+    ) -> Result<Response<Self::ReadSnapshotStream>, Status> {
+        let id = snapshots::id_in(&request.get_ref().snapshot_id)?;
+        self.check(&request, Content::Snapshot(request.get_ref().name.clone(), id))?;
+        let reading = self.readers.subscribe();
+        let requests = futures::stream::iter([Ok(request.into_inner())]);
+        let messages = volumes::read(Arc::clone(&self.executor), requests);
+        Ok(Response::new(Box::pin(async_stream::stream! {
+            let _reading = reading;
+            for await message in messages {
+                yield message;
+            }
+        })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::time::Timestamp;
+    use v1::layers_server::Layers;
+
+    use super::*;
+    use crate::fake::FakeExecutor;
+
+    struct Still;
+    impl Clock for Still {
+        fn now(&self) -> Timestamp {
+            Timestamp(1000)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_is_read_only_by_the_node_to_which_it_was_offered() {
+        let api = LayerApi::new(FakeExecutor::new("w1"), Arc::new(Still));
+        api.set_port(Some("192.0.2.1:2377".into()));
+        let may_read = async |node: &str, name: &str, id: &str| {
+            let (name, snapshot_id) = (name.into(), id.into());
+            let mut request =
+                Request::new(v1::ReadOwnVolumeRequest { name, snapshot_id, ..Default::default() });
+            request.extensions_mut().insert(CallingNode(node.into()));
+            api.read_snapshot(request).await.is_ok()
+        };
+        assert!(!may_read("w2", "db", "one").await && !api.needs_port());
+        let (volume, snapshot_id, node_id) = ("db".into(), "one".into(), "w2".into());
+        api.offer_snapshot(v1::OfferSnapshotRequest { volume, snapshot_id, node_id }).await.unwrap();
+        assert!(may_read("w2", "db", "one").await && api.needs_port());
+        for (node, name, id) in
+            [("w3", "db", "one"), ("w2", "other", "one"), ("w2", "db", "two"), ("w2", "db", "")]
+        {
+            assert!(!may_read(node, name, id).await, "{node} {name} {id}");
+        }
     }
 }

@@ -11,9 +11,10 @@ mod networks;
 mod port;
 pub(crate) mod released_managers;
 mod saved_volumes;
-mod snapshots;
+pub(crate) mod snapshots;
+mod standby_copy;
 mod usage;
-mod volumes;
+pub(crate) mod volumes;
 
 use std::sync::Arc;
 
@@ -290,6 +291,25 @@ impl NodeApiService for NodeApi {
         request: Request<v1::ListOwnSnapshotsRequest>,
     ) -> Result<Response<v1::ListOwnSnapshotsResponse>, Status> {
         snapshots::list(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
+    }
+    async fn compare_own_snapshots(
+        &self,
+        request: Request<v1::CompareOwnSnapshotsRequest>,
+    ) -> Result<Response<v1::CompareOwnSnapshotsResponse>, Status> {
+        snapshots::compare(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
+    }
+    async fn offer_snapshot(
+        &self,
+        request: Request<v1::OfferSnapshotRequest>,
+    ) -> Result<Response<v1::OfferSnapshotResponse>, Status> {
+        self.layers()?.offer_snapshot(request.into_inner()).await.map(Response::new)
+    }
+    async fn fetch_snapshot(
+        &self,
+        request: Request<v1::FetchSnapshotRequest>,
+    ) -> Result<Response<v1::FetchSnapshotResponse>, Status> {
+        let (executor, dialer) = (self.executor.as_ref(), self.dialer.as_deref());
+        standby_copy::fetch(executor, dialer, request.into_inner()).await.map(Response::new)
     }
     async fn restore_own_snapshot(
         &self,

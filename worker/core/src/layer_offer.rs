@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_types::id::NodeId;
+use swarm_types::id::{NodeId, SnapshotId};
 use swarm_types::time::Timestamp;
 
 /// Time in which a node may begin to read what was offered.
@@ -21,6 +21,8 @@ pub enum Content {
     Image(String),
     /// The layer of a build step, by its diff ID.
     Layer(String),
+    /// A snapshot of the volume with this name.
+    Snapshot(String, SnapshotId),
 }
 
 /// Offers of this node, each with the time at which it was made.

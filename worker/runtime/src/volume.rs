@@ -13,6 +13,7 @@
 mod attributes;
 mod base;
 mod copy;
+mod delta;
 mod digest;
 mod directory;
 mod entry;
@@ -51,6 +52,7 @@ pub(crate) use pool::Watch;
 pub use pool::missing_for_pool;
 use pool::{Pool, discard_link, is_pooled};
 pub use record::{ContainerKind, Record, Use};
+use snapshot::Reusable;
 pub use turn::Turn;
 use turn::Turns;
 
@@ -67,6 +69,7 @@ pub struct Volumes {
     clock: Arc<dyn Clock>,
     made: Arc<AtomicU64>,
     turns: Turns,
+    reusable: Reusable,
     mounting: Mounting,
     pool: Arc<Pool>,
     /// Locked while a record is changed.
@@ -169,6 +172,7 @@ impl Volumes {
             clock,
             made: Arc::default(),
             turns: Turns::default(),
+            reusable: Reusable::default(),
             mounting: Mounting::default(),
             pool,
             changes: Arc::default(),

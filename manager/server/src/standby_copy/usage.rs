@@ -16,9 +16,9 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// Returns the present use; none while tasks have the volumes.
+    /// Returns the present use; none unless the copy is to be the final one.
     pub(super) async fn of(shared: &Shared, job: &CopyJob) -> Result<Option<Usage>, Status> {
-        if !job.is_unused {
+        if !job.is_final {
             return Ok(None);
         }
         let mut usage = Usage::default();

@@ -106,6 +106,8 @@ pub(super) struct Pass {
     pub(super) snapshot: Option<SnapshotId>,
     /// For the first pass: a snapshot that both nodes have. If the new node lacks it, the pass fails with `NotFound`.
     pub(super) base: Option<SnapshotId>,
+    /// True if the new node accepts an archive that names only the entries that differ from `base`.
+    pub(super) accepts_delta: bool,
 }
 
 impl Transfer {
@@ -114,8 +116,9 @@ impl Transfer {
         &mut self,
         snapshot: SnapshotId,
         base: Option<SnapshotId>,
+        accepts_delta: bool,
     ) -> Result<(), Status> {
-        self.pass(Pass { in_use: true, snapshot: Some(snapshot), base }, |_| {}).await?;
+        self.pass(Pass { in_use: true, snapshot: Some(snapshot), base, accepts_delta }, |_| {}).await?;
         self.put().await
     }
 
@@ -130,6 +133,7 @@ impl Transfer {
             in_use: pass.in_use,
             snapshot_id: text(pass.snapshot),
             base_id: text(pass.base),
+            accepts_delta: pass.accepts_delta,
         };
         // If this fails, the next message is the reason.
         let _gone = self.reads.send(request).await;

@@ -25,6 +25,8 @@ pub trait SnapshotService: Send + Sync {
     fn list_of(&self, volume: String) -> BoxFuture<'_, Result<Vec<VolumeSnapshot>, ExecError>>;
     /// Returns the number of bytes that a volume does not share with a snapshot; `None` if there is no such snapshot.
     fn changed_bytes(&self, volume: String, id: SnapshotId) -> BoxFuture<'_, Result<Option<u64>, ExecError>>;
+    /// True if all volumes were certainly equal to their standby snapshot `id` when this was called. Freezes nothing.
+    fn are_unchanged(&self, volumes: Vec<String>, id: SnapshotId) -> BoxFuture<'_, Result<bool, ExecError>>;
     /// Gives a volume the files of a snapshot, in one step; `None` if there is no such snapshot. Fails while a container
     /// runs with the volume.
     fn restore_from(&self, restore: RestoreSnapshot) -> BoxFuture<'_, Result<Option<Replaced>, ExecError>>;

@@ -63,6 +63,8 @@ pub struct ReadSnapshots {
     pub snapshot: Option<SnapshotId>,
     /// Snapshot that the receiver has. If this node has it too, the first pass has only the differences to it.
     pub base: Option<SnapshotId>,
+    /// True if the receiver understands [`VolumeStart::is_delta`].
+    pub accepts_delta: bool,
 }
 
 /// Reads a volume, in passes.
@@ -197,6 +199,8 @@ pub struct VolumeStart {
     pub base: Option<SnapshotId>,
     /// True if the copy is to be on a file system with reflinks.
     pub needs_reflinks: bool,
+    /// True if the data names only the entries that differ from `base`.
+    pub is_delta: bool,
 }
 
 /// Digest and size of a volume's content.

@@ -15,7 +15,7 @@ use super::{Answers, status};
 use crate::executor::Executor;
 use crate::executor::snapshot::{Replaced, RestoreSnapshot, TakeEvent, TakeSnapshots};
 
-fn id_in(text: &str) -> Result<SnapshotId, Status> {
+pub(crate) fn id_in(text: &str) -> Result<SnapshotId, Status> {
     let id = text.parse::<SnapshotId>().map_err(|e| Status::invalid_argument(e.to_string()))?;
     check_id(&id).map_err(|e| Status::invalid_argument(e.to_string()))?;
     Ok(id)
@@ -82,6 +82,18 @@ pub(super) async fn list(
         answer.snapshots = all.iter().map(v1::VolumeSnapshot::from).collect();
     }
     Ok(answer)
+}
+
+pub(super) async fn compare(
+    executor: &dyn Executor,
+    request: v1::CompareOwnSnapshotsRequest,
+) -> Result<v1::CompareOwnSnapshotsResponse, Status> {
+    let id = id_in(&request.snapshot_id)?;
+    let unchanged = match executor.volumes().snapshots() {
+        Some(service) => service.are_unchanged(request.volumes, id).await.map_err(status)?,
+        None => false,
+    };
+    Ok(v1::CompareOwnSnapshotsResponse { unchanged })
 }
 
 pub(super) async fn restore(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_stream::try_stream;
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use swarm_proto::v1;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
@@ -73,16 +73,17 @@ fn id_in(text: &str) -> Result<Option<SnapshotId>, Status> {
 }
 
 /// Reads a volume once for each request.
-pub(super) fn read(
+pub(crate) fn read(
     executor: Arc<dyn Executor>,
-    mut requests: Streaming<v1::ReadOwnVolumeRequest>,
+    mut requests: impl Stream<Item = Result<v1::ReadOwnVolumeRequest, Status>> + Send + Unpin + 'static,
 ) -> Answers<v1::ReadOwnVolumeResponse> {
     Box::pin(try_stream! {
         let mut reader: Option<Box<dyn VolumeReader>> = None;
-        while let Some(v1::ReadOwnVolumeRequest { name, in_use, snapshot_id, base_id }) = requests.message().await? {
+        while let Some(request) = requests.next().await {
+            let v1::ReadOwnVolumeRequest { name, in_use, snapshot_id, base_id, accepts_delta } = request?;
             let reader = reader.get_or_insert_with(|| executor.volumes().reader(name.clone()));
             let snapshot = id_in(&snapshot_id)?;
-            reader.choose(ReadSnapshots { snapshot, base: id_in(&base_id)? });
+            reader.choose(ReadSnapshots { snapshot, base: id_in(&base_id)?, accepts_delta });
             let reading = reader.pass(in_use).await.map_err(status)?;
             let mut reading = reading.ok_or_else(|| snapshot.map_or_else(|| missing(&name), |id| missing_snapshot(&name, id)))?;
             let answer = |message| v1::ReadOwnVolumeResponse { message: Some(message) };
@@ -107,7 +108,8 @@ pub(super) fn write(
         while let Some(request) = requests.message().await? {
             match request.message {
                 Some(Input::Start(start)) => {
-                    let content = write_pass(writer.as_mut(), start_in(start)?, &mut requests).await?;
+                    let pieces = requests.by_ref().map(piece_in);
+                    let content = write_pass(writer.as_mut(), start_in(start)?, pieces).await?;
                     yield v1::WriteOwnVolumeResponse { content: Some(content_out(content)) };
                 }
                 Some(Input::Put(_)) => {
@@ -122,11 +124,21 @@ pub(super) fn write(
     })
 }
 
+fn piece_in(request: Result<v1::WriteOwnVolumeRequest, Status>) -> Result<VolumePiece, Status> {
+    match request?.message {
+        Some(Input::Data(data)) => Ok(VolumePiece::Data(data)),
+        Some(Input::Content(content)) => Ok(VolumePiece::End(content_in(content))),
+        Some(Input::Start(_) | Input::Put(_)) | None => {
+            Err(Status::invalid_argument("the data of a volume ends with a message about its content"))
+        }
+    }
+}
+
 /// Passes data to the writer, up to the message with the content.
-async fn write_pass(
+pub(super) async fn write_pass(
     writer: &mut dyn VolumeWriter,
     start: VolumeStart,
-    requests: &mut Streaming<v1::WriteOwnVolumeRequest>,
+    mut received: impl Stream<Item = Result<VolumePiece, Status>> + Unpin,
 ) -> Result<VolumeContent, Status> {
     if let Some(base) = start.base
         && !writer.clone_base(start.clone()).await.map_err(status)?
@@ -135,16 +147,8 @@ async fn write_pass(
     }
     let (sender, pieces) = mpsc::channel(super::WINDOW);
     let pass_on = async move {
-        while let Some(request) = requests.message().await? {
-            let (piece, is_last) = match request.message {
-                Some(Input::Data(data)) => (VolumePiece::Data(data), false),
-                Some(Input::Content(content)) => (VolumePiece::End(content_in(content)), true),
-                Some(Input::Start(_) | Input::Put(_)) | None => {
-                    return Err(Status::invalid_argument(
-                        "the data of a volume ends with a message about its content",
-                    ));
-                }
-            };
+        while let Some(piece) = received.next().await.transpose()? {
+            let is_last = matches!(piece, VolumePiece::End(_));
             // If the writer has failed, its error is returned.
             if sender.send(Ok(piece)).await.is_err() || is_last {
                 return Ok(());
@@ -179,10 +183,11 @@ fn start_out(start: VolumeStart) -> v1::VolumeStart {
         snapshot: start.snapshot.as_ref().map(v1::VolumeSnapshot::from),
         base_id: start.base.map(|id| id.to_string()).unwrap_or_default(),
         needs_reflinks: start.needs_reflinks,
+        delta: start.is_delta,
     }
 }
 
-fn start_in(start: v1::VolumeStart) -> Result<VolumeStart, Status> {
+pub(super) fn start_in(start: v1::VolumeStart) -> Result<VolumeStart, Status> {
     let snapshot = start.snapshot.map(VolumeSnapshot::try_from).transpose();
     Ok(VolumeStart {
         name: start.name,
@@ -195,6 +200,7 @@ fn start_in(start: v1::VolumeStart) -> Result<VolumeStart, Status> {
         snapshot: snapshot.map_err(|e| Status::invalid_argument(e.to_string()))?,
         base: id_in(&start.base_id)?,
         needs_reflinks: start.needs_reflinks,
+        is_delta: start.delta,
     })
 }
 
@@ -202,6 +208,6 @@ fn content_out(content: VolumeContent) -> v1::VolumeContent {
     v1::VolumeContent { digest: content.digest, files: content.files, bytes: content.bytes }
 }
 
-fn content_in(content: v1::VolumeContent) -> VolumeContent {
+pub(super) fn content_in(content: v1::VolumeContent) -> VolumeContent {
     VolumeContent { digest: content.digest, files: content.files, bytes: content.bytes }
 }

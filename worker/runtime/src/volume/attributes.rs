@@ -87,6 +87,14 @@ impl Attributes {
     }
 }
 
+/// Removes the ACL that new entries of a directory would inherit.
+pub(super) fn remove_default_acl(folder: &File) -> io::Result<()> {
+    match folder.remove_xattr("system.posix_acl_default") {
+        Err(e) if is_unsupported(&e) || e.raw_os_error() == Some(libc::ENODATA) => Ok(()),
+        other => other,
+    }
+}
+
 fn is_unsupported(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::Unsupported
 }
@@ -95,7 +103,8 @@ fn is_unsupported(e: &io::Error) -> bool {
 pub(super) fn is_copied(name: &str) -> bool {
     match name.split_once('.') {
         Some(("user", _)) => true,
-        Some(("trusted", rest)) => !rest.starts_with("overlay."),
+        // XFS lists each ACL under a second name, which goes when the ACL is removed.
+        Some(("trusted", rest)) => !rest.starts_with("overlay.") && !rest.starts_with("SGI_ACL_"),
         _ => matches!(name, "system.posix_acl_access" | "system.posix_acl_default" | "security.capability"),
     }
 }

@@ -50,6 +50,16 @@ impl Base {
         Ok(Base { data: data.into(), root, compare, finds_renamed, large: None, taken: BTreeSet::new() })
     }
 
+    /// Looks for renamed files only among these paths.
+    pub(super) fn with_renames_from(self, paths: Vec<Vec<u8>>) -> Base {
+        let large = paths.into_iter().filter_map(|path| {
+            let (_, about) = self.file(&path).filter(|(_, about)| about.len() >= RENAMED_MIN)?;
+            Some((stamp(&about), path))
+        });
+        let large = Some(large.collect());
+        Base { large, ..self }
+    }
+
     /// Returns the entry that makes a file from one of this snapshot; none if the whole file is no longer.
     pub(super) fn difference(&mut self, new: &NewFile<'_>) -> io::Result<Option<Kind>> {
         if let Some(kind) = self.difference_to(new.path, new)? {

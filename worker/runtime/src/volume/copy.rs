@@ -18,7 +18,7 @@ use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
 use super::entry::invalid;
 use super::pack::{PIECE, pack};
 use super::sent::Sent;
-use super::snapshot::clone_tree;
+use super::snapshot::{Mirror, clone_tree};
 use super::unpack::unpack;
 use super::{Record, VolumeError, Volumes, discard, disk};
 use crate::sys::exchange;
@@ -76,6 +76,7 @@ impl Volumes {
             needs_reflinks: false,
             snapshot: None,
             base: None,
+            mirror: None,
             copy: None,
             former: None,
         }
@@ -196,6 +197,8 @@ pub(crate) struct Arriving {
     snapshot: Option<(VolumeSnapshot, u64)>,
     /// Clone of the snapshot to which the next archive has the differences.
     base: Option<Making>,
+    /// Takes the place of `base` and `copy` for a delta.
+    mirror: Option<Mirror>,
     /// None: no pass is complete.
     copy: Option<Making>,
     /// Rest of the pass before, whose removal may take long.
@@ -212,6 +215,10 @@ impl Arriving {
         volumes.place(name)?;
         let Some(id) = &start.base else { return Ok(true) };
         let Some(snapshot) = volumes.pin_snapshot(name, id)? else { return Ok(false) };
+        if start.is_delta {
+            self.mirror = Some(volumes.mirror_of(&snapshot).map_err(|source| disk("write", name, source))?);
+            return Ok(true);
+        }
         let clone = || -> io::Result<Making> {
             let base = Making(volumes.prepare(
                 name,
@@ -248,6 +255,19 @@ impl Arriving {
         is_own(name, &start.options)?;
         is_own(name, &volumes.record(name).map_err(|source| disk("read", name, source))?.options)?;
         volumes.has_room(start, self.needs_reflinks)?;
+        let mirror = self.mirror.take();
+        if start.is_delta {
+            let apply = || -> io::Result<Option<(Mirror, VolumeContent)>> {
+                let mirror = mirror.filter(|_| start.snapshot.is_some());
+                let (mirror, content) =
+                    mirror.ok_or_else(|| invalid("a delta has no base"))?.apply(&mut from)?;
+                Ok(is_whole(from, &content)?.then_some((mirror, content)))
+            };
+            let applied = apply().map_err(|source| disk("write", name, source))?;
+            let (mirror, content) = applied.ok_or_else(|| VolumeError::Differs(name.clone()))?;
+            self.mirror = Some(mirror);
+            return Ok(content);
+        }
         let record = Record {
             labels: start.labels.clone(),
             created_at_ms: volumes.clock.wall().0,
@@ -291,6 +311,9 @@ impl Arriving {
     pub(crate) fn put(&mut self) -> Result<(), VolumeError> {
         let name = &self.name;
         let place = self.volumes.place(name)?;
+        if let Some((mirror, (about, generation))) = self.mirror.take().zip(self.snapshot.as_ref()) {
+            return self.volumes.store_mirror(mirror, about, *generation);
+        }
         let copy = self.copy.as_ref().ok_or_else(|| disk("write", name, invalid("no data has arrived")))?;
         if let Some((about, generation)) = &self.snapshot {
             return self.volumes.store_snapshot(about, *generation, &copy.0.join(DATA_DIR));

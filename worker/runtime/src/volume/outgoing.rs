@@ -12,6 +12,7 @@ use swarm_types::volume_snapshot::SnapshotKind;
 use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeContent, VolumeStart};
 
 use super::base::Base;
+use super::delta::Delta;
 use super::extent::changed_ranges;
 use super::pack::{PIECE, pack_against};
 use super::sent::Sent;
@@ -32,6 +33,8 @@ pub(crate) struct Outgoing {
     current: Option<Pinned>,
     /// Snapshot that the receiver has.
     base: Option<Pinned>,
+    /// Entries in which `current` differs from `base`, if this pass sends only those.
+    delta: Option<Delta>,
     /// Files that the receiver has, once a pass was read without snapshots.
     sent: Option<Sent>,
 }
@@ -46,6 +49,7 @@ impl Outgoing {
             is_comparable: false,
             current: None,
             base: None,
+            delta: None,
             sent: None,
         }
     }
@@ -81,6 +85,9 @@ impl Outgoing {
         }
         start.base = self.base.as_ref().map(|base| base.about().id);
         self.finds_renamed = start.base.is_some();
+        let snapshots = self.base.as_ref().zip(self.current.as_ref()).filter(|_| wanted.accepts_delta);
+        self.delta = snapshots.and_then(|(base, current)| self.volumes.delta(base, current));
+        start.is_delta = self.delta.is_some();
         if start.base.is_none() {
             start.size_bytes = size(&self.data());
         }
@@ -120,10 +127,15 @@ impl Outgoing {
         let data = self.data();
         // The volume itself is no base, as it changes: after a pass without a snapshot, all is sent again.
         let former = std::mem::replace(&mut self.base, self.current.take());
+        let delta = self.delta.take();
         let read = || -> io::Result<VolumeContent> {
+            let mut out = BufWriter::with_capacity(PIECE, out);
+            if let Some((delta, base)) = delta.zip(former.as_ref()) {
+                return delta.write(base.data(), &data, &mut out);
+            }
             let base =
                 former.as_ref().map(|base| Base::open(base.data(), changed_ranges, self.finds_renamed));
-            pack_against(&data, &mut BufWriter::with_capacity(PIECE, out), base.transpose()?)
+            pack_against(&data, &mut out, base.transpose()?)
         };
         read().map_err(|source| disk("read", &self.name, source))
     }

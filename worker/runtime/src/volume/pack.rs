@@ -18,6 +18,7 @@ use swarm_worker_agent::executor::volume::VolumeContent;
 
 use super::attributes::Attributes;
 use super::base::{Base, NewFile};
+use super::delta::Selection;
 use super::digest::{Digest, FileDigest, PAGE};
 use super::entry::{self, Entry, Kind, Segment};
 use super::sent::Sent;
@@ -29,7 +30,7 @@ pub(super) const PIECE: usize = 64 << 10;
 /// Writes an archive of `root`, with its attributes and all its content, to `out`. Sockets are left out, as they are
 /// useless without their programs, and so are files that are deleted meanwhile. `sent`: files that the receiver has.
 pub(super) fn pack(root: &Path, out: &mut impl Write, sent: Option<&mut Sent>) -> io::Result<VolumeContent> {
-    walk(root, out, sent, None)
+    walk(root, out, sent, None, None)
 }
 
 /// Does the same as [`pack`] for a receiver that has the snapshot `base`. What is the same there is not read, so the digest
@@ -39,7 +40,17 @@ pub(super) fn pack_against(
     out: &mut impl Write,
     base: Option<Base>,
 ) -> io::Result<VolumeContent> {
-    walk(root, out, None, base)
+    walk(root, out, None, base, None)
+}
+
+/// Does the same as [`pack_against`] for some of the entries.
+pub(super) fn pack_selection(
+    root: &Path,
+    out: &mut impl Write,
+    base: Base,
+    selection: Selection,
+) -> io::Result<VolumeContent> {
+    walk(root, out, None, Some(base), Some(selection))
 }
 
 fn walk(
@@ -47,9 +58,10 @@ fn walk(
     out: &mut impl Write,
     sent: Option<&mut Sent>,
     base: Option<Base>,
+    selection: Option<Selection>,
 ) -> io::Result<VolumeContent> {
-    let mut packer =
-        Packer { out, sent, base, links: BTreeMap::new(), digest: Digest::default(), buffer: vec![0; PIECE] };
+    let (links, digest) = (BTreeMap::new(), Digest::default());
+    let mut packer = Packer { out, sent, base, selection, links, digest, buffer: vec![0; PIECE] };
     let mut open = vec![packer.enter(File::open(root)?, Vec::new())?];
     while let Some(folder) = open.last_mut() {
         let Some(name) = folder.names.pop() else {
@@ -71,6 +83,8 @@ struct Packer<'a, W> {
     out: &'a mut W,
     sent: Option<&'a mut Sent>,
     base: Option<Base>,
+    /// None: all entries.
+    selection: Option<Selection>,
     /// Files with several hard links, by device and inode number, with their first path.
     links: BTreeMap<(u64, u64), Vec<u8>>,
     digest: Digest,
@@ -116,8 +130,13 @@ impl<W: Write> Packer<'_, W> {
         let meta = file.metadata()?;
         let attributes = Attributes::of(&meta).with_extended(&file)?;
         Entry { path: path.clone(), kind: Kind::Folder, attributes }.write(self.out)?;
-        let names = fs::read_dir(itself(&file))?.map(|entry| entry.map(|entry| entry.file_name()));
-        let mut names = names.collect::<io::Result<Vec<_>>>()?;
+        let mut names: Vec<OsString> = match &mut self.selection {
+            Some(selection) => selection.remove(&path).into_iter().flatten().collect(),
+            None => {
+                let names = fs::read_dir(itself(&file))?.map(|entry| entry.map(|entry| entry.file_name()));
+                names.collect::<io::Result<_>>()?
+            }
+        };
         names.sort_unstable_by(|a, b| b.cmp(a));
         Ok(Folder { file, path, meta, names })
     }

@@ -7,10 +7,12 @@
 //! ROOT/.snapshots/NAME/ID/snapshot.json  written last and removed first: without it, there is no snapshot
 //! ```
 
+mod index;
 mod inode;
 mod large;
 mod pin;
 mod restore;
+mod reuse;
 mod take;
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,7 @@ use swarm_worker_shim::record::{Durability, read, write};
 use super::{VolumeError, Volumes, disk};
 use pin::Pin;
 pub(super) use pin::Pins;
+pub(super) use reuse::{Mirror, Reusable};
 pub(crate) use take::Taking;
 
 const DIR: &str = ".snapshots";
@@ -77,7 +80,7 @@ impl Pinned {
     }
 
     /// Returns the inode number and ctime that each regular file had in the volume. Files that could change without another ctime
-    /// are left out. Empty for a snapshot from another node.
+    /// are left out. Empty for standby copies and for snapshots from another node.
     pub(crate) fn states(&self) -> io::Result<States> {
         let text = if_exists(fs::read(self.pin.dir.join(STATES)))?.unwrap_or_default();
         Ok(text.split(|byte| *byte == 0).filter_map(parse_state).collect())
@@ -268,7 +271,7 @@ impl Volumes {
         let pin = self.turns.pins.pin(dir);
         remove_if_exists(&pin.dir.join(RECORD))?;
         if_exists(sync_dir(&pin.dir))?;
-        pin.release()
+        self.reusable.retire(pin).into_iter().try_for_each(Pin::release)
     }
 
     /// Creates the empty directory of a snapshot; none if the snapshot exists.

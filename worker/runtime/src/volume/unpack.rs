@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use nix::errno::Errno;
 use nix::fcntl::{
     AtFlags, FallocateFlags, OFlag, OpenHow, ResolveFlag, fallocate, openat, openat2, renameat,
 };
@@ -17,7 +18,7 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{Gid, Uid, fchownat, linkat, symlinkat};
 use swarm_worker_agent::executor::volume::VolumeContent;
 
-use super::attributes::Attributes;
+use super::attributes::{Attributes, remove_default_acl};
 use super::digest::{Digest, FileDigest};
 use super::entry::{self, Entry, Kind, Segment, invalid};
 use super::pack::{PIECE, below, itself, look, shown};
@@ -33,12 +34,33 @@ type WriteAt = fn(&File, &[u8], u64) -> io::Result<()>;
 /// back from the disk, but not the content. `former`: directory of the pass before, from which files that are not in the
 /// archive are taken.
 pub(super) fn unpack(from: &mut impl Read, root: &Path, former: Option<&Path>) -> io::Result<VolumeContent> {
+    unpack_into(from, root, former, false)
+}
+
+/// Does the same as [`unpack`] for a `root` that has other entries, and may have the directories of the archive.
+pub(super) fn merge(from: &mut impl Read, root: &Path, former: &Path) -> io::Result<VolumeContent> {
+    unpack_into(from, root, Some(former), true)
+}
+
+fn unpack_into(
+    from: &mut impl Read,
+    root: &Path,
+    former: Option<&Path>,
+    merges: bool,
+) -> io::Result<VolumeContent> {
     let first = Entry::read(from)?.filter(|first| first.path.is_empty() && first.kind == Kind::Folder);
     let first = first.ok_or_else(|| invalid("the archive does not begin with the volume's root"))?;
     let root = Folder { file: File::open(root)?, path: Vec::new(), attributes: first.attributes };
     let former = former.map(File::open).transpose()?;
-    let mut unpacker =
-        Unpacker { from, former, open: vec![root], digest: Digest::default(), buffer: vec![0; PIECE] };
+    let mut unpacker = Unpacker {
+        from,
+        former,
+        merges,
+        open: Vec::new(),
+        digest: Digest::default(),
+        buffer: vec![0; PIECE],
+    };
+    unpacker.enter(root)?;
     while let Some(entry) = Entry::read(unpacker.from)? {
         let path = entry.path.clone();
         unpacker.add(entry).map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", shown(&path))))?;
@@ -52,6 +74,8 @@ pub(super) fn unpack(from: &mut impl Read, root: &Path, former: Option<&Path>) -
 struct Unpacker<'a, R> {
     from: &'a mut R,
     former: Option<File>,
+    /// True if directories may exist.
+    merges: bool,
     /// The directory that is being filled and its parents, the root first.
     open: Vec<Folder>,
     digest: Digest,
@@ -66,8 +90,19 @@ struct Folder {
 }
 
 impl<R: Read> Unpacker<'_, R> {
+    fn enter(&mut self, folder: Folder) -> io::Result<()> {
+        if self.merges {
+            remove_default_acl(&folder.file)?;
+        }
+        self.open.push(folder);
+        Ok(())
+    }
+
     fn leave(&mut self, folder: Folder) -> io::Result<()> {
-        folder.attributes.apply(&folder.file)?;
+        match self.merges {
+            true => folder.attributes.replace(&folder.file)?,
+            false => folder.attributes.apply(&folder.file)?,
+        }
         self.digest.other(&folder.path, &folder.file.metadata()?, b"");
         Ok(())
     }
@@ -91,10 +126,8 @@ impl<R: Read> Unpacker<'_, R> {
         let new = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         match kind {
             Kind::Folder => {
-                mkdirat(&folder.file, name, Mode::S_IRWXU)?;
-                let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-                let file = openat(&folder.file, name, flags, Mode::empty())?.into();
-                self.open.push(Folder { file, path, attributes });
+                let file = self.create_folder(name)?;
+                self.enter(Folder { file, path, attributes })?;
             }
             Kind::File { size, data } => {
                 let file = openat(&folder.file, name, new | OFlag::O_WRONLY, Mode::S_IRUSR | Mode::S_IWUSR)?;
@@ -139,6 +172,16 @@ impl<R: Read> Unpacker<'_, R> {
             }
         }
         Ok(())
+    }
+
+    /// Creates a directory in the innermost one, and opens it.
+    fn create_folder(&self, name: &[u8]) -> io::Result<File> {
+        match mkdirat(self.folder()?, name, Mode::S_IRWXU) {
+            Err(Errno::EEXIST) if self.merges => {}
+            created => created?,
+        }
+        let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        Ok(openat(self.folder()?, name, flags, Mode::empty())?.into())
     }
 
     /// Writes a file's data at its offsets; the gaps stay holes.

@@ -227,6 +227,9 @@ impl NodeVolumes {
             while needs_another_pass(&lengths) {
                 group.pass_running();
                 lengths.push(group.last_pass);
+                if group.takings.iter().all(|taking| taking.work().is_small()) {
+                    break;
+                }
             }
             Ok(group)
         })
@@ -356,6 +359,11 @@ impl SnapshotService for NodeVolumes {
             let snapshot = store.pin_snapshot(&volume, &id).map_err(temporary)?;
             snapshot.map(|snapshot| store.changed_bytes(&snapshot).map_err(temporary)).transpose()
         }))
+    }
+
+    fn are_unchanged(&self, volumes: Vec<String>, id: SnapshotId) -> BoxFuture<'_, Result<bool, ExecError>> {
+        let store = self.store.clone();
+        Box::pin(blocking(move || Ok(volumes.iter().all(|name| store.is_unchanged(name, &id)))))
     }
 
     fn restore_from(&self, restore: RestoreSnapshot) -> BoxFuture<'_, Result<Option<Replaced>, ExecError>> {

@@ -4,6 +4,7 @@ mod btrfs;
 mod machine;
 mod moves;
 mod power_loss;
+mod standby;
 
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt, symlink};

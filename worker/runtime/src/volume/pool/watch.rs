@@ -91,9 +91,11 @@ impl Volumes {
         started.inspect_err(|error| tracing::warn!(%error, "old snapshots cannot be removed yet")).ok()
     }
 
-    /// Removes unfinished snapshots and those whose time is over; if none is over and space is short, one other.
+    /// Removes unfinished snapshots and those whose time is over; if none is over and space is short, the spare trees of standby
+    /// copies, or else one other snapshot.
     pub(super) fn clean(&self, is_short: bool) -> io::Result<()> {
         let swept = self.remove_unfinished_snapshots();
+        let is_short = is_short && !self.remove_spares()?;
         let all = self.unpinned_snapshots()?;
         for snapshot in to_remove(&all, self.clock.wall(), is_short) {
             let (name, id) = (snapshot.volume.as_str(), snapshot.id.as_str());

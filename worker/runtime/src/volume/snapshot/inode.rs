@@ -31,6 +31,11 @@ pub(crate) struct Work {
 }
 
 impl Work {
+    /// True if so little was cloned that the pass has spent its time on the search, which the next one repeats.
+    pub(crate) fn is_small(self) -> bool {
+        self.ranges <= 200 && self.cloned_bytes <= PIECE
+    }
+
     fn read_map(&mut self, file: &File) -> io::Result<ExtentMap> {
         let map = ExtentMap::of(file)?;
         self.extents += map.count();
@@ -62,14 +67,10 @@ pub(super) fn clone_file(
         clone_whole(file, &copy)?;
     } else {
         let old = known.map_or_else(|| work.read_map(&copy), Ok)?;
-        let ranges = work.read_map(file)?.changed_since(&old);
-        for range in &ranges {
-            work.add_clone(range.end - range.start);
-        }
         if before.len() != meta.len() {
             copy.set_len(meta.len())?;
         }
-        match clone_ranges(file, &copy, &ranges, meta.len()) {
+        match clone_changes(file, meta, &copy, &old, work) {
             // The file has become shorter meanwhile, a range does not consist of whole blocks, or see `clone_whole`.
             Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {
                 copy.set_len(0)?;
@@ -81,6 +82,24 @@ pub(super) fn clone_file(
     }
     Attributes::of(meta).with_extended(file)?.replace(&copy)?;
     Ok(before.ino())
+}
+
+/// Clones the ranges in which `file` differs from `copy`, whose extents were `old`.
+fn clone_changes(
+    file: &File,
+    meta: &Metadata,
+    copy: &File,
+    old: &ExtentMap,
+    work: &mut Work,
+) -> io::Result<()> {
+    // A write sets the ctime when it begins. Any clone waits for the writes in progress, and reading the extents does not.
+    let first_block = if meta.len() > meta.blksize() { meta.blksize() } else { 0 };
+    reflink_range(file.as_fd(), copy.as_fd(), 0, first_block)?;
+    let ranges = work.read_map(file)?.changed_since(old);
+    for range in &ranges {
+        work.add_clone(range.end - range.start);
+    }
+    clone_ranges(file, copy, &ranges, meta.len())
 }
 
 /// Clones all of `file` into the empty `copy`.

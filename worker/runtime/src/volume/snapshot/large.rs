@@ -16,8 +16,8 @@ use nix::unistd::linkat;
 
 use super::super::extent::{ExtentMap, write_back};
 use super::super::pack::{look, open};
+use super::index::FileId;
 use super::inode::{self, Work, parent_of};
-use super::tree::FileId;
 
 /// Size from which a file is large. A smaller one has so few extents that its clone takes 5 ms at most.
 pub(super) const LARGE: u64 = 1 << 20;

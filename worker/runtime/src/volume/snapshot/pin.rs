@@ -78,6 +78,11 @@ fn count_down(all: &mut BTreeMap<PathBuf, usize>, dir: &Path) {
 }
 
 impl Pin {
+    /// True if the snapshot has no other pin.
+    pub(super) fn is_only(&self) -> bool {
+        self.pins.as_ref().is_some_and(|pins| lock(&pins.0).get(&self.dir) == Some(&1))
+    }
+
     /// Does the same as dropping it, but waits for the removal of the files.
     pub(super) fn release(mut self) -> io::Result<()> {
         match self.pins.take() {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use swarm_types::container_volume::DATA_DIR;
@@ -22,6 +23,8 @@ const LINKS: &str = "links";
 /// A snapshot that is not complete.
 pub(crate) struct Taking {
     volumes: Volumes,
+    /// Directory that is copied.
+    from: PathBuf,
     pin: Pin,
     tree: Tree,
     about: VolumeSnapshot,
@@ -49,7 +52,7 @@ impl Volumes {
         taking.finish(Duration::ZERO)
     }
 
-    /// Begins a snapshot, which has no files before its first pass.
+    /// Begins a snapshot, which needs at least one pass.
     pub(crate) fn begin_snapshot(
         &self,
         name: &str,
@@ -62,15 +65,28 @@ impl Volumes {
             if kind == SnapshotKind::Standby {
                 self.remove_standby_bases(name, taken_at)?;
             }
-            let exists = || io::Error::other(format!("it has a snapshot {} already", id.short()));
-            let pin = self.create_snapshot_dir(name, &id)?.ok_or_else(exists)?;
-            let data = pin.dir.join(DATA_DIR);
-            fs::create_dir(&data)?;
             let about =
                 VolumeSnapshot { id, volume: name.to_owned(), kind, taken_at, ..VolumeSnapshot::default() };
-            Ok(Taking { volumes: self.clone(), pin, tree: Tree::new(data), about, generation })
+            let exists = || io::Error::other(format!("it has a snapshot {} already", id.short()));
+            self.begin_taking(self.data(name), about, generation)?.ok_or_else(exists)
         };
         begin().map_err(|source| failed(name, source))
+    }
+
+    /// Begins a snapshot of the directory `from`; none if the snapshot exists.
+    pub(super) fn begin_taking(
+        &self,
+        from: PathBuf,
+        about: VolumeSnapshot,
+        generation: u64,
+    ) -> io::Result<Option<Taking>> {
+        let Some(pin) = self.create_snapshot_dir(&about.volume, &about.id)? else { return Ok(None) };
+        let data = pin.dir.join(DATA_DIR);
+        let tree = match about.kind == SnapshotKind::Standby {
+            true => self.reusable.tree_at(&about.volume, data)?,
+            false => fs::create_dir(&data).map(|()| Tree::new(data))?,
+        };
+        Ok(Some(Taking { volumes: self.clone(), from, pin, tree, about, generation }))
     }
 
     /// Frees the blocks that earlier snapshots for the standby copy keep on a full file system.
@@ -82,7 +98,8 @@ impl Volumes {
         let mut snapshots = self.unpinned_snapshots()?;
         snapshots.retain(|snapshot| snapshot.volume == name);
         standby_bases_to_remove(&snapshots, now)
-            .try_for_each(|base| self.remove_snapshot(name, &base.id).map_err(io::Error::other))
+            .try_for_each(|base| self.remove_snapshot(name, &base.id).map_err(io::Error::other))?;
+        self.remove_spares().map(drop)
     }
 
     /// Fails if a volume can have no snapshot. Returns its generation.
@@ -113,14 +130,14 @@ impl Taking {
     /// Clones what has changed since the pass before. Fails if that is not done at `until`. After an error, this is useless.
     pub(crate) fn pass(&mut self, until: Option<Instant>) -> Result<(), VolumeError> {
         let name = &self.about.volume;
-        let passed = self.tree.pass(&self.volumes.data(name), self.volumes.clock.wall(), until);
+        let passed = self.tree.pass(&self.from, self.volumes.clock.wall(), until);
         passed.map_err(|source| failed(name, source))
     }
 
     /// Does the part of the next pass that needs no freeze.
     pub(crate) fn prepare(&mut self) -> Result<(), VolumeError> {
         let name = &self.about.volume;
-        let prepared = self.tree.prepare(&self.volumes.data(name), &self.pin.dir.join(LINKS));
+        let prepared = self.tree.prepare(&self.from, &self.pin.dir.join(LINKS));
         prepared.map_err(|source| failed(name, source))
     }
 
@@ -131,16 +148,31 @@ impl Taking {
 
     /// Writes the snapshot to the disk, with the files of the last pass. `keep` zero: it stays for the time of its kind.
     pub(crate) fn finish(self, keep: Duration) -> Result<Pinned, VolumeError> {
-        let Taking { volumes, pin, tree, mut about, generation } = self;
-        let (name, mut states) = (about.volume.clone(), Vec::new());
-        for (path, inode, (seconds, nanoseconds)) in tree.states() {
-            states.extend_from_slice(format!("{inode} {seconds} {nanoseconds} ").as_bytes());
-            states.extend_from_slice(path);
-            states.push(0);
-        }
+        let Taking { volumes, pin, tree, mut about, generation, .. } = self;
+        let (name, is_standby) = (about.volume.clone(), about.kind == SnapshotKind::Standby);
         about.size_bytes = tree.size_bytes;
-        swarm_sys::tree::remove_if_exists(&pin.dir.join(LINKS)).map_err(|source| failed(&name, source))?;
-        fs::write(pin.dir.join(STATES), states).map_err(|source| failed(&name, source))?;
-        volumes.commit_snapshot(pin, about, generation, keep).map_err(|source| failed(&name, source))
+        let commit = || -> io::Result<Pinned> {
+            swarm_sys::tree::remove_if_exists(&pin.dir.join(LINKS))?;
+            if !is_standby {
+                fs::write(pin.dir.join(STATES), states(&tree))?;
+            }
+            volumes.commit_snapshot(pin, about, generation, keep)
+        };
+        let pinned = commit().map_err(|source| failed(&name, source))?;
+        if is_standby {
+            volumes.reusable.add(pinned.about(), tree.into_index());
+        }
+        Ok(pinned)
     }
+}
+
+/// Returns the content of the file [`STATES`].
+fn states(tree: &Tree) -> Vec<u8> {
+    let mut states = Vec::new();
+    for (path, inode, (seconds, nanoseconds)) in tree.states() {
+        states.extend_from_slice(format!("{inode} {seconds} {nanoseconds} ").as_bytes());
+        states.extend_from_slice(&path);
+        states.push(0);
+    }
+    states
 }

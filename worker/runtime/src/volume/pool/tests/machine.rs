@@ -157,7 +157,8 @@ pub(super) fn send_standby_copy(
     let mut outgoing = Outgoing::new(volumes.clone(), "db".into());
     let start = VolumeStart { name: "copy".into(), ..VolumeStart::default() };
     // Only a disk without power hides the snapshot.
-    let start = outgoing.begin(start, ReadSnapshots { snapshot: Some(id), base }, true)?;
+    let start =
+        outgoing.begin(start, ReadSnapshots { snapshot: Some(id), base, accepts_delta: true }, true)?;
     let mut start = start.ok_or_else(|| VolumeError::Differs("db".into()))?;
     start.snapshot = start.snapshot.map(|about| VolumeSnapshot { kind: SnapshotKind::Standby, ..about });
     let mut archive = Vec::new();

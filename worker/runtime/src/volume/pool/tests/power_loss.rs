@@ -280,7 +280,7 @@ fn steps_of_snapshots() -> Vec<Step> {
     ]
 }
 
-fn setting(name: &str, default: u64) -> u64 {
+pub(super) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
