@@ -26,6 +26,7 @@ mod run;
 mod sample;
 mod scheduler;
 mod size;
+mod standby;
 mod start;
 mod table;
 mod web_server;
@@ -59,6 +60,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
   stack      `stack deploy` of 50 services until they are submitted, against Docker Swarm
   images     pull of 200 MB in ten layers, build of ten steps, against dockerd
+  standby    age of a standby copy, freeze and CPU with 50 000 files and with 100 000 extents, written and idle
   http       requests by HTTPS through the proxy of a node, against nginx and haproxy; Caddy and Traefik if in PATH
   network    virtual addresses and published ports against no way in between and haproxy; throughput; a
              thousand services; names; a dead task among a hundred nodes; rules flushed -> repaired
@@ -66,7 +68,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
 Without a name: all of them. Needs root.
 --peers   installs Debian's docker.io, containerd, runc, crun and etcd and measures them in the same run.
           A `dockerd` that is first in PATH is taken instead
---quick   fewer repetitions, five minutes at most
+--quick   fewer repetitions
 `network` and `http` install Debian's haproxy, and `http` nginx, in any case: targets are ratios to them.";
 
 /// Options of the command line.
@@ -104,6 +106,8 @@ const BENCHES: &[(&str, Bench)] = &[
     ("reach", |order| Box::pin(client::reach(order))),
     ("stack", |order| Box::pin(client::stack(order))),
     ("images", |order| Box::pin(images::run(order))),
+    ("standby", |order| Box::pin(standby::files(order))),
+    ("standby", |order| Box::pin(standby::extents(order))),
     ("http", |order| Box::pin(https::run(order))),
     // one name for several parts, each of which may fail alone
     ("network", |order| Box::pin(network::names(order))),
