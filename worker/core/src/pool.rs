@@ -25,12 +25,6 @@ const STEP_BYTES: u64 = 256 * MIB;
 /// Age of a snapshot at which the next standby copy has failed.
 const OVERDUE: Duration = COPY_EVERY.saturating_mul(2);
 
-/// Returns the bytes that a pool keeps free if it could have `available`. Programs see and can allocate only these, because every
-/// block of the pool is reserved on its disk. Images and other volumes need the rest.
-fn headroom(available: u64) -> u64 {
-    (available / 3).clamp(GIB, HEADROOM_MAX)
-}
-
 /// Size and free space of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Space {
@@ -63,7 +57,8 @@ impl Space {
 
     /// Returns the size in bytes of a new pool on this disk; none if the disk has no room for one.
     pub fn first_size(self) -> Option<u64> {
-        let wanted = headroom(self.spare()).max(FIRST_BYTES) / UNIT_BYTES * UNIT_BYTES;
+        let wanted = Usage { pool: Space::default(), disk: self }.headroom(0).max(FIRST_BYTES) / UNIT_BYTES
+            * UNIT_BYTES;
         Some(self.spare().min(wanted)).filter(|size| *size >= SMALLEST_BYTES)
     }
 }
@@ -88,6 +83,14 @@ impl Usage {
         self.pool.free_bytes.saturating_add(self.disk.spare())
     }
 
+    /// Returns the bytes that the pool keeps free after `coming` more. Programs see and can allocate only these, because every block
+    /// of the pool is reserved on its disk. More than 1 GiB never takes the last quarter of the disk, where images would be removed.
+    fn headroom(self, coming: u64) -> u64 {
+        let free = self.pool.free_bytes.saturating_add(self.disk.free_bytes).saturating_sub(coming);
+        let share = self.available().saturating_sub(coming) / 3;
+        share.min(free.saturating_sub(self.disk.size_bytes / 4)).clamp(GIB, HEADROOM_MAX)
+    }
+
     /// Returns the size in bytes at which the headroom and a quarter of the pool are free after `coming` more bytes, as far as
     /// the disk allows. None: the size stays, also if those bytes cannot fit, because the space would never be returned.
     pub fn grown(self, coming: u64) -> Option<u64> {
@@ -95,7 +98,7 @@ impl Usage {
             return None;
         }
         let used = self.used().saturating_add(coming);
-        let needed = used.saturating_add(headroom(self.available() - coming).max(used / 3));
+        let needed = used.saturating_add(self.headroom(coming).max(used / 3));
         let largest = self.pool.size_bytes.saturating_add(self.disk.spare());
         let size = needed.div_ceil(STEP_BYTES).saturating_mul(STEP_BYTES).min(largest);
         (needed > self.pool.size_bytes && size > self.pool.size_bytes).then_some(size)
@@ -194,6 +197,7 @@ mod tests {
         assert_eq!(usage(4096, 4096, 9216).grown(0), None);
         assert_eq!(usage(2048, 1024, 900_000).grown(0), Some(9 * GIB));
         assert_eq!(disk(900_000).first_size(), Some(8 * GIB));
+        assert_eq!(Space { size_bytes: 100 * GIB, free_bytes: 28 * GIB }.first_size(), Some(3 * GIB));
     }
 
     #[test]

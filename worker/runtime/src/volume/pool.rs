@@ -234,7 +234,9 @@ fn is_empty(root: &Path) -> io::Result<bool> {
 pub(super) fn space(path: &Path) -> io::Result<Space> {
     let found = statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-    Ok(Space { size_bytes: bytes(found.blocks()), free_bytes: bytes(found.blocks_available()) })
+    // Without the blocks that are reserved for root, as for the percentage of `df`.
+    let blocks = found.blocks().saturating_sub(found.blocks_free()) + found.blocks_available();
+    Ok(Space { size_bytes: bytes(blocks), free_bytes: bytes(found.blocks_available()) })
 }
 
 /// Adds what was attempted to an error. It is never `NotFound`, which callers take for a volume that does not exist.
