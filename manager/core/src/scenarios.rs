@@ -495,6 +495,8 @@ fn a_drain_during_a_bad_update_keeps_what_was_good() {
         spec.with(|s, _| s.update.order = UpdateOrder::StartFirst).build()
     };
     let id = world.service(of("image:1"));
+    // Makes `w2` the better node for the new task.
+    world.service(service("other").build());
     world.settle(SECOND);
     world.node(testing::node("w2"));
     world.broken = vec!["image:2".into()];

@@ -184,6 +184,7 @@ impl ControlLoop for Scheduler {
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
         self.look_where_touched();
         self.retry.append(&mut self.undecided);
+        let mut overlapped = BTreeMap::new();
         // Placing one group changes why others wait. Reasons are written after all placements: in a plan with little
         // room, their order must not depend on which groups were checked before.
         while !self.retry.is_empty() || !self.retry_on.is_empty() {
@@ -194,7 +195,7 @@ impl ControlLoop for Scheduler {
                 }
             }
             while let Some(key) = self.retry.pop_first() {
-                if plan.is_full() || !self.place_group(plan, ctx, key) {
+                if plan.is_full() || !self.place_group(plan, ctx, key, &mut overlapped) {
                     self.retry.insert(key);
                     return Wake::Now;
                 }
@@ -246,6 +247,13 @@ fn changes_reachability(event: &Event) -> bool {
 
 fn has_volumes(spec: &TaskSpec) -> bool {
     spec.container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)))
+}
+
+/// Returns the tasks of a service whose successors are starting beside them.
+fn overlapped_tasks(view: &View, service: &ServiceId) -> BTreeSet<TaskId> {
+    let starts = |task: &&Arc<Task>| task.desired_state == TaskState::Running && task.is_live();
+    let relieved = view.tasks_of_service(service).filter(starts).filter_map(|task| view.task(&task.relieves));
+    relieved.filter(|old| old.is_wanted()).map(|old| old.id).collect()
 }
 
 fn waits(task: &Task) -> bool {
@@ -332,7 +340,14 @@ impl Scheduler {
 
     /// Does the same as [`Scheduler::place_equal`]. The successor of a running task may also take its place: it is only
     /// prepared until that task has ended. With start-first, a place beside the old task comes first.
-    fn place_group(&mut self, plan: &mut Plan, ctx: &Context<'_>, key: GroupKey) -> bool {
+    /// `overlapped`: results of [`overlapped_tasks`] in this pass.
+    fn place_group(
+        &mut self,
+        plan: &mut Plan,
+        ctx: &Context<'_>,
+        key: GroupKey,
+        overlapped: &mut BTreeMap<ServiceId, BTreeSet<TaskId>>,
+    ) -> bool {
         // One that is to run at once needs a place of its own.
         let is_prepared_only = self.waiting.get(&key).is_some_and(|group| {
             let is_held = |task: &Arc<Task>| task.desired_state == TaskState::Ready;
@@ -343,7 +358,12 @@ impl Scheduler {
             return self.place_equal(plan, ctx, key);
         };
         if handover::starts_first(plan, &old) {
+            // Tasks that are about to stop must not push their successors to nodes that have a replica already.
+            let others =
+                overlapped.entry(key.service).or_insert_with(|| overlapped_tasks(plan, &key.service));
+            let nodes = self.table.mark_departing(&others.iter().copied().chain([old.id]).collect());
             let has_ended = self.place_equal(plan, ctx, key);
+            self.table.unmark_departing(&nodes);
             if !has_ended || !self.waiting.contains_key(&key) {
                 return has_ended;
             }

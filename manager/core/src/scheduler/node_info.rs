@@ -40,6 +40,8 @@ pub struct NodeInfo {
     ports: BTreeMap<Port, u32>,
     /// Generic resources in use, by kind.
     generic: BTreeMap<String, u64>,
+    /// Number of tasks that are being replaced, of the service that is being placed; otherwise 0.
+    departing: u32,
 }
 
 impl NodeInfo {
@@ -71,6 +73,10 @@ impl NodeInfo {
     /// Number of a service's tasks that are meant to run on the node.
     pub fn tasks_of(&self, service: &ServiceId) -> u32 {
         if self.by_service.is_empty() { 0 } else { self.by_service.get(service).copied().unwrap_or(0) }
+    }
+    /// Returns the numbers of the service's tasks and of all tasks that remain once those that are being replaced have stopped.
+    pub fn remaining(&self, service: &ServiceId) -> (u32, u32) {
+        (self.tasks_of(service).saturating_sub(self.departing), self.tasks.saturating_sub(self.departing))
     }
     /// True if a task that has not ended uses this port, or is about to. A port chosen by the node never conflicts.
     pub fn has_open(&self, port: &Port) -> bool {

@@ -32,11 +32,12 @@ impl Score {
     /// Returns the score of a node for one more task of a group.
     pub fn of(info: &NodeInfo, index: usize, group: &GroupKey, needs: &Needs, now: Timestamp) -> Score {
         let failures = info.failures_since(group, Timestamp(now.0.saturating_sub(window_ms())));
+        let (tasks_of_service, tasks_total) = info.remaining(&group.service);
         Score {
             recent_failures: if failures >= defaults::MAX_FAILURES { failures } else { 0 },
-            is_away_from_data: info.tasks_of(&group.service) > 0 || !needs.has_data_on(&info.id()),
-            tasks_of_service: info.tasks_of(&group.service),
-            tasks_total: info.tasks(),
+            is_away_from_data: tasks_of_service > 0 || !needs.has_data_on(&info.id()),
+            tasks_of_service,
+            tasks_total,
             node: index,
         }
     }

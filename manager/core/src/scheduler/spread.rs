@@ -33,7 +33,7 @@ impl<'a> Branches<'a> {
     pub(super) fn new(labels: &'a [Subject], service: &ServiceId, infos: &[NodeInfo]) -> Self {
         let mut branches = Branches { labels, counts: BTreeMap::new() };
         if !labels.is_empty() {
-            infos.iter().for_each(|info| branches.add(info.node(), info.tasks_of(service)));
+            infos.iter().for_each(|info| branches.add(info.node(), info.remaining(service).0));
         }
         branches
     }

@@ -199,3 +199,46 @@ fn a_task_that_has_done_its_work_has_succeeded() {
         }
     }
 }
+
+/// The agents report one task at a time, so that the slots of a batch are in different steps.
+#[test]
+fn updates_keep_the_spread_in_either_order() {
+    let all = ["w1", "w2", "w3"];
+    for (nodes, each) in [(2, 1), (2, 2), (3, 1), (3, 3)] {
+        for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
+            for parallelism in [0, 1, 2, 3] {
+                let spec = |image: &str| {
+                    let spec = web(image).replicas(nodes as u64 * each);
+                    let policy = (order, parallelism, Duration::ZERO);
+                    spec.with(|s, _| (s.update.order, s.update.parallelism, s.update.monitor) = policy)
+                        .build()
+                };
+                let mut world = Testbed::new(&all[..nodes]);
+                let id = world.service(spec("a"));
+                world.settle(MINUTE);
+                let even = world.spread(&id);
+                for image in ["b", "c", "d"] {
+                    world.service(spec(image));
+                    while report_one(&mut world) {}
+                    world.settle(10 * MINUTE);
+                    assert_eq!(world.running(&id, image) as u64, nodes as u64 * each);
+                    assert_eq!(world.spread(&id), even, "{order:?}, {parallelism} at a time, image {image}");
+                }
+            }
+        }
+    }
+}
+
+/// Lets one task reach its desired state. False if all have.
+fn report_one(world: &mut Testbed) -> bool {
+    world.passes();
+    let view = world.view();
+    let is_behind = |task: &&Arc<Task>| task.is_live() && task.status.state < task.desired_state;
+    let Some(task) =
+        view.tasks().filter(is_behind).min_by_key(|task| (task.desired_state == TaskState::Running, task.id))
+    else {
+        return false;
+    };
+    world.set_task(task, task.desired_state.min(TaskState::Shutdown));
+    true
+}

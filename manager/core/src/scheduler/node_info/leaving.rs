@@ -5,7 +5,7 @@
 //! Never:   releases the place of a task to any other than its successor.
 //! Start:   [`NodeTable::set_aside`], [`NodeTable::note_successor`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::id::TaskId;
@@ -40,6 +40,21 @@ impl NodeTable {
         if super::counts(old) {
             self.count(old);
         }
+    }
+
+    /// Leaves these tasks of one service out of the ranking of nodes, and returns the indexes of their nodes. They still count for
+    /// the filters, because they run beside their successors.
+    pub fn mark_departing(&mut self, tasks: &BTreeSet<TaskId>) -> Vec<usize> {
+        let counted = tasks.iter().filter_map(|id| self.counted.get(id));
+        let staying = counted.filter(|counted| counted.is_wanted() && counted.state.consumes_resources());
+        let nodes: Vec<usize> = staying.filter_map(|counted| self.index(&counted.node)).collect();
+        nodes.iter().for_each(|index| self.infos[*index].departing += 1);
+        nodes
+    }
+
+    /// Undoes [`NodeTable::mark_departing`], which has returned `nodes`.
+    pub fn unmark_departing(&mut self, nodes: &[usize]) {
+        nodes.iter().for_each(|index| self.infos[*index].departing = 0);
     }
 
     /// Records whether the task is a successor that has a node, and waits for the end of another task.
