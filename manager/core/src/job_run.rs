@@ -1,8 +1,8 @@
 //! Job runs: starts the runs of jobs with a schedule when they are due, and follows them to their end.
 //!
 //! Reads:   services with a schedule, their tasks, nodes.
-//! Writes:  `Service.runs`; the first task of each slot of a run; desired SHUTDOWN of the tasks of a run that is stopped, and
-//!          REMOVE of those that have left the history.
+//! Writes:  `Service.runs`; the first task of each slot of a run; desired SHUTDOWN of the tasks of a run that is stopped or
+//!          lost, and REMOVE of those that have left the history.
 //! Never:   retries a task: the restart policy does.
 //! Start:   [`JobRuns::plan`].
 //!
@@ -104,6 +104,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service) -> Option<Tim
         return None;
     }
     let mut runs = service.runs.as_deref().cloned().unwrap_or_default();
+    let next_lost = progress::stop_lost(plan, service, due::is_due(service, &runs, ctx.now), ctx.now);
     // A run that has just ended does not make the next one skip.
     progress::end_runs(plan, service, &mut runs, ctx.now);
     let next_due = due::decide(plan, service, &mut runs, ctx.now);
@@ -115,7 +116,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service) -> Option<Tim
         let changed = Service { runs: Some(Box::new(runs)), update_status: None, ..service.clone() };
         plan.put_service(changed, Reason::RunsChanged);
     }
-    next_due.into_iter().chain(next_timeout).min()
+    next_due.into_iter().chain(next_timeout).chain(next_lost).min()
 }
 
 /// Removes the runs that have left the history, with their tasks. Tasks from before the schedule go when it is full.

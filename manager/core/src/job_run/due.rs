@@ -48,6 +48,13 @@ pub(super) fn decide(view: &View, service: &Service, runs: &mut Runs, now: Times
     Some(times.next(runs.decided_until).plus(delay)).filter(|at| *at < Timestamp::MAX)
 }
 
+/// True if a time of the schedule has come that [`decide`] has not seen yet.
+pub(super) fn is_due(service: &Service, runs: &Runs, now: Timestamp) -> bool {
+    let Some(schedule) = service.spec.schedule.as_deref() else { return false };
+    let is_followed = runs.times == schedule.times.to_string();
+    is_followed && schedule.times.last(runs.decided_until, now.minus(schedule.delay(&service.id))).is_some()
+}
+
 /// True if earlier runs prevent the next one.
 fn is_skipped(view: &View, service: &Service, runs: &Runs, overlap: Overlap) -> bool {
     match overlap {

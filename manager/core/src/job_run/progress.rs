@@ -1,22 +1,25 @@
 //! Progress: the tasks of open runs, and the results that follow from them.
 //!
 //! Reads:   a service, its runs and tasks, nodes.
-//! Writes:  the given runs; new tasks; desired SHUTDOWN of the tasks of a run that is stopped.
+//! Writes:  the given runs; new tasks; desired SHUTDOWN of the tasks of a run that is stopped or lost.
 //! Never:   begins a run.
-//! Start:   [`create_tasks`], [`stop_runs`], [`end_runs`].
+//! Start:   [`create_tasks`], [`stop_runs`], [`stop_lost`], [`end_runs`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_types::job_run::{Run, RunResult, Runs};
 use swarm_types::job_schedule::Overlap;
 use swarm_types::node::NodeState;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
+use swarm_types::task_reason::TaskReason;
 use swarm_types::task_state::TaskState;
 use swarm_types::text::duration;
 use swarm_types::time::Timestamp;
 
+use crate::absence::is_away;
 use crate::context::Context;
 use crate::orchestrator::mode::belongs_on;
 use crate::orchestrator::new_task::{create_in_run, set_desired};
@@ -27,6 +30,8 @@ use crate::store::{SlotKey, View};
 
 /// Most characters of a task's error that a run keeps.
 const MOST_MESSAGE: usize = 300;
+/// Time for which a run waits for a node that is down: it may only be disconnected, and finish the task.
+const LOST_AFTER: Duration = Duration::from_secs(300);
 
 /// True if the task is to run, or is to stop on a node that can still report its end.
 pub(super) fn may_run(view: &View, task: &Task) -> bool {
@@ -48,6 +53,35 @@ fn lacks_tasks(service: &Service, run: &Run) -> bool {
     lacks && run.result == RunResult::Running
 }
 
+/// Gives up the tasks on nodes that are down, and their replacements that found no node: after [`LOST_AFTER`], or immediately if
+/// they would make a run skip (`is_due`). Returns the time at which the next one is given up.
+pub(super) fn stop_lost(
+    plan: &mut Plan,
+    service: &Service,
+    is_due: bool,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let is_in_the_way = is_due && overlap(service) == Overlap::Skip;
+    let (mut lost, mut next) = (BTreeSet::new(), Vec::new());
+    for task in plan.tasks_of_service(&service.id).filter(|task| is_away(plan, task)) {
+        match plan.node(&task.node).map(|node| node.status.since.plus(LOST_AFTER)) {
+            Some(at) if at > now && !is_in_the_way => next.push(at),
+            Some(_) | None => lost.extend([task.id]),
+        }
+    }
+    let ends = |task: &&Arc<Task>| {
+        lost.contains(&task.id) || (task.is_wanted() && task.node.is_empty() && lost.contains(&task.relieves))
+    };
+    let mut tasks: Vec<Arc<Task>> = plan.tasks_of_service(&service.id).filter(ends).cloned().collect();
+    // If the plan has no room for all, the lost tasks lead to their replacements again.
+    tasks.sort_by_key(|task| lost.contains(&task.id));
+    tasks.truncate(plan.room());
+    for task in tasks {
+        set_desired(plan, &task, TaskState::Shutdown, Reason::RunStopped);
+    }
+    next.into_iter().min()
+}
+
 /// Ends the runs whose tasks have all ended.
 pub(super) fn end_runs(view: &View, service: &Service, runs: &mut Runs, now: Timestamp) {
     for run in runs.all.iter_mut().filter(|run| run.is_open() && !lacks_tasks(service, run)) {
@@ -57,13 +91,13 @@ pub(super) fn end_runs(view: &View, service: &Service, runs: &mut Runs, now: Tim
         }
         run.ended_at = now;
         if run.result == RunResult::Running {
-            judge(run, &tasks);
+            judge(view, run, &tasks);
         }
     }
 }
 
 /// Sets the result of a run that has ended by itself.
-fn judge(run: &mut Run, tasks: &[Arc<Task>]) {
+fn judge(view: &View, run: &mut Run, tasks: &[Arc<Task>]) {
     let complete = tasks.iter().filter(|task| task.status.state == TaskState::Complete);
     let done: BTreeSet<SlotKey> = complete.map(|task| key_of(task)).collect();
     if done.len() as u64 >= run.tasks {
@@ -71,6 +105,12 @@ fn judge(run: &mut Run, tasks: &[Arc<Task>]) {
         return;
     }
     let others = tasks.iter().filter(|task| !done.contains(&key_of(task)));
+    let is_lost = |task: &&Arc<Task>| task.is_live() && task.status.reason == TaskReason::NodeDown;
+    if let Some(lost) = others.clone().find(is_lost) {
+        run.result = RunResult::Failed;
+        run.message = format!("lost with node {}, which is down", view.node_name(&lost.node));
+        return;
+    }
     let status = others.max_by_key(|task| (task.status.applied_at, task.id)).map(|task| &task.status);
     let err = status.map(|status| status.err.as_str()).filter(|err| !err.is_empty());
     run.result = RunResult::Failed;
@@ -127,8 +167,11 @@ pub(super) fn create_tasks(plan: &mut Plan, ctx: &mut Context<'_>, service: &Ser
             continue;
         }
         let keys = next_slots(plan, service, run);
+        // A run keeps the spec with which it began.
+        let earlier = plan.tasks_of_service(&service.id).filter(|task| task.run == run.due);
+        let first = earlier.min_by_key(|task| task.spec_version).cloned();
         for key in &keys {
-            create_in_run(plan, ctx, service, *key, run.due);
+            create_in_run(plan, ctx, service, *key, run.due, first.as_deref());
         }
         run.begun += keys.len() as u64;
         if service.spec.mode.is_per_node() {

@@ -5,6 +5,8 @@ use std::time::Duration;
 use swarm_types::alert::AlertKind;
 use swarm_types::job_run::RunResult::{self, Failed, Replaced, Running, Succeeded, TimedOut};
 use swarm_types::job_schedule::{JobSchedule, Overlap};
+use swarm_types::node::NodeState;
+use swarm_types::placement::Constraint;
 use swarm_types::policy::RestartCondition;
 use swarm_types::schedule::Schedule;
 use swarm_types::service::{Mode, ServiceSpec};
@@ -234,4 +236,85 @@ fn labels_that_a_release_has_stored_count_after_an_update() {
     world.service(labelled());
     world.settle(HOUR);
     assert_eq!(running(&world).len(), 2);
+}
+
+/// Returns a job with one task on `a`, and one on each node; each without and with retries.
+fn jobs_on_a(times: &str) -> Vec<ServiceSpec> {
+    let mut all = Vec::new();
+    for condition in [RestartCondition::None, RestartCondition::OnFailure] {
+        let mut spec = job(|schedule| schedule.times = Schedule::parse(times).unwrap());
+        Arc::make_mut(&mut spec.task).restart.condition = condition;
+        all.push(ServiceSpec { mode: Mode::GlobalJob, ..spec.clone() });
+        Arc::make_mut(&mut spec.task).placement.constraints = vec![Constraint::parse("node.id==a").unwrap()];
+        all.push(spec);
+    }
+    all
+}
+
+/// Starts the first run, and lets its task on `b` complete while `a` goes down.
+fn lose_a(spec: &ServiceSpec) -> (Testbed, ServiceId) {
+    let (mut world, id) = start(spec.clone());
+    while running(&world).is_empty() {
+        world.settle(Duration::from_secs(10));
+    }
+    world.set_state("a", NodeState::Down);
+    for task in running(&world).iter().filter(|task| task.node.as_str() == "b") {
+        world.set_task(task, TaskState::Complete);
+    }
+    world.settle_now();
+    (world, id)
+}
+
+#[test]
+fn a_run_on_a_lost_node_ends_as_lost_and_later_runs_start() {
+    // The first is given up after five minutes, the second when the next run is due.
+    for (times, lost_after, next_after) in
+        [("hourly", 5 * MINUTE, HOUR), ("* * * * *", MINUTE, Duration::ZERO)]
+    {
+        for mut spec in jobs_on_a(times) {
+            let (mut world, id) = lose_a(&spec);
+            Arc::make_mut(&mut spec.task).placement.constraints.clear();
+            world.service(spec.clone());
+            world.settle(lost_after);
+            assert_eq!(
+                runs(&world, &id).all[0].outcome(),
+                "failed: lost with node a, which is down",
+                "{spec:?}"
+            );
+            assert!(alerts(&world).contains(&AlertKind::RunFailed));
+            world.settle(next_after);
+            assert!(world.spread(&id).ends_with("a:0 b:1"), "{}", world.tasks(&id));
+            assert_eq!(runs(&world, &id).skipped, 0);
+            world.set_state("a", NodeState::Ready);
+            world.settle_now();
+            assert!(running(&world).iter().all(|task| task.node.as_str() == "b"), "the lost task is stopped");
+        }
+    }
+}
+
+#[test]
+fn a_run_survives_a_short_absence_of_its_node() {
+    for spec in jobs_on_a("hourly") {
+        let (mut world, id) = lose_a(&spec);
+        world.settle(4 * MINUTE);
+        world.set_state("a", NodeState::Ready);
+        world.settle(10 * MINUTE);
+        end(&mut world, TaskState::Complete);
+        assert_eq!(results(&world, &id), [(1, Succeeded)], "{spec:?}");
+    }
+}
+
+#[test]
+fn a_run_keeps_its_spec() {
+    let mut spec = ServiceSpec { mode: Mode::ReplicatedJob { completions: 3, concurrent: 1 }, ..job(|_| {}) };
+    let (mut world, id) = start(spec.clone());
+    world.settle(HOUR);
+    Arc::make_mut(&mut spec.task).container.image = "image:2".into();
+    world.service(spec);
+    for _ in 0..3 {
+        assert_eq!(world.running(&id, "image:1"), 1);
+        end(&mut world, TaskState::Complete);
+    }
+    world.settle(HOUR);
+    assert_eq!(world.running(&id, "image:2"), 1);
 }

@@ -49,15 +49,19 @@ pub fn create(
     id
 }
 
-/// Creates the first task of a slot in the run for `due`.
+/// Creates the first task of a slot in the run for `due`, with the template of an `earlier` task of that run.
 pub(crate) fn create_in_run(
     plan: &mut Plan,
     ctx: &mut Context<'_>,
     service: &Service,
     key: SlotKey,
     due: Timestamp,
+    earlier: Option<&Task>,
 ) {
     let mut task = new_task(plan, service, key, Start::Now, ctx);
+    if let Some(earlier) = earlier {
+        (task.spec, task.spec_version) = (earlier.spec.clone(), earlier.spec_version);
+    }
     job_run::assign(&mut task, due);
     task.origin.cause = cause(Reason::RunBegun);
     plan.put_task(task, Reason::RunBegun);
