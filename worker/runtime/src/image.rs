@@ -33,6 +33,7 @@ mod receive;
 mod reference;
 mod registry;
 mod remove;
+mod repair;
 mod search;
 mod serve;
 mod store;

@@ -4,6 +4,7 @@ mod collection;
 mod disk;
 mod fetch;
 mod registry;
+mod suspect;
 mod transfer;
 
 use std::sync::Arc;
@@ -47,6 +48,7 @@ pub(super) struct NodeImages {
     /// Rules for the removal of unused images.
     rules: Rules,
     clock: Arc<dyn Clock>,
+    suspects: suspect::Suspects,
 }
 
 impl NodeImages {
@@ -58,7 +60,15 @@ impl NodeImages {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let fetcher = Fetcher::new(store.clone());
-        NodeImages { store, fetcher, builder: Arc::new(builder), containers, rules, clock }
+        NodeImages {
+            store,
+            fetcher,
+            builder: Arc::new(builder),
+            containers,
+            rules,
+            clock,
+            suspects: suspect::Suspects::default(),
+        }
     }
 
     /// Sets the provider of networks for the steps of builds.

@@ -23,6 +23,9 @@ impl RuntimeExecutor {
             Some(_) => return Ok(()),
         };
         let image = self.images.get(&task.spec.container.image, task.spec.container.no_pull).await?;
+        if !task.is_standalone() {
+            self.images.repair_if_suspect(&image).await;
+        }
         let mut plan = plan(task, &self.facts()).map_err(fatal)?;
         self.find_docker_socket(&mut plan);
         self.check_sources(&plan).await?;

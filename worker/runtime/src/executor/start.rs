@@ -61,7 +61,10 @@ impl RuntimeExecutor {
                 containers.until_started(&id).await;
                 self.pid(&id).await?
             }
-            Err(StartError::Failed { message, .. }) => return Err(ExecError::Fatal(message)),
+            Err(StartError::Failed { message, .. }) => {
+                self.images.suspect(&id);
+                return Err(ExecError::Fatal(message));
+            }
             Err(e @ StartError::NotFound(_)) => return Err(fatal(e)),
             Err(e @ (StartError::Supervisor { .. } | StartError::SupervisorDied { .. })) => {
                 return Err(temporary(e));

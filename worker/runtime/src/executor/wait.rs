@@ -15,6 +15,7 @@ impl RuntimeExecutor {
         let ended = match waited {
             Ok(exit) => {
                 self.volumes.note_end(task.as_str(), exit.finished_at_ms);
+                self.images.note_exit(task.as_str(), exit.code);
                 Ok(self.exit_with_health(task, &exit))
             }
             Err(e @ (WaitError::NotFound(_) | WaitError::NotStarted(_))) => Err(fatal(e)),

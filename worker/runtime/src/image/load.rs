@@ -368,10 +368,11 @@ impl Load<'_> {
             annotations: BTreeMap::new(),
             platform: None,
         };
-        if present {
-            return Ok(descriptor);
-        }
-        match self.ingest.put_layer(diff_id, &file.digest, &file.path) {
+        let stored = match present {
+            true => self.ingest.repair_layer(diff_id, &file.digest, &file.path),
+            false => self.ingest.put_layer(diff_id, &file.digest, &file.path),
+        };
+        match stored {
             Ok(()) => Ok(descriptor),
             Err(LayerError::Unpack(source)) => Err(LoadError::Unpack { diff_id: diff_id.clone(), source }),
             Err(LayerError::Store(e)) => Err(e.into()),
