@@ -5,6 +5,7 @@
 //! and `api_router` (incoming calls).
 
 mod addr;
+mod address_change;
 mod api_router;
 mod args;
 mod clock;

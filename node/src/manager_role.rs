@@ -80,6 +80,15 @@ impl ManagerRole {
         same && (status.removed || status.leader.is_none())
     }
 
+    /// Returns the addresses of all managers. After a change of this one's address, the log still has the former one.
+    pub(crate) fn group_addrs(&self) -> Vec<String> {
+        let (mut addrs, own) = (self.manager.manager_addrs(), self.manager.addr().to_owned());
+        if !addrs.contains(&own) {
+            addrs.push(own);
+        }
+        addrs
+    }
+
     pub(crate) async fn stop(self) {
         self.manager.stop().await;
         self.door.close().await;

@@ -146,7 +146,7 @@ impl Member {
         };
         let stop = CancellationToken::new();
         // The log of a manager that was removed from the Raft group still contains addresses for its agent.
-        let group = manager.as_ref().map(|role| role.manager.manager_addrs()).unwrap_or_default();
+        let group = manager.as_ref().map(ManagerRole::group_addrs).unwrap_or_default();
         let (agent, agent_task) = start_agent(machine, connector.clone(), &record, group, &stop)?;
         machine.manager_calls.set_place(Some(Place::new(&agent, &record.advertise_addr)));
         let (not_renewed, confirmed) = (None, None);

@@ -129,6 +129,7 @@ impl Node {
         }
         let Some(credentials) = keys.load_credentials()? else { return Ok(Phase::Inactive) };
         tracing::info!(node.id = %record.node(), cluster.id = %record.cluster(), "this node belongs to a cluster");
+        let record = self.follow_address(record)?;
         let active = Member::start(&self.machine, keys, credentials, record, None).await?;
         Ok(Phase::Member(Box::new(active)))
     }

@@ -173,7 +173,7 @@ impl StateDir {
     /// Deletes all state of a cluster. The record is deleted first: without it, files that a crash leaves behind are
     /// never used.
     pub(crate) fn clear(&self) -> Result<(), StateDirError> {
-        for name in ["node.json", "certs", "manager", "worker"] {
+        for name in ["node.json", crate::address_change::FILE, "certs", "manager", "worker"] {
             let path = self.join(name);
             let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
             file::if_exists(removed).map_err(|e| StateDirError::Write(path, e))?;

@@ -43,7 +43,10 @@ impl Node {
                  folder of a manager, or use \"swarmctl init\" alone for a new swarm",
             )
         })?;
-        let record = moved(before, request)?;
+        let record = moved(before.clone(), request)?;
+        if record.advertise_addr != before.advertise_addr {
+            crate::address_change::set_moved(&self.machine.state);
+        }
         if let Phase::Member(active) = std::mem::replace(&mut *phase, Phase::Failed("it starts anew".into()))
         {
             active.pause(&self.machine).await;

@@ -1,5 +1,5 @@
-//! Brings nodes back to a restored cluster. They know only the addresses of the lost managers, so its leader calls them at
-//! their last addresses, and they open their port when they have had no manager for a while.
+//! Brings nodes back to a restored cluster, or to a manager whose address has changed. They know only former addresses, so the
+//! leader calls them at their last ones, and they open their port when they have had no manager for a while.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use swarm_types::id::NodeId;
 use swarm_types::time::Timestamp;
 
 use super::{Node, Phase};
-use crate::connect;
+use crate::{address_change, connect};
 
 /// Pause between two rounds of calls.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -30,7 +30,8 @@ struct Calls {
 }
 
 impl Node {
-    /// Calls the nodes that have not come back, as long as this node leads a restored cluster. Runs until the daemon stops.
+    /// Calls the nodes that have not come back, as long as this node leads a restored cluster or has moved. Runs until the
+    /// daemon stops.
     pub(crate) async fn call_missing_nodes(self: Arc<Self>) {
         while self.stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_some() {
             let Some(Calls { identity, request, nodes }) = self.missing_nodes().await else { continue };
@@ -48,7 +49,8 @@ impl Node {
         let Phase::Member(active) = &*self.phase.lock().await else { return None };
         let manager = &active.manager.as_ref()?.manager;
         let (status, view) = (manager.raft().status(), manager.state().view());
-        let nodes = restore::away(&view);
+        let has_moved = status.is_leader() && address_change::has_moved(&self.machine.state);
+        let nodes = if has_moved { restore::absent(&view) } else { restore::away(&view) };
         if !status.is_leader() || nodes.is_empty() {
             return None;
         }
@@ -79,10 +81,12 @@ impl Node {
             active.successors = request.manager_addrs;
             self.moved.notify_one();
         } else if active.agent.status().borrow().session.is_none() {
-            tracing::info!(manager.addr = leader, "a manager of the restored cluster called this node");
+            tracing::info!(manager.addr = leader, "a manager with a new address called this node");
             active.agent.name_leader(leader);
-            let is_new =
-                active.record.restored_at_ms.replace(request.restored_at_ms) != Some(request.restored_at_ms);
+            // 0: the cluster was never restored.
+            let is_new = request.restored_at_ms > 0
+                && active.record.restored_at_ms.replace(request.restored_at_ms)
+                    != Some(request.restored_at_ms);
             if is_new && let Err(e) = self.machine.state.save(&active.record) {
                 tracing::warn!(error = chain(&e), "time of the restore cannot be stored");
             }
@@ -96,7 +100,7 @@ async fn call(node: NodeId, addrs: Vec<IpAddr>, identity: Arc<TlsIdentity>, requ
         let addr = SocketAddr::new(ip, defaults::LISTEN_PORT).to_string();
         match connect::name_managers(node, &addr, &identity, request.clone()).await {
             Ok(()) => {
-                tracing::info!(node.id = %node, addr, "reconnected a node to the restored cluster");
+                tracing::info!(node.id = %node, addr, "sent the addresses of the managers to a node");
                 return;
             }
             Err(e) => tracing::debug!(node.id = %node, addr, error = e, "node does not answer yet"),

@@ -1,4 +1,4 @@
-//! Maintenance by the node itself: renews its certificate, follows its assigned role, restarts a failed manager.
+//! Maintenance by the node itself: renews its certificate, follows its assigned role and its address, restarts a failed manager.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +10,10 @@ use swarm_types::time::Timestamp;
 use tokio::sync::watch;
 
 use super::{Node, Phase};
-use crate::entropy;
 use crate::manager_role::Outside;
 use crate::member::{Member, MemberError, not_running};
+use crate::state_dir::NodeRecord;
+use crate::{address_change, entropy};
 use swarm_sys::error::chain;
 
 /// Pause after a failure; longer after several.
@@ -21,6 +22,8 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(2);
 /// Failures in a row, within ten seconds, that are no trouble yet if the managers did not answer: they may be electing a
 /// leader.
 const ELECTION: u32 = 4;
+/// Shortest time between two checks of the host's address.
+const ADDRESS_PERIOD: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Renews the certificate in time, follows the role that the managers assign, and restarts a manager whose log
@@ -28,7 +31,11 @@ impl Node {
     pub(crate) async fn keep_up(self: Arc<Self>) {
         let mut failures = 0;
         let jitter = entropy::seed().map(|s| s.0).unwrap_or_default();
+        let mut checked_at = None::<tokio::time::Instant>;
         loop {
+            if checked_at.is_none_or(|at| at.elapsed() >= ADDRESS_PERIOD) && self.check_address().await {
+                checked_at = Some(tokio::time::Instant::now());
+            }
             // Created before the check, so that changes during the check are not missed.
             let news = self.news().await;
             match self.upkeep(jitter).await {
@@ -50,6 +57,33 @@ impl Node {
                 () = self.something_to_do(news, jitter, failures) => {}
             }
         }
+    }
+
+    /// Stops the node's roles if its host has got another address: upkeep starts them again. False outside a cluster.
+    async fn check_address(&self) -> bool {
+        let mut phase = self.phase.lock().await;
+        let Phase::Member(active) = &*phase else { return false };
+        if address_change::detect(&self.machine.state, &active.record).is_some()
+            && let Phase::Member(active) =
+                std::mem::replace(&mut *phase, Phase::Failed("its address has changed".into()))
+        {
+            active.pause(&self.machine).await;
+        }
+        true
+    }
+
+    /// Returns the record with the present address of the host, and stores it if that has changed.
+    pub(super) fn follow_address(&self, record: NodeRecord) -> Result<NodeRecord, MemberError> {
+        let state = &self.machine.state;
+        let Some(moved) = address_change::detect(state, &record) else { return Ok(record) };
+        tracing::info!(
+            old = record.advertise_addr,
+            new = moved.advertise_addr,
+            "address of this node has changed"
+        );
+        address_change::set_moved(state);
+        state.save(&moved)?;
+        Ok(moved)
     }
 
     /// Makes a manager that does not run answer with the reason, instead of the text for workers.

@@ -108,6 +108,11 @@ pub fn away(view: &View) -> Vec<(NodeId, Vec<IpAddr>)> {
     if view.cluster().is_none_or(|cluster| cluster.restored_at.is_zero()) {
         return Vec::new();
     }
+    absent(view)
+}
+
+/// Returns the nodes that are not connected and have not left, each with the addresses at which it may be.
+pub fn absent(view: &View) -> Vec<(NodeId, Vec<IpAddr>)> {
     let is_away =
         |node: &&Arc<Node>| node.status.state != NodeState::Ready && node.status.reason != NodeReason::Left;
     let nodes = view.nodes().filter(is_away).map(|node| (node.id, last_addrs(node)));
