@@ -54,6 +54,28 @@ impl Client {
         Ok(Client { stale: globals.stale, ..client })
     }
 
+    /// Connects like [`Client::connect`], without waiting for each manager of the context that is down.
+    pub(crate) async fn connect_to_any(globals: &Globals) -> Outcome<Client> {
+        let mut target = globals.target()?;
+        let urls: Vec<&str> = target.url.split(',').map(str::trim).collect();
+        if urls.len() < 2 || !urls.iter().all(|url| url.starts_with("tcp://")) {
+            return Client::connect(globals).await;
+        }
+        let dialer = &Dialer::new(&target)?;
+        let dial =
+            |number| Box::pin(async move { dialer.dial_one(number, Protocol::Grpc).await.map(|_| number) });
+        let first = match futures::future::select_ok((0..urls.len()).map(dial)).await {
+            Ok((first, _)) => first,
+            Err(e) => {
+                // An expired certificate has a better message.
+                own_certificate::attend(&target).await?;
+                return Err(unreachable(&target.url, &e));
+            }
+        };
+        target.url = [&urls[first..], &urls[..first]].concat().join(",");
+        Ok(Client { stale: globals.stale, ..Client::to(&target).await? })
+    }
+
     /// Connects again, possibly to another manager if the previous one has been demoted.
     pub(crate) async fn again(&self) -> Outcome<Client> {
         Ok(Client { stale: self.stale, ..Client::to(&self.target).await? })

@@ -81,6 +81,7 @@ fn example(all: &[Field], field: &Field, row: &Row) -> Vec<u8> {
             encode(2, &v1::AdminCertificate { rights: "viewer".into(), ..Default::default() }.encode_to_vec())
         }
         "VolumeBackupPolicy.schedule" => b"CRON_TZ=Europe/Berlin 0 4 * * *".to_vec(),
+        "AlertReceiver.format" => b"heartbeat".to_vec(),
         _ if field.of_type == "number" || is_enum => return encode_number(field.number, 1),
         _ if field.of_type == "bytes" => b"x".to_vec(),
         _ => Vec::new(),

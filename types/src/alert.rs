@@ -34,6 +34,12 @@ macro_rules! kinds {
 kinds! {
     /// The loss of one more manager ends the quorum.
     QuorumAtRisk = 1 "quorum-at-risk",
+    /// A manager has no leader. That manager sends it, and it is never stored.
+    QuorumLost = 630 "quorum-lost",
+    /// A control loop has panicked on a manager.
+    ControlLoopFailed = 631 "control-loop-failed",
+    /// The disk of a node returns I/O errors, or is read-only.
+    DiskErrors = 632 "disk-errors",
     /// A manager does not answer the leader.
     ManagerAway = 2 "manager-away",
     /// A node is down.
@@ -130,16 +136,19 @@ pub enum MessageFormat {
     Ntfy,
     /// Mail.
     Mail,
+    /// No alerts, but regular requests from the leader: the receiver raises an alarm when they stop.
+    Heartbeat,
 }
 
 impl MessageFormat {
     /// All formats.
-    pub const ALL: [MessageFormat; 5] = [
+    pub const ALL: [MessageFormat; 6] = [
         MessageFormat::Json,
         MessageFormat::Slack,
         MessageFormat::Discord,
         MessageFormat::Ntfy,
         MessageFormat::Mail,
+        MessageFormat::Heartbeat,
     ];
     /// Returns the name for users.
     pub fn as_str(self) -> &'static str {
@@ -149,6 +158,7 @@ impl MessageFormat {
             MessageFormat::Discord => "discord",
             MessageFormat::Ntfy => "ntfy",
             MessageFormat::Mail => "mail",
+            MessageFormat::Heartbeat => "heartbeat",
         }
     }
 }
@@ -181,6 +191,15 @@ pub struct Trouble {
     pub refused: u64,
 }
 
+/// A period in which the cluster had no leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Outage {
+    /// Time at which the leader was lost.
+    pub began: Timestamp,
+    /// Time at which the next one was elected.
+    pub ended: Timestamp,
+}
+
 /// Alerts of a cluster, with their receivers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Alerts {
@@ -192,4 +211,13 @@ pub struct Alerts {
     pub silences: BTreeMap<String, Timestamp>,
     /// Receivers that do not get their messages, by name.
     pub troubles: BTreeMap<String, Trouble>,
+    /// The last outage, from which all managers derive its event.
+    pub last_outage: Option<Outage>,
+}
+
+impl Alerts {
+    /// Returns the receivers of messages about alerts, which are all but those of heartbeats.
+    pub fn message_receivers(&self) -> impl Iterator<Item = (&String, &Receiver)> {
+        self.receivers.iter().filter(|(_, receiver)| receiver.format != MessageFormat::Heartbeat)
+    }
 }

@@ -42,6 +42,9 @@ pub struct Node {
     /// Volumes that were removed while the node was away and whose data it has yet to delete: name and newest removed
     /// generation.
     pub removed_volumes: BTreeMap<String, u64>,
+    /// Tags that were loaded or pulled on all nodes while this one was away, each with the ID of its new image. The node gets no
+    /// task with such a tag until its own image of that name is removed.
+    pub outdated_tags: BTreeMap<String, String>,
 }
 
 /// Settings of a node, as the user specifies them.
@@ -127,6 +130,8 @@ pub struct NodeDescription {
     pub metrics_addr: Option<SocketAddr>,
     /// True while the host shuts down or reboots: the node takes no tasks, and its tasks are moved to other nodes.
     pub is_shutting_down: bool,
+    /// Error of the disk with the node's state; empty if it works. The node takes no new tasks meanwhile.
+    pub disk_error: String,
 }
 
 /// Network part of a node's description.
@@ -233,5 +238,6 @@ impl Node {
         self.status.state == NodeState::Ready
             && self.spec.availability == Availability::Active
             && !self.description.is_shutting_down
+            && self.description.disk_error.is_empty()
     }
 }

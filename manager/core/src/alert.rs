@@ -9,12 +9,14 @@ mod admin_certificate;
 mod backup;
 mod cause;
 mod certificate;
+pub mod control_loop;
 mod data;
 mod job_run;
 mod machine;
 mod manager;
 mod missing;
 mod network;
+pub mod outage;
 mod remedy;
 mod request;
 mod rule;
@@ -27,7 +29,7 @@ mod volume_backup;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_types::alert::{Alert, AlertKey};
+use swarm_types::alert::{Alert, AlertKey, AlertKind};
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::network_set::NetworkProblem;
 use swarm_types::time::Timestamp;
@@ -42,6 +44,8 @@ use rule::Condition;
 
 /// Time for which a condition must be absent before its alert is over: one that comes and goes is one alert.
 const CALM: Duration = Duration::from_secs(60);
+/// The same for a failed control loop. Its manager is not chosen as a successor meanwhile, which limits the elections.
+const CALM_AFTER_PANIC: Duration = Duration::from_secs(600);
 /// Time between two measurements of a disk that are compared, and number of measurements that are kept.
 const DISK_PERIOD: Duration = Duration::from_secs(300);
 const DISK_MEASUREMENTS: usize = 13;
@@ -67,6 +71,8 @@ pub struct Measured {
     pub backup_error: Option<String>,
     /// Pool of volumes of each machine that answers and has one.
     pub pools: BTreeMap<NodeId, Pool>,
+    /// The leader and the names of its control loops that have panicked; none if all of them run.
+    pub failed_loops: Option<(NodeId, Vec<String>)>,
 }
 
 /// State of the pool of volumes on a node.
@@ -188,7 +194,8 @@ impl Watcher {
                 continue;
             }
             let since = *self.unmet.entry(key.clone()).or_insert(now);
-            if now.since(since) >= CALM {
+            let calm = if key.kind == AlertKind::ControlLoopFailed { CALM_AFTER_PANIC } else { CALM };
+            if now.since(since) >= calm {
                 changes.over.push(key.clone());
             }
         }

@@ -21,7 +21,8 @@ pub struct ClusterEvent {
     /// Type of the object: `service`, `task`, `node`, `network`, `secret`, `config`, `volume` or `cluster`.
     pub kind: &'static str,
     /// `create`, `update` or `remove`; for a task its new state; for a volume `left` when the node with its data is
-    /// drained or removed, and `failover` when its tasks change to the standby copy; for a job with a schedule `run`.
+    /// drained or removed, and `failover` when its tasks change to the standby copy; for a job with a schedule `run`;
+    /// for the cluster `outage` when it has a leader again.
     pub action: &'static str,
     /// Id of the object.
     pub id: String,
@@ -66,7 +67,11 @@ pub fn describe(event: &Event) -> Option<ClusterEvent> {
             Some(described)
         }
         Object::Cluster(cluster) => {
-            let described = plain("cluster", cluster.id.to_string(), "")?;
+            let mut described = plain("cluster", cluster.id.to_string(), "")?;
+            if let Some(attributes) = outage(old, cluster) {
+                described.attributes.extend(attributes);
+                return Some(ClusterEvent { action: "outage", ..described });
+            }
             let is_changed = |old: &Cluster| old.spec != cluster.spec;
             matches!(old, Some(Object::Cluster(old)) if is_changed(old)).then_some(described)
         }
@@ -90,6 +95,14 @@ pub fn describe(event: &Event) -> Option<ClusterEvent> {
         }
         Object::Volume(volume) => plain("volume", volume.id.to_string(), &volume.spec.annotations.name),
     }
+}
+
+/// Returns the attributes of an outage that this change of the cluster records.
+fn outage(old: Option<&Object>, new: &Cluster) -> Option<[(String, String); 2]> {
+    let Some(Object::Cluster(old)) = old else { return None };
+    let outage = new.alerts.last_outage.filter(|outage| old.alerts.last_outage != Some(*outage))?;
+    let length = format!("{}s", outage.ended.since(outage.began).as_secs());
+    Some([("began".to_owned(), outage.began.to_string()), ("length".to_owned(), length)])
 }
 
 /// Returns the attributes of a failover that this change of a volume records.
@@ -247,6 +260,18 @@ mod tests {
         assert_eq!(updated(with(None), with(Some("old".into()))), None);
         let copied = Volume { standby: Some(Box::default()), ..Volume::default() };
         assert_eq!(updated(Object::Volume(Arc::default()), Object::Volume(Arc::new(copied))), None);
+    }
+
+    #[test]
+    fn an_outage_is_one_event_with_its_length() {
+        use swarm_types::time::Timestamp;
+        let mut after = Cluster::default();
+        after.alerts.last_outage =
+            Some(swarm_types::alert::Outage { began: Timestamp(1000), ended: Timestamp(101_400) });
+        let after = Object::Cluster(Arc::new(after));
+        let described = updated(Object::Cluster(Arc::default()), after.clone()).unwrap();
+        assert_eq!((described.action, described.attributes["length"].as_str()), ("outage", "100s"));
+        assert_eq!(updated(after.clone(), after), None);
     }
 
     #[test]

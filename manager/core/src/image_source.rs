@@ -44,6 +44,7 @@ pub fn all_sources<'a>(view: &'a View, to: &NodeId, image: &str) -> Vec<&'a Node
             && node.status.state == NodeState::Ready
             && node.description.platform == to.description.platform
             && (has_digest || node.role == Role::Manager)
+            && !crate::outdated_tag::is_outdated(node, image)
     };
     view.nodes().map(|node| &**node).filter(may_send).collect()
 }

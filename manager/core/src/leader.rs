@@ -46,6 +46,8 @@ const BREATH: Duration = Duration::from_millis(10);
 const REFUSALS: u32 = 3;
 /// Pause after repeated refusals or a lost proposal.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Time after which loops that have panicked are tried again: a user may have removed the cause.
+const RETRY_PARKED: Duration = Duration::from_secs(60);
 
 /// Function that creates a control loop from a view.
 pub type Restore = fn(&View) -> Box<dyn ControlLoop + Send>;
@@ -70,7 +72,6 @@ pub const LOOPS: &[(&str, Restore)] = &[
 
 struct Room {
     name: &'static str,
-    restore: Restore,
     state: Box<dyn ControlLoop + Send>,
 }
 
@@ -81,8 +82,11 @@ pub struct Leader {
     assignments: Assignments,
     networks: Networks,
     rooms: Vec<Room>,
-    /// Panic messages of the loops that panicked. They stay disabled for this term.
+    /// All loops of a pass, including the disabled ones.
+    loops: Vec<(&'static str, Restore)>,
+    /// Panic messages of the loops that panicked. They are disabled until `retry_at`.
     parked: BTreeMap<&'static str, String>,
+    retry_at: Option<Timestamp>,
     ids: IdSource,
     now: Timestamp,
     in_flight: bool,
@@ -115,7 +119,9 @@ impl Leader {
             assignments: Assignments::default(),
             networks: Networks::new(view, now),
             rooms: Vec::new(),
+            loops: loops.to_vec(),
             parked: BTreeMap::new(),
+            retry_at: None,
             ids: IdSource::new(seed),
             now,
             in_flight: false,
@@ -127,12 +133,28 @@ impl Leader {
             wake: Wake::Never,
             timer_at: None,
         };
-        for &(name, restore) in loops {
-            if let Some(state) = guard(&mut leader.parked, name, || restore(view)) {
-                leader.rooms.push(Room { name, restore, state });
+        leader.restore_loops(view);
+        leader
+    }
+
+    /// Builds the loops that are not disabled from the store.
+    fn restore_loops(&mut self, view: &View) {
+        self.rooms.clear();
+        for &(name, restore) in &self.loops {
+            if let Some(state) = guard(&mut self.parked, name, || restore(view)) {
+                self.rooms.push(Room { name, state });
             }
         }
-        leader
+    }
+
+    /// Enables the loops that have panicked, once their pause is over. Sessions and statuses cannot be rebuilt from the store,
+    /// so they stay disabled.
+    fn retry_parked(&mut self, view: &View) {
+        if !self.in_flight && self.retry_at.take_if(|at| *at <= self.now).is_some() {
+            self.parked.retain(|name, _| self.loops.iter().all(|(other, _)| other != name));
+            self.restore_loops(view);
+            self.due = true;
+        }
     }
 
     /// Sets the previous leader, and the time of its last message to the managers ([`Sessions::succeed`]).
@@ -155,8 +177,12 @@ impl Leader {
             self.sessions.hosts_to_probe(view).into_iter().map(|(node, at)| Effect::ProbeHost(node, at)),
         );
         effects.extend(self.sessions.take_doubt().map(Effect::MostSilent));
+        self.retry_parked(view);
         if self.due && !self.in_flight && self.now >= self.pause_until {
             self.pass(view, &mut effects);
+        }
+        if self.rooms.len() < self.loops.len() {
+            self.retry_at.get_or_insert(self.now.plus(RETRY_PARKED));
         }
         self.release(view, &mut effects);
         self.close_sessions(&mut effects);
@@ -243,14 +269,7 @@ impl Leader {
         self.due = true;
         self.sessions.replan();
         self.statuses.replan();
-        let parked = &mut self.parked;
-        self.rooms.retain_mut(|room| match guard(parked, room.name, || (room.restore)(view)) {
-            Some(state) => {
-                room.state = state;
-                true
-            }
-            None => false,
-        });
+        self.restore_loops(view);
     }
 
     fn session(&mut self, view: &View, node: NodeId, input: SessionInput, effects: &mut Vec<Effect>) {
@@ -380,7 +399,8 @@ impl Leader {
             Wake::At(_) | Wake::Now | Wake::Never => None,
         };
         let sessions = self.sessions.next_deadline();
-        let all = [at, paused.then_some(self.pause_until), sessions, self.networks.next_deadline()];
+        let retry = self.retry_at.filter(|_| !self.in_flight);
+        let all = [at, paused.then_some(self.pause_until), sessions, self.networks.next_deadline(), retry];
         let next = all.into_iter().flatten().min();
         if next != self.timer_at {
             self.timer_at = next;
@@ -388,7 +408,7 @@ impl Leader {
         }
     }
 
-    /// Returns the panic messages of the loops that panicked in this term.
+    /// Returns the panic messages of the loops that are disabled.
     pub fn parked(&self) -> &BTreeMap<&'static str, String> {
         &self.parked
     }

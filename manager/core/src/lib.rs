@@ -47,6 +47,7 @@ pub mod build_source;
 pub mod dispatcher;
 pub mod image_source;
 pub mod image_transfer;
+pub mod outdated_tag;
 pub mod role;
 
 pub mod leader;

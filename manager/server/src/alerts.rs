@@ -1,10 +1,14 @@
-//! Alerts while this manager leads: measures the nodes, lets core decide, stores the result, and sends the messages.
+//! Alerts: the leader measures the nodes, lets core decide, stores the result, and sends the messages. A manager without a
+//! leader reports that itself.
 
 mod delivery;
 mod ending;
+mod failed_loop;
+mod heartbeat;
 mod mail;
 mod measure;
 mod message;
+pub(crate) mod outage;
 mod pauses;
 mod refusal;
 
@@ -16,6 +20,7 @@ use futures::future::join_all;
 use swarm_manager_core::alert::Watcher;
 use swarm_manager_core::control::alert;
 use swarm_manager_core::store::View;
+use swarm_types::alert::MessageFormat;
 use swarm_types::id::NodeId;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -30,21 +35,33 @@ use pauses::Pauses;
 /// Time between two looks at the cluster.
 const PERIOD: Duration = Duration::from_secs(15);
 
-/// Watches the cluster until `stop`.
+/// Watches the cluster until `stop`. Stopping does not wait for a slow node or receiver.
 pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
+    let all = async {
+        tokio::join!(
+            watch(&shared),
+            outage::follow(&shared),
+            outage::report(&shared),
+            heartbeat::run(&shared),
+            failed_loop::run(&shared)
+        )
+    };
+    stop.run_until_cancelled(Box::pin(all)).await;
+}
+
+/// Checks the conditions of alerts whenever this manager leads. Never returns.
+async fn watch(shared: &Arc<Shared>) {
     let (mut watcher, mut pauses) = (Watcher::default(), Pauses::default());
     let mut leads = false;
-    while stop.run_until_cancelled(tokio::time::sleep(PERIOD)).await.is_some() {
+    loop {
+        tokio::time::sleep(PERIOD).await;
         let led = std::mem::replace(&mut leads, shared.raft.status().is_leader());
         // A new leader waits for a period: the one before it may be sending its last message.
         if !leads || !led {
             (watcher, pauses) = (Watcher::default(), Pauses::default());
             continue;
         }
-        // Stopping does not wait for a slow node or receiver.
-        if stop.run_until_cancelled(look(&shared, &mut watcher, &mut pauses)).await.is_none() {
-            return;
-        }
+        look(shared, &mut watcher, &mut pauses).await;
     }
 }
 
@@ -97,6 +114,10 @@ pub(crate) async fn test(shared: &Shared, name: &str) -> Result<Vec<(String, Str
     }
     let text = Text::test(&view, shared.node, shared.now());
     let sent = chosen.iter().map(|(name, receiver)| async {
+        if receiver.format == MessageFormat::Heartbeat {
+            let error = heartbeat::send(&receiver.url).await.err().map(|refusal| refusal.why);
+            return ((*name).clone(), error.unwrap_or_default());
+        }
         let error = match deliver(receiver, &text, ready(true)).await {
             Ok(()) => String::new(),
             Err(Failure::NotTaken { refusal, .. }) => refusal.why,

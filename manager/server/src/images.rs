@@ -1,5 +1,7 @@
 //! Images on nodes: an archive from a user is sent to every node; all nodes pull and remove images at the same time.
 
+pub(crate) mod outdated;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::pin::Pin;

@@ -104,6 +104,8 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     probes.spawn(crate::stack_data::resume(shared.clone()));
     probes.spawn(volume_move::resume(shared.clone(), shared.now()));
     probes.spawn(crate::standby_copy::run(shared.clone()));
+    probes.spawn(crate::images::outdated::remove(shared.clone()));
+    probes.spawn(record_own_address(shared.clone()));
     let driver = Driver {
         shared: shared.clone(),
         core,
@@ -125,6 +127,16 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
         () = crate::domain_certificates::run(shared) => {}
         () = crate::volume_backup::run(shared) => {}
         () = Box::pin(crate::failover::run(shared.clone())) => {}
+    }
+}
+
+/// Updates the leader's address in the Raft group if its host has got another one. Followers do that with `JoinGroup`.
+async fn record_own_address(shared: Arc<Shared>) {
+    while shared.raft.status().me().is_some_and(|me| me.address != shared.addr) {
+        if let Err(e) = shared.add_member(shared.node, shared.addr.clone(), 0).await {
+            tracing::info!(error = e.message(), "new address of this manager is not stored yet, will retry");
+        }
+        tokio::time::sleep(AGAIN).await;
     }
 }
 
@@ -416,15 +428,15 @@ impl Driver {
     }
 
     fn report_parked(&mut self) {
-        for (name, panic) in self.core.parked() {
-            if self.parked.insert(name) {
-                tracing::error!(
-                    room = name,
-                    panic,
-                    "control loop failed: stopped until the next leader election"
-                );
-            }
+        let parked = self.core.parked();
+        if parked.keys().eq(&self.parked) {
+            return;
         }
+        for (name, panic) in parked.iter().filter(|(name, _)| !self.parked.contains(*name)) {
+            tracing::error!(room = name, panic, "control loop failed");
+        }
+        self.parked = parked.keys().copied().collect();
+        self.shared.leader.set_failed_loops(self.parked.iter().map(|name| (*name).to_owned()).collect());
     }
 }
 

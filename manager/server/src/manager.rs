@@ -140,7 +140,10 @@ impl Manager {
             RaftNode::start(raft_settings, &raft_dir, key, Box::new(machine), t)
         });
         let raft = started.await.map_err(|e| ManagerError::Answer(e.to_string()))??;
+        let outages =
+            alerts::outage::Outages::new(&settings.dir, settings.clock.clone(), state.view().newest_time());
         transport.attach(&raft);
+        transport.attach_outages(outages.clone());
         let unlock_key = follow_settings(&state, &raft);
         let (certificates_used, used) = mpsc::channel(admin_certificate::WAITING);
         let shared = Arc::new(Shared {
@@ -171,6 +174,7 @@ impl Manager {
             caught_up: OnceCell::new(),
             started: Instant::now(),
             backup_trouble: BackupTrouble::default(),
+            outages,
         });
         match start {
             Start::Found(founding) => found(&shared, *founding).await?,

@@ -72,6 +72,9 @@ impl v1::raft_server::Raft for RaftApi {
             }
             self.shared.check_level(&node, batch.level)?;
             self.shared.observe_clock(node, batch.from, batch.clock_ms);
+            if let Some(leaderless) = batch.leaderless {
+                self.shared.outages.merge(leaderless);
+            }
             for message in batch.messages {
                 self.shared.raft.step(message);
             }

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use crate::alerts::outage::Outages;
 use crate::author;
 use crate::authorize::Membership;
 use crate::backup_trouble::BackupTrouble;
@@ -80,6 +81,7 @@ pub(crate) struct Shared {
     pub(crate) caught_up: OnceCell<()>,
     pub(crate) started: Instant,
     pub(crate) backup_trouble: BackupTrouble,
+    pub(crate) outages: Arc<Outages>,
 }
 
 impl Shared {

@@ -17,6 +17,8 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::Channel;
 use v1::raft_client::RaftClient;
 
+use crate::alerts::outage::Outages;
+
 /// Makes connections to other managers.
 pub trait Peers: Send + Sync + 'static {
     /// Returns a channel to the manager at `addr` (`host:port`), whose certificate must be that of the node `expected`
@@ -49,6 +51,7 @@ pub struct GrpcTransport {
     // Set once Raft runs, which needs the transport to start. Weak: the Raft thread owns this transport, and ends when
     // the last handle is dropped.
     raft: OnceLock<WeakRaftHandle>,
+    outages: OnceLock<Arc<Outages>>,
     lines: Mutex<BTreeMap<(u64, Lane), Line>>,
 }
 
@@ -69,6 +72,7 @@ impl GrpcTransport {
             raft_runtime: raft_runtime(),
             tasks: TaskTracker::new(),
             raft: OnceLock::new(),
+            outages: OnceLock::new(),
             lines: Mutex::default(),
         })
     }
@@ -77,6 +81,12 @@ impl GrpcTransport {
     pub fn attach(&self, raft: &RaftHandle) {
         // A second call would set the same handle.
         let _same = self.raft.set(raft.downgrade());
+    }
+
+    /// Makes messages carry the time for which this manager has had no leader.
+    pub(crate) fn attach_outages(&self, outages: Arc<Outages>) {
+        // A second call would set the same value.
+        let _same = self.outages.set(outages);
     }
 
     /// Closes all streams.
@@ -124,9 +134,16 @@ impl Transport for GrpcTransport {
         // Called on the Raft thread; creating a channel needs the context of the runtime.
         let _runtime = self.raft_runtime.enter();
         let clock_ms = self.clock.now().0;
+        let leaderless = self.outages.get().and_then(|outages| outages.to_message());
         for messages in pieces(messages) {
-            let request =
-                v1::StepRequest { from: self.own_id, to: to.raft_id, messages, clock_ms, level: CURRENT };
+            let request = v1::StepRequest {
+                from: self.own_id,
+                to: to.raft_id,
+                messages,
+                clock_ms,
+                level: CURRENT,
+                leaderless,
+            };
             if self.queue_to(to, lane).try_send(request).is_err()
                 && let Some(raft) = self.raft.get().and_then(WeakRaftHandle::upgrade)
             {

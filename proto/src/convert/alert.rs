@@ -1,6 +1,6 @@
 //! Alerts and their receivers.
 
-use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Receiver, Trouble};
+use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Outage, Receiver, Trouble};
 use swarm_types::time::Timestamp;
 
 use crate::v1;
@@ -22,6 +22,8 @@ impl From<&Alerts> for v1::Alerts {
             receivers: alerts.receivers.iter().map(receiver).collect(),
             silences: alerts.silences.iter().map(|(name, end)| (name.clone(), end.0)).collect(),
             troubles: alerts.troubles.iter().map(trouble).collect(),
+            outage_began_ms: alerts.last_outage.map_or(0, |outage| outage.began.0),
+            outage_ended_ms: alerts.last_outage.map_or(0, |outage| outage.ended.0),
         }
     }
 }
@@ -46,11 +48,13 @@ impl From<v1::Alerts> for Alerts {
         let trouble = |(name, one): (String, v1::AlertTrouble)| {
             (name, Trouble { text: one.text, since: Timestamp(one.since_ms), refused: one.refused })
         };
+        let (began, ended) = (Timestamp(alerts.outage_began_ms), Timestamp(alerts.outage_ended_ms));
         Alerts {
             all: alerts.all.into_iter().filter_map(alert_in).collect(),
             receivers: alerts.receivers.into_iter().filter_map(receiver).collect(),
             silences: alerts.silences.into_iter().map(|(name, end)| (name, Timestamp(end))).collect(),
             troubles: alerts.troubles.into_iter().map(trouble).collect(),
+            last_outage: (!ended.is_zero()).then_some(Outage { began, ended }),
         }
     }
 }

@@ -91,6 +91,7 @@ impl From<&NodeDescription> for v1::NodeDescription {
             container_level: d.container_level,
             allows_host_access: d.allows_host_access,
             is_shutting_down: d.is_shutting_down,
+            disk_error: d.disk_error.clone(),
             generic: d.generic.clone(),
             metrics_addr: d.metrics_addr.map(|addr| addr.to_string()).unwrap_or_default(),
         }
@@ -111,6 +112,7 @@ impl TryFrom<v1::NodeDescription> for NodeDescription {
             container_level: d.container_level,
             allows_host_access: d.allows_host_access,
             is_shutting_down: d.is_shutting_down,
+            disk_error: d.disk_error,
             generic: d.generic,
             metrics_addr: socket_addr(&d.metrics_addr, "metrics_addr")?,
             network: d.network.map(TryFrom::try_from).transpose()?.unwrap_or_default(),
@@ -153,6 +155,7 @@ impl From<&Node> for v1::Node {
                 .as_ref()
                 .map(|m| v1::ManagerMembership { raft_id: m.raft_id, addr: m.addr.clone() }),
             removed_volumes: n.removed_volumes.clone(),
+            outdated_tags: n.outdated_tags.clone(),
         }
     }
 }
@@ -211,6 +214,7 @@ impl TryFrom<v1::Node> for Node {
             standalone: from_places(n.standalone)?,
             manager: n.manager.map(|m| ManagerMembership { raft_id: m.raft_id, addr: m.addr }),
             removed_volumes: n.removed_volumes,
+            outdated_tags: n.outdated_tags,
         })
     }
 }

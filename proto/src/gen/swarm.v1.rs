@@ -2049,6 +2049,12 @@ pub struct Node {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// Tags that changed on the other nodes while it was away, with the IDs of their new images.
+    #[prost(btree_map = "string, string", tag = "630")]
+    pub outdated_tags: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeDescription {
@@ -2087,6 +2093,9 @@ pub struct NodeDescription {
     /// The host shuts down or reboots: the node takes no tasks, and its tasks are moved to other nodes.
     #[prost(bool, tag = "400")]
     pub is_shutting_down: bool,
+    /// Error of the disk with the node's state; empty: it works.
+    #[prost(string, tag = "630")]
+    pub disk_error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NetworkDescription {
@@ -2514,6 +2523,11 @@ pub struct Alerts {
         ::prost::alloc::string::String,
         AlertTrouble,
     >,
+    /// The last period without a leader; 0: there was none.
+    #[prost(uint64, tag = "630")]
+    pub outage_began_ms: u64,
+    #[prost(uint64, tag = "631")]
+    pub outage_ended_ms: u64,
 }
 /// Messages that a receiver has not got.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2553,7 +2567,7 @@ pub struct Alert {
 pub struct AlertReceiver {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// `json`, `slack`, `discord`, `ntfy` or `mail`.
+    /// `json`, `slack`, `discord`, `ntfy`, `mail` or `heartbeat`.
     #[prost(string, tag = "2")]
     pub format: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -21371,6 +21385,21 @@ pub struct StepRequest {
     /// Feature level of the sender. 0: release 0.2.0 or earlier.
     #[prost(uint32, tag = "420")]
     pub level: u32,
+    /// Absent: the sender has a leader, or runs release 0.2.0 or earlier.
+    #[prost(message, optional, tag = "630")]
+    pub leaderless: ::core::option::Option<Leaderless>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Leaderless {
+    /// Time for which the sender has had no leader.
+    #[prost(uint64, tag = "1")]
+    pub duration_ms: u64,
+    /// False: the sender has had none since its start, so the outage may be longer.
+    #[prost(bool, tag = "2")]
+    pub is_exact: bool,
+    /// A manager has sent the alert.
+    #[prost(bool, tag = "3")]
+    pub is_reported: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StepResponse {}

@@ -4,6 +4,7 @@
 //! ones. The fields of a new message need none, because the row of the field that holds the message covers them.
 
 use prost::Message;
+use swarm_types::alert::MessageFormat;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::schedule::Schedule;
 
@@ -189,7 +190,12 @@ pub static TABLE: &[Row] = &[
     setting(4, "ClusterSpec.user_namespaces_required"),
     setting(4, "Privileges.userns_required"),
     setting(4, "Service.stack_scoped"),
+    value(4, "AlertReceiver.format", is_heartbeat),
+    harmless(4, "Alerts.outage_began_ms"),
+    harmless(4, "Alerts.outage_ended_ms"),
     harmless(4, "ClusterSpec.sender_level"),
+    harmless(4, "Node.outdated_tags"),
+    harmless(4, "NodeDescription.disk_error"),
     harmless(4, "NodeDescription.is_shutting_down"),
     harmless(4, "Service.login_routes"),
     harmless(4, "Service.opened_by_rollback"),
@@ -232,6 +238,10 @@ fn has_user_namespace(privileges: &[u8]) -> bool {
 fn has_alert_settings(cluster: &[u8]) -> bool {
     let alerts = read::<v1::Cluster>(cluster).alerts.unwrap_or_default();
     !alerts.receivers.is_empty() || !alerts.silences.is_empty()
+}
+
+fn is_heartbeat(receiver: &[u8]) -> bool {
+    read::<v1::AlertReceiver>(receiver).format == MessageFormat::Heartbeat.as_str()
 }
 
 /// The certificates of admins are listed again when they are used.

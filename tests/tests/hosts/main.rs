@@ -40,6 +40,7 @@ mod network_standalone;
 mod network_update;
 mod networks;
 mod node_failure;
+mod outage;
 mod placement;
 mod pre_deploy;
 mod probe;

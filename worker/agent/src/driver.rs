@@ -137,6 +137,7 @@ impl Driver {
 
     async fn serve(&mut self, shutdown: CancellationToken) {
         let (leave, host_shutdown) = (self.agent.leave.clone(), self.agent.host_shutdown.clone());
+        let mut disk_error = self.agent.executor.disk_error();
         loop {
             let done = self.core.is_idle() && !self.networks.is_keeping();
             if self.leaving && done && self.goodbye_by.is_none() {
@@ -159,6 +160,10 @@ impl Driver {
                 Ok(()) = self.network_status.changed() => {
                     let status = self.network_status.borrow_and_update().clone();
                     self.handle(Input::NetworkStatus(status));
+                }
+                // A session that is being opened may have the former description.
+                Ok(()) = disk_error.changed(), if !self.leaving && self.core.session().is_some() => {
+                    self.register_again();
                 }
                 () = tokio::time::sleep(sleep.unwrap_or_default()), if sleep.is_some() => self.tick(),
                 () = until(goodbye_by) => self.goodbye_by = None,
@@ -189,9 +194,13 @@ impl Driver {
         self.handle(Input::Leave);
     }
 
-    /// The announcement is part of the description, which a node sends when it registers: so each new leader gets it too.
     fn announce_shutdown(&mut self) {
         self.is_shutting_down = true;
+        self.register_again();
+    }
+
+    /// Sends a changed description. A node sends it when it registers, so each new leader gets it too.
+    fn register_again(&mut self) {
         let manager = self.agent.status.borrow().manager.clone();
         if let Some(manager) = manager {
             self.managers.named_leader(manager);

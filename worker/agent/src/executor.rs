@@ -228,6 +228,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Drops secrets and configs that no task needs any more.
     fn drop_data(&self, _: &[DataId]) {}
 
+    /// Returns the error of the disk as in [`describe`](Self::describe), and its changes.
+    fn disk_error(&self) -> watch::Receiver<String> {
+        watch::channel(String::new()).1
+    }
+
     /// Maintains the machine for as long as the daemon runs. Never returns.
     fn keep_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())

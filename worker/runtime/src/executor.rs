@@ -35,6 +35,7 @@ mod config;
 mod containers;
 mod data;
 mod describe;
+mod disk_check;
 mod etc_files;
 mod exec;
 mod exit;
@@ -64,7 +65,7 @@ mod work;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, TryFutureExt};
 use futures::stream::BoxStream;
 use swarm_sys::error::chain;
 use swarm_types::container::HostName;
@@ -86,6 +87,7 @@ use tokio::sync::watch;
 use attach::Starts;
 use containers::NodeContainers;
 use data::DataFiles;
+use disk_check::DiskCheck;
 use etc_files::EtcFiles;
 use health::HealthChecks;
 use images::NodeImages;
@@ -118,6 +120,7 @@ pub struct RuntimeExecutor {
     data: DataFiles,
     etc_files: EtcFiles,
     paths: PathChecks,
+    disk: DiskCheck,
     /// Ids of the containers' user namespaces.
     ranges: Ranges,
     /// Clients that attach to a container before it is started.
@@ -146,7 +149,7 @@ impl Executor for RuntimeExecutor {
         Box::pin(self.make_files(task))
     }
     fn prepare<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), ExecError>> {
-        Box::pin(self.prepare(task))
+        Box::pin(self.prepare(task).inspect_err(|_| self.disk.request()))
     }
     fn start<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<ContainerStatus, ExecError>> {
         Box::pin(self.start(task))
@@ -228,8 +231,12 @@ impl Executor for RuntimeExecutor {
     fn describe(&self) -> BoxFuture<'_, NodeDescription> {
         Box::pin(async {
             let network = self.networks.service.status().borrow().description.clone();
-            NodeDescription { network, ..self.description.clone() }
+            let disk_error = self.disk.error().borrow().clone();
+            NodeDescription { network, disk_error, ..self.description.clone() }
         })
+    }
+    fn disk_error(&self) -> watch::Receiver<String> {
+        self.disk.error()
     }
     fn machine_state(&self) -> Result<MachineState, ExecError> {
         self.images.machine_state()
@@ -255,7 +262,7 @@ impl Executor for RuntimeExecutor {
     fn keep_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.renew_sockets().await;
-            self.images.collect().await;
+            tokio::join!(self.images.collect(), self.disk.run());
         })
     }
 }

@@ -11,12 +11,13 @@ use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  swarmctl alert send-to https://hooks.slack.com/services/…\n  \
-                        swarmctl alert send-to mailto:ops@example.com --smtp smtps://USER:PASSWORD@mail.example.com")]
+                        swarmctl alert send-to mailto:ops@example.com --smtp smtps://USER:PASSWORD@mail.example.com\n  \
+                        swarmctl alert send-to --as heartbeat https://hc-ping.com/…")]
 pub(crate) struct Args {
     /// Name of the receiver; one of the same name is replaced [default: its format]
     #[arg(long)]
     name: Option<String>,
-    /// Format of the messages: slack, discord, ntfy, mail or json [default: chosen by the address]
+    /// Format of the messages: slack, discord, ntfy, mail or json; or heartbeat, for a request every 30 s instead of alerts [default: chosen by the address]
     #[arg(long = "as", value_name = "FORMAT", value_parser = format)]
     format: Option<MessageFormat>,
     /// Mail server, with user and password: smtps://USER:PASSWORD@HOST
@@ -38,7 +39,7 @@ pub(crate) struct ListArgs {
 
 fn format(text: &str) -> Result<MessageFormat, String> {
     let found = MessageFormat::ALL.into_iter().find(|format| format.as_str().eq_ignore_ascii_case(text));
-    found.ok_or_else(|| "expected slack, discord, ntfy, mail or json".into())
+    found.ok_or_else(|| "expected slack, discord, ntfy, mail, json or heartbeat".into())
 }
 
 /// Returns the format that the service at an address takes.
@@ -70,22 +71,24 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
         }
         request.put_receiver = Some(AlertReceiver { name, format, url, smtp });
     }
-    let added = request.put_receiver.as_ref().map(|receiver| receiver.name.clone());
+    let added =
+        request.put_receiver.as_ref().map(|receiver| (receiver.name.clone(), receiver.format.clone()));
     client.control().change_alerts(request).await?;
-    if let Some(name) = added {
-        output::line(&added_text(&name, replaced.as_deref()));
+    if let Some((name, format)) = added {
+        let what = if format == MessageFormat::Heartbeat.as_str() { "Heartbeats" } else { "Alerts" };
+        output::line(&added_text(what, &name, replaced.as_deref()));
     }
     Ok(())
 }
 
-fn added_text(name: &str, replaced: Option<&str>) -> String {
+fn added_text(what: &str, name: &str, replaced: Option<&str>) -> String {
     let place = replaced.map(|old| {
         format!(
             ", in place of the address {old} from before. To have both, add one of them with another --name"
         )
     });
     let place = place.unwrap_or_default();
-    format!("Alerts are sent to {name}{place}. Try it: swarmctl alert test {name}")
+    format!("{what} are sent to {name}{place}. Try it: swarmctl alert test {name}")
 }
 
 async fn alerts(client: &Client) -> Outcome<Alerts> {
@@ -121,8 +124,11 @@ mod tests {
 
     #[test]
     fn a_replaced_receiver_is_named() {
-        assert_eq!(added_text("slack", None), "Alerts are sent to slack. Try it: swarmctl alert test slack");
-        let text = added_text("slack", Some("https://hooks.slack.com/…"));
+        assert_eq!(
+            added_text("Alerts", "slack", None),
+            "Alerts are sent to slack. Try it: swarmctl alert test slack"
+        );
+        let text = added_text("Alerts", "slack", Some("https://hooks.slack.com/…"));
         assert!(
             text.contains("in place of the address https://hooks.slack.com/…") && text.contains("--name")
         );

@@ -4,7 +4,7 @@ use swarm_proto::v1;
 use swarm_types::domain::Domain;
 use swarm_types::domain::middleware::PROVIDER;
 
-use super::finding::Finding;
+use super::finding::{Finding, Verdict};
 use crate::client::Client;
 
 /// Returns a finding for each such balancer. Other checks report managers that do not answer.
@@ -51,7 +51,7 @@ fn guessed(spec: &v1::ClusterSpec, domains: &[Domain], middlewares: &[v1::Middle
     };
     let finding = |net: &String| Finding {
         check: "balancers",
-        is_right: false,
+        result: Verdict::Wrong,
         node: String::new(),
         found: format!("balancer {net} has no sends=, so {effect}"),
         remedy: format!(

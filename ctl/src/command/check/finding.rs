@@ -3,19 +3,17 @@
 mod alert;
 mod certificate;
 mod manager;
+mod network;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_proto::v1::{ManagerStatus, NodeNetworkCheck};
 use swarm_types::alert::Alerts;
-use swarm_types::network_set::NetworkProblem;
 use swarm_types::node::{Node, NodeState};
-use swarm_types::published_ports::OPEN_PORTS;
 use swarm_types::time::Timestamp;
 use swarm_types::version::{self, is_older};
 
-use super::open_port::REMEDY;
 use crate::output::human;
 pub(crate) use alert::of_trouble;
 
@@ -26,11 +24,34 @@ const LEAST_FREE: u64 = 1 << 30;
 /// Free disk space that is enough, however large the disk is.
 const PLENTY_FREE: u64 = 10 << 30;
 
+/// Checks for which a user who is limited to stacks may read the facts.
+const FOR_STACKS: [&str; 3] = ["nodes", "managers", "domains"];
+
+/// Outcome of a check, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Verdict {
+    Wrong,
+    /// It could not be measured.
+    Unknown,
+    Right,
+}
+
+impl Verdict {
+    /// Returns the name in JSON and templates, and that in the table.
+    pub(super) fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Verdict::Wrong => ("wrong", "failed"),
+            Verdict::Unknown => ("unknown", "unknown"),
+            Verdict::Right => ("right", "ok"),
+        }
+    }
+}
+
 /// Result of one check, for one node or for all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) check: &'static str,
-    pub(super) is_right: bool,
+    pub(super) result: Verdict,
     /// Name of the node; empty for the whole cluster.
     pub(super) node: String,
     pub(super) found: String,
@@ -42,9 +63,13 @@ pub(super) type Networks = Result<BTreeMap<String, NodeNetworkCheck>, String>;
 
 /// Facts on which the findings depend.
 pub(super) struct Cluster {
-    /// Names that Traefik's labels describe and no node serves, each with the reason.
-    pub(super) closed: Vec<String>,
+    /// Names that Traefik's labels describe and no node serves, each with the reason; or why they cannot be read.
+    pub(super) closed: Result<Vec<String>, String>,
     pub(super) nodes: Vec<NodeFacts>,
+    /// True if a leader has responded. Otherwise `nodes` is the last known state, and nothing else is measured.
+    pub(super) has_leader: bool,
+    /// True if the user is limited to stacks.
+    pub(super) is_limited: bool,
     pub(super) networks: Networks,
     /// Lifetime of new certificates.
     pub(super) cert_life: Duration,
@@ -54,14 +79,26 @@ pub(super) struct Cluster {
     pub(super) is_key_unseen: bool,
     /// Alerts of the managers, which also watch services, volumes and domains; or the reason why they cannot be read.
     pub(super) alerts: Result<Alerts, String>,
-    /// Reason why the backup target cannot be read; empty: it can, or there is none.
-    pub(super) place: String,
+    /// Reason why the backup target cannot be read; empty: it can, or there is none. `None`: it has not responded yet.
+    pub(super) place: Option<String>,
 }
 
 pub(super) struct NodeFacts {
     pub(super) node: Node,
     pub(super) manager: Option<ManagerStatus>,
     pub(super) machine: Result<Machine, NoMachine>,
+}
+
+impl NodeFacts {
+    /// True if the node is ready, and has not been silent just now.
+    fn responds(&self) -> bool {
+        self.node.status.state == NodeState::Ready && !matches!(self.machine, Err(NoMachine::Silent(_)))
+    }
+}
+
+/// True if the leader or a node does not respond.
+pub(super) fn has_outage(nodes: &[NodeFacts], has_leader: bool) -> bool {
+    !has_leader || !nodes.iter().all(NodeFacts::responds)
 }
 
 /// State of a node's machine, as the node reports it.
@@ -101,34 +138,93 @@ impl Clock {
     }
 }
 
-/// Returns the results of all checks: for each at least one line, and one for each node where it is wrong.
-pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
-    let checks: [(&'static str, Vec<Finding>, String); 11] = [
-        ("nodes", nodes(cluster), format!("{} ready", count(cluster.nodes.len(), "node"))),
-        ("managers", manager::findings(cluster), manager::spare(cluster)),
+/// Text of a check that has found nothing wrong, or the reason why its result is unknown.
+type Summary = Result<String, String>;
+
+/// Returns the results of the checks and the `others`, as the user is to see them: the root cause, further failures, and the rest.
+pub(super) fn all(cluster: &Cluster, others: Vec<Finding>) -> Vec<Finding> {
+    let mut all = [findings(cluster), others].concat();
+    super::level::replace_early_upgrades(&mut all);
+    let has_root_cause = manager::root_cause(cluster).is_some();
+    all.sort_by_key(|finding| (!(has_root_cause && finding.check == "managers"), finding.result));
+    if cluster.is_limited {
+        all.retain(|finding| FOR_STACKS.contains(&finding.check));
+        for finding in all.iter_mut().filter(|one| one.check != "domains" && !one.remedy.is_empty()) {
+            finding.remedy = "contact an admin of the cluster".into();
+        }
+    }
+    all
+}
+
+/// Returns for each check at least one line, and one for each node where it is wrong.
+fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let measured = |text: String| on_nodes(cluster, |facts| facts.machine.is_ok(), text);
+    let readable = |why: Option<&String>, text: &str| {
+        why.map_or(Ok(text.to_owned()), |why| Err(format!("cannot be read: {why}")))
+    };
+    let backups_made = match cluster.place {
+        Some(_) => readable(cluster.alerts.as_ref().err(), "every 12 h on each manager"),
+        None => Err("the backup target has not responded in time".into()),
+    };
+    let version = newest(cluster).map_or_else(String::new, |version| format!("swarmd {version} everywhere"));
+    let checks: [(&'static str, Vec<Finding>, Summary); 11] = [
+        ("nodes", nodes(cluster), Ok(format!("{} ready", count(cluster.nodes.len(), "node")))),
+        ("managers", manager::findings(cluster), Ok(manager::spare(cluster))),
+        ("versions", versions(cluster), Ok(version)),
+        ("clocks", clocks(cluster), measured(format!("less than {} s apart", CLOCK_LIMIT_MS / 1000))),
+        ("disks", disks(cluster), measured(least_free(cluster))),
         (
-            "versions",
-            versions(cluster),
-            newest(cluster).map_or_else(String::new, |v| format!("swarmd {v} everywhere")),
+            "domains",
+            domains(cluster),
+            readable(cluster.closed.as_ref().err(), "no name is closed by its labels"),
         ),
-        ("clocks", clocks(cluster), format!("less than {} s apart", CLOCK_LIMIT_MS / 1000)),
-        ("disks", disks(cluster), least_free(cluster)),
-        ("domains", domains(cluster), "no name is closed by its labels".into()),
-        ("certificates", certificate::findings(cluster), "renewed in time".into()),
-        ("ports", problems(cluster, true), "no port is blocked or taken".into()),
-        ("networks", networks(cluster), "all nodes are in the desired state".into()),
-        ("backups", backups(cluster), "every 12 h on each manager".into()),
-        ("alerts", alert::findings(cluster), "none about services, volumes and domains".into()),
+        ("certificates", certificate::findings(cluster), measured("renewed in time".into())),
+        ("ports", network::problems(cluster, true), network::summary(cluster, "no port is blocked or taken")),
+        (
+            "networks",
+            network::networks(cluster),
+            network::summary(cluster, "all nodes are in the desired state"),
+        ),
+        ("backups", backups(cluster), backups_made),
+        (
+            "alerts",
+            alert::findings(cluster),
+            readable(cluster.alerts.as_ref().err(), "none about services, volumes and domains"),
+        ),
     ];
-    let lines = checks.into_iter().flat_map(|(check, wrong, right)| {
-        let right =
-            Finding { check, is_right: true, node: String::new(), found: right, remedy: String::new() };
-        if wrong.is_empty() { vec![right] } else { wrong }
+    let lines = checks.into_iter().flat_map(|(check, wrong, summary)| {
+        let (result, found) = match summary {
+            _ if !cluster.has_leader && check != "managers" => {
+                (Verdict::Unknown, "needs a leader".to_owned())
+            }
+            _ if !wrong.is_empty() => return wrong,
+            Ok(text) => (Verdict::Right, text),
+            Err(why) => (Verdict::Unknown, why),
+        };
+        vec![Finding { check, result, node: String::new(), found, remedy: String::new() }]
     });
     lines.collect()
 }
 
+/// Returns `text` if all nodes were measured.
+fn on_nodes(cluster: &Cluster, is_measured: impl Fn(&NodeFacts) -> bool, text: String) -> Summary {
+    const SHOWN: usize = 5;
+    let missing = cluster.nodes.iter().filter(|facts| !is_measured(facts));
+    let names: Vec<&str> = missing.map(|facts| facts.node.display_name()).collect();
+    match names.len() {
+        0 => Ok(text),
+        all if all == cluster.nodes.len() => Err("not measured on any node".into()),
+        1..=SHOWN => Err(format!("not measured on {}; ok on the others", names.join(", "))),
+        many => Err(format!("not measured on {many} nodes; ok on the others")),
+    }
+}
+
 impl Cluster {
+    /// True if the leader or a node does not respond.
+    pub(super) fn has_outage(&self) -> bool {
+        has_outage(&self.nodes, self.has_leader)
+    }
+
     /// Returns the second step after the start of a manager.
     fn unlock(&self) -> &'static str {
         if self.has_autolock { ", run swarmctl unlock there" } else { "" }
@@ -145,7 +241,7 @@ impl Cluster {
 }
 
 fn wrong(check: &'static str, node: &str, found: impl Into<String>, remedy: impl Into<String>) -> Finding {
-    Finding { check, is_right: false, node: node.into(), found: found.into(), remedy: remedy.into() }
+    Finding { check, result: Verdict::Wrong, node: node.into(), found: found.into(), remedy: remedy.into() }
 }
 
 fn count(number: usize, noun: &str) -> String {
@@ -173,7 +269,7 @@ fn nodes(cluster: &Cluster) -> Vec<Finding> {
             );
             found.push(wrong("nodes", name, why, remedy));
         } else if let Err(NoMachine::Silent(why)) = machine {
-            let remedy = "see its log: journalctl -u swarmd";
+            let remedy = "if it is down, start it; otherwise see its log: journalctl -u swarmd; if it is slow: swarmctl check --timeout 30s";
             found.push(wrong("nodes", name, format!("does not answer: {why}"), remedy));
         }
     }
@@ -245,84 +341,23 @@ fn disks(cluster: &Cluster) -> Vec<Finding> {
             format!("swarmctl system df --node {name} shows the use; swarmctl image prune -a frees some");
         wrong("disks", name, format!("{free} of {all} free"), remedy)
     });
-    found.collect()
-}
-
-/// Returns the problems of ports, or all others. Their texts contain the remedy.
-fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
-    let checks = match &cluster.networks {
-        Ok(checks) => checks,
-        // The line about networks has the reason.
-        Err(_) if of_ports => return vec![wrong("ports", "", "cannot be checked", "try again")],
-        Err(_) => return Vec::new(),
-    };
-    let ready = |id: &str| {
-        let found = cluster.nodes.iter().find(|facts| facts.node.id.as_str() == id);
-        found
-            .filter(|facts| facts.node.status.state == NodeState::Ready)
-            .map(|facts| facts.node.display_name())
-    };
-    let mut found = Vec::new();
-    for check in checks.values() {
-        for problem in check.problems.iter().cloned().map(NetworkProblem::from) {
-            // The cluster's setting keeps them open, so the check does not fail.
-            if problem.subject == OPEN_PORTS {
-                let open = wrong("ports", &check.node_name, problem.text, format!("to close them: {REMEDY}"));
-                found.extend(of_ports.then_some(Finding { is_right: true, ..open }));
-                continue;
-            }
-            let (is_port, text) = match problem.way_to() {
-                Some(peer) => match ready(peer.as_str()) {
-                    Some(peer) => (true, format!("way to {peer}: {}", problem.text)),
-                    // The other node is known to be down.
-                    None => continue,
-                },
-                None => (
-                    ["port ", "firewall", "tunnel"].iter().any(|start| problem.subject.starts_with(start)),
-                    format!("{}: {}", problem.subject, problem.text),
-                ),
-            };
-            if is_port == of_ports {
-                let check_name = if of_ports { "ports" } else { "networks" };
-                found.push(wrong(check_name, &check.node_name, text, ""));
-            }
-        }
-    }
-    found
-}
-
-fn networks(cluster: &Cluster) -> Vec<Finding> {
-    let checks = match &cluster.networks {
-        Ok(checks) => checks,
-        Err(why) => return vec![wrong("networks", "", format!("cannot be checked: {why}"), "try again")],
-    };
-    let mut found = problems(cluster, false);
-    let is_down = |check: &&NodeNetworkCheck| {
-        let facts = cluster.nodes.iter().find(|facts| facts.node.id.as_str() == check.node_id);
-        facts.is_some_and(|facts| facts.node.status.state == NodeState::Down)
-    };
-    // The line about nodes has those that are down.
-    for check in checks.values().filter(|check| !is_down(check)) {
-        let name = &check.node_name;
-        if !check.error.is_empty() {
-            let remedy = "see its log: journalctl -u swarmd";
-            found.push(wrong("networks", name, format!("cannot be checked: {}", check.error), remedy));
-        }
-        if let Some(first) = check.differences.first() {
-            let number = count(check.differences.len(), "difference");
-            let why = format!("{number}, such as {}: {} {}", first.place, first.what, first.how);
-            let remedy = "swarmctl network check shows all; another program may change the node's networks";
-            found.push(wrong("networks", name, why, remedy));
-        }
-    }
-    found
+    let nodes = cluster.nodes.iter().map(|facts| &facts.node);
+    let failing = nodes.filter(|node| !node.description.disk_error.is_empty()).map(|node| {
+        let why = format!("fails, so the node takes no new tasks: {}", node.description.disk_error);
+        let remedy = format!(
+            "dmesg on the node shows the errors; swarmctl node update --availability drain {} moves its tasks away",
+            cluster.reference(node)
+        );
+        wrong("disks", node.display_name(), why, remedy)
+    });
+    failing.chain(found).collect()
 }
 
 /// Finds a cluster whose backups are not made, not outside of it, or could not be opened without it.
 fn backups(cluster: &Cluster) -> Vec<Finding> {
     let mut found = alert::backups(cluster);
-    if found.is_empty() && !cluster.place.is_empty() {
-        let why = format!("the backup target cannot be read: {}", cluster.place);
+    if let Some(place) = cluster.place.as_ref().filter(|why| found.is_empty() && !why.is_empty()) {
+        let why = format!("the backup target cannot be read: {place}");
         found.push(wrong("backups", "", why, "swarmctl backup target set chooses another one"));
     }
     if cluster.is_key_unseen {
@@ -334,7 +369,7 @@ fn backups(cluster: &Cluster) -> Vec<Finding> {
 
 fn domains(cluster: &Cluster) -> Vec<Finding> {
     let remedy = "correct the labels, or set traefik.enable=false if it is not to be served";
-    cluster.closed.iter().map(|line| wrong("domains", "", line.as_str(), remedy)).collect()
+    cluster.closed.iter().flatten().map(|line| wrong("domains", "", line.as_str(), remedy)).collect()
 }
 
 #[cfg(test)]

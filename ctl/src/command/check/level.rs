@@ -2,7 +2,7 @@
 
 use swarm_proto::level::release;
 
-use super::finding::Finding;
+use super::finding::{Finding, Verdict};
 use crate::client::Client;
 use crate::level;
 
@@ -16,7 +16,7 @@ pub(super) async fn findings(client: &Client) -> Vec<Finding> {
 
 /// Replaces the advice to upgrade a manager that has to be demoted first.
 pub(super) fn replace_early_upgrades(findings: &mut [Finding]) {
-    let failed = findings.iter().filter(|one| one.check == CHECK && !one.is_right);
+    let failed = findings.iter().filter(|one| one.check == CHECK && one.result == Verdict::Wrong);
     let too_old: Vec<String> = failed.map(|one| one.node.clone()).collect();
     for one in findings.iter_mut().filter(|one| one.check == "versions" && too_old.contains(&one.node)) {
         one.remedy = demote_first(&one.node);
@@ -35,7 +35,7 @@ fn finding(needed: u32, name: &str, level: u32) -> Finding {
     };
     Finding {
         check: CHECK,
-        is_right,
+        result: if is_right { Verdict::Right } else { Verdict::Wrong },
         node: name.to_owned(),
         found: format!("runs {}, and the settings need level {needed}: {effect}", release(level)),
         remedy: match is_right {
@@ -51,9 +51,9 @@ mod tests {
 
     #[test]
     fn a_manager_below_the_level_has_to_discard_its_state() {
-        assert!(finding(2, "m2", 2).is_right);
-        let Finding { is_right, found, remedy, .. } = finding(3, "m2", 2);
-        assert!(!is_right && found.starts_with("runs ff0f340 (feature level 2)"), "{found}");
+        assert_eq!(finding(2, "m2", 2).result, Verdict::Right);
+        let Finding { result, found, remedy, .. } = finding(3, "m2", 2);
+        assert!(result == Verdict::Wrong && found.starts_with("runs ff0f340 (feature level 2)"), "{found}");
         assert!(remedy.starts_with("swarmctl node demote m2"), "{remedy}");
     }
 

@@ -10,7 +10,7 @@ pub(super) const REMEDY: &str = "swarmctl update --published-ports=firewall";
 
 /// Returns a warning for each of the nodes' reports about such ports.
 pub(crate) async fn open_ports(client: &Client) -> Vec<String> {
-    match super::networks(client).await {
+    match super::gather::networks(client).await {
         Ok(checks) => checks.values().flat_map(warnings).collect(),
         Err(why) => {
             vec![format!("cannot list the ports that `{REMEDY}` would close: {why}; run `swarmctl check`")]

@@ -52,6 +52,9 @@ impl Explained {
 pub(super) fn rank(kind: AlertKind) -> u8 {
     match kind {
         AlertKind::QuorumAtRisk
+        | AlertKind::QuorumLost
+        | AlertKind::ControlLoopFailed
+        | AlertKind::DiskErrors
         | AlertKind::NodeDown
         | AlertKind::DiskFull
         | AlertKind::FewFilesLeft
@@ -111,6 +114,9 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         }
         AlertKind::NodeDown => quorum().into_iter().collect(),
         AlertKind::QuorumAtRisk
+        | AlertKind::QuorumLost
+        | AlertKind::ControlLoopFailed
+        | AlertKind::DiskErrors
         | AlertKind::DiskFull
         | AlertKind::FewFilesLeft
         | AlertKind::MemoryLow

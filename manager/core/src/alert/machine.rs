@@ -35,6 +35,14 @@ pub(super) fn conditions(
     now: Timestamp,
     add: Add<'_>,
 ) {
+    let error = &node.description.disk_error;
+    if !error.is_empty() {
+        add(
+            AlertKind::DiskErrors,
+            Duration::ZERO,
+            format!("its disk fails, so it takes no new tasks: {error}"),
+        );
+    }
     let Some(machine) = measured.machines.get(&node.id) else { return };
     let life = view.cluster().map_or(Duration::ZERO, |cluster| cluster.spec.cert_expiry);
     // Nodes of earlier releases do not report the life of their certificate.

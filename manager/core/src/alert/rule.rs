@@ -44,6 +44,7 @@ pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Time
     found.extend(volume_backup::conditions(view, now));
     found.extend(super::standby::conditions(view, measured, now));
     found.extend(backup::condition(measured));
+    found.extend(super::control_loop::condition(view, measured));
     found.extend(super::admin_certificate::conditions(view, now));
     found.extend(certificate::conditions(view, measured, now));
     manager::conditions(view, measured, &mut found);
@@ -98,7 +99,11 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
             let starts = |task: &Arc<Task>| task.is_wanted() && measured.starting.contains_key(&task.id);
             !view.tasks_of_service(&ServiceId::new(&key.subject)).any(starts)
         }
+        // While it fails on this leader, the alerts of the former ones keep them from being its successors.
+        AlertKind::ControlLoopFailed => measured.failed_loops.is_none(),
         AlertKind::QuorumAtRisk
+        | AlertKind::QuorumLost
+        | AlertKind::DiskErrors
         | AlertKind::ManagerAway
         | AlertKind::NodeDown
         | AlertKind::TasksMissing

@@ -535,3 +535,67 @@ fn secrets_of_addresses_are_not_shown_wherever_they_are() {
         assert_eq!(format!("{} {}", shown.url, shown.smtp), expected);
     }
 }
+
+/// Lets the scheduler fail on these managers, beginning with the leader `m1`. Returns the leaders of an hour.
+fn leaders(trial: &mut Trial, failing: &[&str]) -> Vec<String> {
+    let mut all = vec!["m1".to_owned()];
+    for _ in 0..60 {
+        let leader = all.last().unwrap().as_str();
+        let failed = failing.contains(&leader).then(|| (NodeId::new(leader), vec!["scheduler".to_owned()]));
+        trial.measured.failed_loops = failed;
+        let changes = control_loop::begin(&trial.world.view(), &trial.measured);
+        trial.world.change(|draft| control::note(draft, &changes).unwrap());
+        match control_loop::successor(&trial.world.view(), &trial.measured) {
+            Some(next) => {
+                all.push(next.to_string());
+                trial.watcher = Watcher::default();
+            }
+            None => trial.pass(Duration::from_secs(60)),
+        }
+    }
+    all
+}
+
+#[test]
+fn a_loop_that_panics_is_an_alert_and_each_manager_gets_one_chance() {
+    let alert =
+        |name| format!("control-loop-failed {name}: a control loop has panicked on this manager: scheduler");
+    let mut trial = Trial::new();
+    assert_eq!(leaders(&mut trial, &["m1"]), ["m1", "m2"]);
+    assert_eq!(trial.sent(), [alert("m1"), format!("over: {}", alert("m1"))]);
+    let mut trial = Trial::new();
+    assert_eq!(leaders(&mut trial, &["m1", "m2", "m3"]), ["m1", "m2", "m3"]);
+    assert_eq!(trial.sent(), ["m1", "m2", "m3"].map(alert));
+    let mut trial = Trial::new();
+    trial.measured.managers.insert("m2".into(), false);
+    assert_eq!(leaders(&mut trial, &["m1"]), ["m1", "m3"]);
+}
+
+#[test]
+fn a_node_with_a_failing_disk_is_an_alert_and_keeps_only_its_tasks() {
+    let mut trial = Trial::new();
+    let spec = |name| testing::service(name).replicas(5).build();
+    let old = trial.world.service(spec("old"));
+    trial.pass(PERIOD);
+    trial.world.edit_node("w1", |node| node.description.disk_error = "I/O error".into());
+    let new = trial.world.service(spec("new"));
+    trial.pass(PERIOD);
+    assert_eq!(trial.sent(), ["disk-errors w1: its disk fails, so it takes no new tasks: I/O error"]);
+    assert!(trial.world.spread(&old).contains("w1:1") && trial.world.spread(&new).contains("w1:0"));
+    trial.world.edit_node("w1", |node| node.description.disk_error.clear());
+    trial.pass(HOUR);
+    assert!(trial.sent()[0].starts_with("over: disk-errors w1"));
+}
+
+#[test]
+fn a_heartbeat_gets_no_alerts_and_its_address_is_secret() {
+    let mut trial = Trial::new();
+    let url = "https://status.example/api/push/hunter2".to_owned();
+    let receiver = Receiver { format: MessageFormat::Heartbeat, url, smtp: String::new() };
+    trial.world.change(|draft| control::put_receiver(draft, "beat", receiver).unwrap());
+    trial.world.set_state("w1", NodeState::Down);
+    trial.pass(HOUR);
+    assert_eq!(trial.sent(), ["node-down w1: the node is down"]);
+    let shown = control::public(&trial.world.view().cluster().unwrap().alerts);
+    assert_eq!(shown.receivers["beat"].url, "https://status.example/…");
+}

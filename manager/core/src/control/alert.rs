@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Receiver, Trouble};
+use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Outage, Receiver, Trouble};
 use swarm_types::service::Service;
 use swarm_types::time::Timestamp;
 
@@ -32,7 +32,7 @@ pub fn note(draft: &mut Draft, changes: &Changes) -> Result<(), Denied> {
     let alerts = &mut cluster.alerts;
     alerts.silences.retain(|_, end| *end > now);
     for (key, (name, text)) in &changes.begun {
-        let unsent = alerts.receivers.keys().cloned().collect();
+        let unsent = alerts.message_receivers().map(|(name, _)| name.clone()).collect();
         let text = text.chars().scan(0, |bytes, letter| {
             *bytes += letter.len_utf8();
             (*bytes <= MOST_TEXT).then_some(letter)
@@ -59,6 +59,17 @@ pub fn note(draft: &mut Draft, changes: &Changes) -> Result<(), Denied> {
     Ok(())
 }
 
+/// Stores an outage that has just ended, which makes it an event.
+///
+/// # Errors
+/// Fails if there is no cluster.
+pub fn note_outage(draft: &mut Draft, length: Duration) -> Result<(), Denied> {
+    let (mut cluster, ended) = (cluster::get(draft)?, draft.now());
+    cluster.alerts.last_outage = Some(Outage { began: ended.minus(length), ended });
+    draft.put_cluster(cluster);
+    Ok(())
+}
+
 /// A message that is to be sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
@@ -79,14 +90,15 @@ pub fn unsent(view: &View, now: Timestamp) -> Vec<Message> {
     let loud = all.iter().filter(|(key, _)| !is_silent(&cluster.alerts, key, now));
     let messages = loud.flat_map(|(key, alert)| {
         alert.unsent.iter().filter_map(|to| {
-            let receiver = receivers.get(to)?.clone();
+            let receiver = receivers.get(to).filter(|one| one.format != MessageFormat::Heartbeat)?.clone();
             Some(Message { key: key.clone(), alert: alert.clone(), to: to.clone(), receiver })
         })
     });
     messages.collect()
 }
 
-fn is_silent(alerts: &Alerts, key: &AlertKey, now: Timestamp) -> bool {
+/// True if no message is sent about this alert now.
+pub fn is_silent(alerts: &Alerts, key: &AlertKey, now: Timestamp) -> bool {
     let name = alerts.all.get(key).map_or("", |alert| &alert.name);
     let is_silent = |word: &str| alerts.silences.get(word).is_some_and(|end| *end > now);
     is_silent(name) || is_silent(key.kind.as_str())
@@ -186,6 +198,20 @@ pub fn not_taken(
     Ok(())
 }
 
+/// Records that a receiver has not taken a heartbeat, so that users see it.
+///
+/// # Errors
+/// Fails if there is no cluster.
+pub fn heartbeat_failed(draft: &mut Draft, to: &str, why: &str) -> Result<(), Denied> {
+    let (mut cluster, since) = (cluster::get(draft)?, draft.now());
+    if cluster.alerts.receivers.contains_key(to) {
+        let trouble = Trouble { text: format!("heartbeat: {why}"), since, refused: 0 };
+        cluster.alerts.troubles.entry(to.to_owned()).or_insert(trouble);
+        draft.put_cluster(cluster);
+    }
+    Ok(())
+}
+
 /// True if a receiver that has taken a message is known to be in trouble. Messages that it has refused stay known until a user has
 /// tested it.
 pub fn has_trouble(view: &View, to: &str) -> bool {
@@ -245,7 +271,11 @@ fn check(receiver: &Receiver) -> Result<(), String> {
                 return Err("mail needs a server: --smtp smtps://USER:PASSWORD@mail.example.com".into());
             }
         }
-        MessageFormat::Json | MessageFormat::Slack | MessageFormat::Discord | MessageFormat::Ntfy => {
+        MessageFormat::Json
+        | MessageFormat::Slack
+        | MessageFormat::Discord
+        | MessageFormat::Ntfy
+        | MessageFormat::Heartbeat => {
             if !has_scheme(&receiver.url, &["https://", "http://"]) {
                 return Err("the address of a receiver begins with https://, http:// or mailto:".into());
             }

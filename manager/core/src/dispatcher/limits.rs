@@ -64,6 +64,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         generic,
         metrics_addr: _,
         is_shutting_down: _,
+        disk_error,
     } = sent;
     let labels = engine_labels.iter().flat_map(|(key, value)| [key, value]);
     Ok(name("hostname", hostname)?
@@ -71,6 +72,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         + name("platform.architecture", &platform.architecture)?
         + name("engine_version", engine_version)?
         + name("engine_build", engine_build)?
+        + name("disk_error", disk_error)?
         + texts("engine_labels", labels, TEXTS)?
         + texts("missing_controllers", missing_controllers, TEXTS)?
         + texts("generic", generic.keys(), TEXTS)?

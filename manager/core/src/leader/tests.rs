@@ -500,6 +500,11 @@ fn a_loop_that_panics_is_parked_and_the_others_go_on() {
     assert_eq!(cluster.leader.parked()["fragile"], "cannot bear bad");
     assert_eq!(cluster.running(bad), ["1@n1"]);
     assert_eq!(cluster.store.view().task_count(), 1, "what it had planned is dropped");
+    cluster.pass_time(90, &["n1"]);
+    assert_eq!(cluster.leader.parked().len(), 1, "it panics again");
+    cluster.command(|draft, _| control::service::remove(draft, &bad));
+    cluster.pass_time(60, &["n1"]);
+    assert!(cluster.leader.parked().is_empty(), "its cause is gone");
 }
 
 #[test]

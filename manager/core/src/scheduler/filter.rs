@@ -20,6 +20,7 @@ use swarm_types::task::TaskSpec;
 
 use super::needs::Needs;
 use super::node_info::NodeInfo;
+use crate::outdated_tag::is_outdated;
 
 /// Reason why a task may not run on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +29,10 @@ pub enum FilterReason {
     NotReady(NodeState),
     /// The host of the node shuts down or reboots.
     ShuttingDown,
+    /// The disk of the node fails.
+    DiskErrors,
+    /// The node still has a former image under the task's tag.
+    OutdatedTag,
     /// The node is paused.
     Paused,
     /// The node is drained.
@@ -119,6 +124,7 @@ const KINDS: [Kind; 17] = [
 pub fn check(spec: &TaskSpec, needs: &Needs, service: &ServiceId, info: &NodeInfo) -> Option<FilterReason> {
     let Some(node) = info.node() else { return Some(FilterReason::NotReady(NodeState::Unknown)) };
     ready(node)
+        .or_else(|| is_outdated(node, &spec.container.image).then_some(FilterReason::OutdatedTag))
         .or_else(|| resources(spec, info.free()))
         .or_else(|| placement(spec, node))
         .or_else(|| host_ports(spec, info))
@@ -143,6 +149,9 @@ pub fn ready(node: &Node) -> Option<FilterReason> {
     }
     if node.description.is_shutting_down {
         return Some(FilterReason::ShuttingDown);
+    }
+    if !node.description.disk_error.is_empty() {
+        return Some(FilterReason::DiskErrors);
     }
     match node.spec.availability {
         Availability::Active => None,
@@ -206,7 +215,10 @@ impl FilterReason {
     /// Returns the filter that gave the reason.
     pub fn kind(&self) -> Kind {
         match self {
-            FilterReason::NotReady(_) | FilterReason::ShuttingDown => Kind::NotReady,
+            FilterReason::NotReady(_)
+            | FilterReason::ShuttingDown
+            | FilterReason::DiskErrors
+            | FilterReason::OutdatedTag => Kind::NotReady,
             FilterReason::Paused => Kind::Paused,
             FilterReason::Drained => Kind::Drained,
             FilterReason::Cpu { .. } => Kind::Cpu,
@@ -232,6 +244,10 @@ impl fmt::Display for FilterReason {
         match self {
             FilterReason::NotReady(state) => write!(f, "not ready: node is {}", state.as_str()),
             FilterReason::ShuttingDown => f.write_str("shutting down"),
+            FilterReason::DiskErrors => f.write_str("its disk fails"),
+            FilterReason::OutdatedTag => {
+                f.write_str("its image of this tag is outdated, and is being removed")
+            }
             FilterReason::Paused => f.write_str("paused"),
             FilterReason::Drained => f.write_str("drained"),
             FilterReason::Cpu { needs, free } => {

@@ -371,6 +371,7 @@ fn same_for_us(old: &Node, new: &Node) -> bool {
         && old.status.addr == new.status.addr
         && old.spec == new.spec
         && old.description == new.description
+        && old.outdated_tags == new.outdated_tags
 }
 
 fn same_count(old: &Counted, new: &Task) -> bool {

@@ -58,12 +58,16 @@ fn state(view: &View, node: &Node) -> Finding {
         reasons.push(format!("it is {} since {}{message}", status.state.as_str(), minute(status.since)));
         steps.push(remedy::command(view, &node.id, &Step::Start));
     }
+    if !node.description.disk_error.is_empty() {
+        reasons.push(format!("its disk fails ({})", node.description.disk_error));
+        steps.push(format!("on {name}: repair or replace the disk; dmesg shows its errors"));
+    }
     if node.spec.availability != Availability::Active {
         reasons.push(format!("its availability is {}", node.spec.availability.as_str()));
         steps.push(remedy::command(view, &node.id, &Step::Activate));
     }
     if reasons.is_empty() {
-        let text = "takes new tasks; running ones come only by `swarmctl service update --force SERVICE`";
+        let text = "takes new tasks; running ones come only by `swarmctl service restart SERVICE`";
         return Finding::new(Topic::State, &name, text.to_owned());
     }
     let mut finding = Finding::new(Topic::Waits, &name, format!("takes no tasks: {}", reasons.join("; ")));

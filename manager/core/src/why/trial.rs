@@ -219,6 +219,7 @@ impl Trial<'_> {
                 node.description.is_shutting_down = false;
                 Fix::Node(Step::Start)
             }
+            FilterReason::DiskErrors | FilterReason::OutdatedTag => clear_faults(node),
             FilterReason::Paused | FilterReason::Drained => {
                 node.spec.availability = Availability::Active;
                 Fix::Node(Step::Activate)
@@ -332,4 +333,11 @@ fn cost(fix: &Fix, side: Side) -> u32 {
         (Fix::Node(Step::Move(_)), Side::Nodes) => 50,
         (Fix::Spec, Side::Nodes) | (Fix::Impossible, _) => 60,
     }
+}
+
+/// Lets a trial continue past faults of a node that no command removes.
+fn clear_faults(node: &mut Node) -> Fix {
+    node.description.disk_error.clear();
+    node.outdated_tags.clear();
+    Fix::Impossible
 }

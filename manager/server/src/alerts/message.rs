@@ -83,7 +83,9 @@ impl Text {
 fn content(format: MessageFormat, text: &Text) -> (&'static str, String) {
     let json_type = "application/json";
     let value: Value = match format {
-        MessageFormat::Ntfy | MessageFormat::Mail => return ("text/plain; charset=utf-8", text.both()),
+        MessageFormat::Ntfy | MessageFormat::Mail | MessageFormat::Heartbeat => {
+            return ("text/plain; charset=utf-8", text.both());
+        }
         MessageFormat::Slack => {
             json!({"text": text.both().replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")})
         }
@@ -106,13 +108,23 @@ pub(super) async fn post(receiver: &Receiver, text: &Text, ending: Ending) -> Re
     let mut beginning = Bytes::from(body);
     let end = beginning.split_off(length.saturating_sub(1));
     let parts = iter([Ok(beginning)]).chain(once(async { ending.allowed().await.map(|()| end) }));
+    request(|client| {
+        let request =
+            client.post(&receiver.url).header(CONTENT_TYPE, media_type).header(CONTENT_LENGTH, length);
+        request.body(reqwest::Body::wrap_stream(parts))
+    })
+    .await
+}
+
+/// Sends a request to a receiver, without following redirects.
+pub(super) async fn request(
+    build: impl FnOnce(&reqwest::Client) -> reqwest::RequestBuilder,
+) -> Result<(), Refusal> {
     // Errors of the client contain the address, which is secret.
     let failed = |e: reqwest::Error| swarm_sys::error::chain(&e.without_url());
     let client =
         reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().map_err(failed)?;
-    let request = client.post(&receiver.url).header(CONTENT_TYPE, media_type).header(CONTENT_LENGTH, length);
-    let request = request.body(reqwest::Body::wrap_stream(parts));
-    let answer = request.send().await.map_err(failed)?;
+    let answer = build(&client).send().await.map_err(failed)?;
     match answer.status().is_success() {
         true => Ok(()),
         false => Err(Refusal::of_http(answer.status())),

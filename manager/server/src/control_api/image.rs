@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control::registry_login::{self, Login};
+use swarm_manager_core::outdated_tag::is_same;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
-use swarm_types::image_name::ImageName;
 use tonic::{Status, Streaming};
 use v1::load_image_request::Message;
 
@@ -27,7 +27,8 @@ pub(super) async fn load(
     let nodes = images::nodes(view, &header.nodes)?;
     let id = shared.new_id();
     let transfer = shared.transfers.receive(id.clone(), &mut chunks).await?;
-    Ok(images::everywhere(shared, view, nodes, &ImageCall::Load(id), transfer))
+    let progress = images::everywhere(shared, view, nodes, &ImageCall::Load(id), transfer);
+    Ok(if header.nodes.is_empty() { images::outdated::mark_after(shared, progress, None) } else { progress })
 }
 
 pub(super) fn pull(
@@ -42,11 +43,13 @@ pub(super) fn pull(
         // One node can answer for all; this one is available.
         nodes.retain(|(id, _)| *id == shared.node);
     }
+    let tag = (request_names_none && !only_look && !image.contains('@')).then(|| image.clone());
     let call = match only_look {
         true => ImageCall::Find(v1::FindImageRequest { image, auth, only_tags: false }),
         false => ImageCall::Pull(v1::PullOwnImageRequest { image, auth, ..Default::default() }),
     };
-    Ok(images::everywhere(shared, view, nodes, &call, ()))
+    let progress = images::everywhere(shared, view, nodes, &call, ());
+    Ok(if tag.is_some() { images::outdated::mark_after(shared, progress, tag) } else { progress })
 }
 
 pub(super) fn remove(
@@ -67,17 +70,6 @@ pub(super) fn remove(
     }
     let call = v1::RemoveOwnImageRequest { image: request.image, force: request.force };
     Ok(images::everywhere(shared, view, nodes, &ImageCall::Remove(call), ()))
-}
-
-/// True if two names denote the same image, as far as the names show it.
-fn is_same(a: &str, b: &str) -> bool {
-    let plain = |text| {
-        let name = ImageName::parse(text).ok()?;
-        let domain = name.domain.unwrap_or("docker.io").to_owned();
-        let path = name.path.strip_prefix("library/").unwrap_or(name.path).to_owned();
-        Some((domain, path, name.tag.unwrap_or("latest").to_owned()))
-    };
-    plain(a).is_some_and(|a| Some(a) == plain(b))
 }
 
 pub(super) async fn list(

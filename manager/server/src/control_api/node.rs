@@ -6,11 +6,13 @@ use swarm_manager_core::control;
 use swarm_manager_core::control::volume_left::{Change, effects, left_behind, take_along};
 use swarm_manager_core::store::View;
 use swarm_manager_raft::MemberRole;
+use swarm_manager_raft::node::MemberStatus;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, Node, NodeSpec, Role};
 use tonic::Status;
 
+use crate::alerts::outage::is_in_election;
 use crate::roles;
 use crate::shared::Shared;
 use crate::status::{denied, malformed};
@@ -20,10 +22,11 @@ fn entry(shared: &Shared, view: &View, node: &Node) -> v1::NodeEntry {
     let (id, status) = (&node.id, shared.raft.status());
     let leader = status.leader.as_ref().map(|l| l.node_id);
     let member = status.members.iter().find(|m| m.member.node_id == node.id);
+    let responds = |m: &MemberStatus| if leader.is_some() { m.reachable } else { is_in_election(m) };
     let manager = (node.role == Role::Manager || member.is_some()).then(|| v1::ManagerStatus {
         leader: leader == Some(node.id),
         // A learner does not have the whole log yet and cannot replace another manager.
-        reachable: member.is_some_and(|m| m.reachable && m.member.role == MemberRole::Voter),
+        reachable: member.is_some_and(|m| responds(m) && m.member.role == MemberRole::Voter),
         addr: member.map(|m| m.member.address.clone()).unwrap_or_default(),
     });
     let network_problems = shared.network_problems.of(&node.id, view).iter().map(Into::into).collect();

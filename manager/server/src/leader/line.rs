@@ -18,11 +18,18 @@ pub(crate) struct LeaderLine {
     inputs: Mutex<Option<mpsc::UnboundedSender<Input>>>,
     /// The term in which this manager leads, while its driver runs.
     leading: watch::Sender<Option<u64>>,
+    /// Names of the control loops that have panicked.
+    failed_loops: Mutex<Vec<String>>,
 }
 
 impl Default for LeaderLine {
     fn default() -> Self {
-        LeaderLine { heartbeats: Mutex::default(), inputs: Mutex::new(None), leading: watch::channel(None).0 }
+        LeaderLine {
+            heartbeats: Mutex::default(),
+            inputs: Mutex::new(None),
+            leading: watch::channel(None).0,
+            failed_loops: Mutex::default(),
+        }
     }
 }
 
@@ -47,6 +54,15 @@ impl LeaderLine {
     pub(super) fn take_heartbeats(&self) -> impl Iterator<Item = (NodeId, SessionId, Timestamp)> + use<> {
         let mut heartbeats = self.heartbeats.lock().expect("no code panics while it notes a heartbeat");
         std::mem::take(&mut *heartbeats).into_iter().map(|(node, (session, at))| (node, session, at))
+    }
+
+    /// Returns the names of the control loops that have panicked; none if all of them run.
+    pub(crate) fn failed_loops(&self) -> Option<Vec<String>> {
+        Some(swarm_sys::lock(&self.failed_loops).clone()).filter(|names| !names.is_empty())
+    }
+
+    pub(super) fn set_failed_loops(&self, names: Vec<String>) {
+        *swarm_sys::lock(&self.failed_loops) = names;
     }
 
     /// Returns the term in which this manager leads, if its driver runs.
@@ -83,6 +99,7 @@ impl LeaderLine {
 
     pub(super) fn close(&self) {
         self.leading.send_replace(None);
+        self.set_failed_loops(Vec::new());
         *self.inputs.lock().expect("no code panics while it holds the line") = None;
     }
 }

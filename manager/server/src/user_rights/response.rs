@@ -144,6 +144,7 @@ fn trim_entry(entry: &mut v1::NodeEntry) {
 fn trim_node(node: &mut v1::Node) {
     node.standalone.clear();
     node.removed_volumes.clear();
+    node.outdated_tags.clear();
     if let Some(network) = node.description.as_mut().and_then(|description| description.network.as_mut()) {
         network.standalone.clear();
     }

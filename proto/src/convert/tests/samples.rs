@@ -453,6 +453,8 @@ pub(super) fn full_node() -> Node {
     node.description.missing_controllers = vec!["pids".into()];
     (node.description.container_level, node.description.allows_host_access) = (1, true);
     node.description.is_shutting_down = true;
+    node.description.disk_error = "I/O error".into();
+    node.outdated_tags = [("web:1".into(), "sha256:aa".into())].into();
     node.description.generic = [("gpu".into(), 4)].into();
     node.description.metrics_addr = Some("[::]:9323".parse().unwrap());
     node.standalone = full_places();
@@ -511,5 +513,6 @@ pub(super) fn full_alerts() -> Alerts {
         receivers: [("ops".into(), receiver)].into(),
         silences: [("db".into(), Timestamp(6))].into(),
         troubles: [("ops".into(), Trouble { text: "gone".into(), since: Timestamp(7), refused: 8 })].into(),
+        last_outage: Some(swarm_types::alert::Outage { began: Timestamp(9), ended: Timestamp(10) }),
     }
 }

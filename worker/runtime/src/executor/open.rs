@@ -135,6 +135,7 @@ impl RuntimeExecutor {
         let paths = PathChecks::new(settings.shim.clone());
         let ranges = Ranges::open(settings.dir.join("id-ranges"), OF_CONTAINERS);
         Ok(RuntimeExecutor {
+            disk: super::DiskCheck::new(&settings.dir),
             settings,
             description,
             selinux: None,

@@ -12,13 +12,7 @@ fn tasks(name: &str) -> String {
 /// Returns the alerts whose causes the other checks do not find, such as services without enough tasks, and the receivers that do not
 /// get their messages.
 pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
-    let alerts = match &cluster.alerts {
-        Ok(alerts) => alerts,
-        Err(why) => {
-            let remedy = "see the lines about managers, and try again";
-            return vec![wrong("alerts", "", format!("cannot be read: {why}"), remedy)];
-        }
-    };
+    let Ok(alerts) = &cluster.alerts else { return Vec::new() };
     let found = alerts.all.iter().filter_map(|(key, alert)| {
         let name = &alert.name;
         let remedy = match key.kind {
@@ -44,7 +38,12 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             }
             AlertKind::NoBackupTarget => "swarmctl backup target set".to_owned(),
             AlertKind::AdminCertificateEnds => format!("swarmctl admin-cert {name}"),
+            AlertKind::ControlLoopFailed => {
+                format!("journalctl -u swarmd on {name} shows the panic, which is a bug; undo the change that caused it")
+            }
             AlertKind::QuorumAtRisk
+            | AlertKind::QuorumLost
+            | AlertKind::DiskErrors
             | AlertKind::ManagerAway
             | AlertKind::NodeDown
             | AlertKind::DaemonSilent

@@ -1,9 +1,11 @@
 //! Managers that do not work, and groups of them that cannot bear a loss.
 
-use swarm_proto::v1::ManagerStatus;
-use swarm_types::node::{Node, NodeState, Role};
+use std::net::SocketAddr;
 
-use super::{Cluster, Finding, count, wrong};
+use swarm_proto::v1::ManagerStatus;
+use swarm_types::node::{Node, Role};
+
+use super::{Cluster, Finding, NodeFacts, count, wrong};
 
 fn all_managers(cluster: &Cluster) -> impl Iterator<Item = (&Node, &ManagerStatus)> {
     cluster.nodes.iter().filter_map(|facts| Some((&facts.node, facts.manager.as_ref()?)))
@@ -25,38 +27,82 @@ pub(super) fn spare(cluster: &Cluster) -> String {
     }
 }
 
-/// Finds managers that do not work, and groups of them that cannot bear a loss.
-pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
+/// True if the host of a manager is known not to have the address under which it is listed. A router may forward that one.
+fn has_other_addr(facts: &NodeFacts) -> bool {
+    let addr = facts.manager.as_ref().and_then(|status| status.addr.parse::<SocketAddr>().ok());
+    let is_known = facts.responds() && !facts.node.description.network.site.is_empty();
+    is_known && addr.is_some_and(|addr| !facts.node.has_addr(addr.ip()))
+}
+
+/// Returns a fault of the managers that explains what the other checks find.
+pub(super) fn root_cause(cluster: &Cluster) -> Option<Finding> {
+    if !cluster.has_leader {
+        return Some(no_leader(cluster));
+    }
+    let (own, others): (Vec<&NodeFacts>, Vec<&NodeFacts>) =
+        cluster.nodes.iter().partition(|facts| facts.manager.is_some());
+    let [only] = own[..] else { return None };
+    let is_alone = !others.is_empty() && !others.iter().any(|facts| facts.responds());
+    let addr = &only.manager.as_ref().filter(|_| is_alone && has_other_addr(only))?.addr;
+    let why = format!("no other node is connected, and {addr} is not an address of this host");
+    let remedy = "if its address has changed, run there: swarmctl init --force-new-cluster --advertise-addr ADDRESS; the other nodes \
+                  then reconnect with their data";
+    Some(wrong("managers", only.node.display_name(), why, remedy))
+}
+
+fn no_leader(cluster: &Cluster) -> Finding {
     let (all, reachable, least) = quorum(cluster);
-    if !all_managers(cluster).any(|(_, status)| status.leader) {
-        let why = format!("no leader: {least} of {all} managers must run and reach each other");
-        let remedy =
-            "start the missing managers; if they are permanently lost: swarmctl init --force-new-cluster";
-        return vec![wrong("managers", "", why, remedy)];
+    if reachable >= least {
+        let why = format!("no leader responds, although {reachable} of {all} managers are reachable");
+        let remedy = "an election may be in progress: swarmctl check --timeout 30s; otherwise journalctl -u swarmd on the managers";
+        return wrong("managers", "", why, remedy);
     }
     let absent = all_managers(cluster).filter(|(_, status)| !status.leader && !status.reachable);
-    let mut found: Vec<Finding> = absent
-        .map(|(node, status)| {
-            let reference = cluster.reference(node);
-            let unlock = cluster.unlock();
+    let names = absent.map(|(node, _)| node.display_name()).collect::<Vec<_>>().join(", ");
+    let why =
+        format!("no leader: {least} of {all} managers must run and reach each other; unreachable: {names}");
+    let remedy = format!(
+        "start swarmd on {names}{}, and open TCP port 2377; only if they are permanently lost and powered off, run on a remaining \
+         manager: swarmctl init --force-new-cluster",
+        cluster.unlock()
+    );
+    wrong("managers", "", why, remedy)
+}
+
+/// Finds managers that do not work, and groups of them that cannot bear a loss.
+pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
+    if let Some(cause) = root_cause(cluster) {
+        return vec![cause];
+    }
+    let (all, reachable, least) = quorum(cluster);
+    let unreachable = |facts: &NodeFacts| {
+        let status = facts.manager.as_ref().filter(|status| !status.leader && !status.reachable)?;
+        let (reference, unlock) = (cluster.reference(&facts.node), cluster.unlock());
+        let remedy = match facts.responds() {
+            true if has_other_addr(facts) => {
+                "its host does not have this address: restore it, or the route that forwards it".to_owned()
+            }
             // The node itself works, so its manager does not start.
-            let remedy = match node.status.state {
-                NodeState::Ready => format!(
-                    "its log has the reason: journalctl -u swarmd; if its files are damaged: swarmctl node demote {reference}, \
-                     then promote {reference}{unlock}; otherwise open TCP port 2377"
-                ),
-                NodeState::Unknown | NodeState::Down => format!(
-                    "start it{unlock}, and open TCP port 2377; if it is lost: swarmctl node demote {reference}"
-                ),
-            };
-            wrong("managers", node.display_name(), format!("not reachable at {}", status.addr), remedy)
-        })
-        .collect();
-    let workers = cluster.nodes.iter().filter(|facts| {
-        facts.manager.is_none()
-            && facts.node.role == Role::Worker
-            && facts.node.status.state == NodeState::Ready
-    });
+            true => format!(
+                "its log has the reason: journalctl -u swarmd; if its files are damaged: swarmctl node demote {reference}, \
+                 then swarmctl node promote {reference}{unlock}; otherwise open TCP port 2377"
+            ),
+            false => format!(
+                "start it{unlock}, and open TCP port 2377; if it is lost: swarmctl node demote {reference}"
+            ),
+        };
+        Some(wrong(
+            "managers",
+            facts.node.display_name(),
+            format!("not reachable at {}", status.addr),
+            remedy,
+        ))
+    };
+    let mut found: Vec<Finding> = cluster.nodes.iter().filter_map(unreachable).collect();
+    let workers = cluster
+        .nodes
+        .iter()
+        .filter(|facts| facts.manager.is_none() && facts.node.role == Role::Worker && facts.responds());
     // An odd number: the one after an even number of managers makes the cluster no safer.
     let missing = if all < 3 { 3 - all } else { all.is_multiple_of(2).into() };
     let promoted: Vec<&str> = workers.map(|facts| cluster.reference(&facts.node)).take(missing).collect();

@@ -2,6 +2,8 @@
 
 use swarm_proto::v1::{NetworkDifference, NetworkProblem as Problem};
 use swarm_types::alert::{Alert, AlertKey, AlertKind, Trouble};
+use swarm_types::published_ports::OPEN_PORTS;
+use swarm_types::site::{SiteKind, SitePrefix};
 use swarm_types::testing;
 
 use super::*;
@@ -37,14 +39,16 @@ fn cluster(names: &[&str]) -> Cluster {
         ((*name).to_owned(), check)
     };
     Cluster {
-        closed: Vec::new(),
+        closed: Ok(Vec::new()),
+        has_leader: true,
+        is_limited: false,
         nodes,
         networks: Ok(names.iter().map(check).collect()),
         cert_life: DAY * 90,
         has_autolock: false,
         is_key_unseen: false,
         alerts: Ok(Alerts::default()),
-        place: String::new(),
+        place: Some(String::new()),
     }
 }
 
@@ -63,8 +67,14 @@ fn check<'a>(cluster: &'a mut Cluster, name: &str) -> &'a mut NodeNetworkCheck {
 
 /// Returns the wrong lines as `check node: found (remedy)`.
 fn complaints(cluster: &Cluster) -> Vec<String> {
-    let wrong = findings(cluster).into_iter().filter(|finding| !finding.is_right);
+    let wrong = findings(cluster).into_iter().filter(|finding| finding.result == Verdict::Wrong);
     wrong.map(|f| format!("{} {}: {} ({})", f.check, f.node, f.found, f.remedy)).collect()
+}
+
+/// Returns the lines whose result is unknown as `check node: found`.
+fn unknown(cluster: &Cluster) -> Vec<String> {
+    let unknown = findings(cluster).into_iter().filter(|finding| finding.result == Verdict::Unknown);
+    unknown.map(|f| format!("{} {}: {}", f.check, f.node, f.found)).collect()
 }
 
 fn only_complaint(cluster: &Cluster) -> String {
@@ -102,7 +112,7 @@ fn a_backup_key_that_no_user_has_seen() {
 #[test]
 fn a_site_that_its_labels_have_closed() {
     let line = "a.example of service web is not served: no label describes the middleware auth";
-    let closed = Cluster { closed: vec![line.into()], ..five() };
+    let closed = Cluster { closed: Ok(vec![line.into()]), ..five() };
     assert!(only_complaint(&closed).starts_with(&format!("domains : {line} (correct the labels")));
 }
 
@@ -149,8 +159,8 @@ fn managers_that_could_be_lost() {
     let shown = complaints(&lost);
     assert!(shown[1].contains("(start it, run swarmctl unlock there, and open TCP port"), "{shown:?}");
     let mut headless = five();
-    headless.nodes[0].manager.as_mut().unwrap().leader = false;
-    assert!(only_complaint(&headless).starts_with("managers : no leader: 2 of 3 managers"));
+    headless.has_leader = false;
+    assert!(only_complaint(&headless).starts_with("managers : no leader responds, although 3 of 3"));
 }
 
 #[test]
@@ -220,16 +230,14 @@ fn ports_and_networks() {
         "ports w1: way to w2: 10.0.0.5:4790/udp does not answer",
         "networks w1: network front: no room",
         "networks m1: 1 difference, such as host: route x missing",
-        "networks m2: cannot be checked: no answer within 5s",
     ];
     assert_eq!(found.len(), begins.len(), "{found:?}");
     assert!(found.iter().zip(begins).all(|(text, begin)| text.starts_with(begin)), "{found:?}");
+    assert_eq!(unknown(&troubled), ["networks m2: cannot be checked: no answer within 5s"]);
     troubled.networks = Err("the network is gone".into());
-    let expected = [
-        "ports : cannot be checked (try again)",
-        "networks : cannot be checked: the network is gone (try again)",
-    ];
-    assert_eq!(complaints(&troubled), expected);
+    let expected =
+        ["ports", "networks"].map(|check| format!("{check} : cannot be checked: the network is gone"));
+    assert_eq!(unknown(&troubled), expected);
 }
 
 fn alert(kind: AlertKind, subject: &str, name: &str, text: &str) -> (AlertKey, Alert) {
@@ -254,7 +262,10 @@ fn alerts_that_no_other_check_explains() {
         ]
     );
     cluster.alerts = Err("there is no leader".into());
-    assert!(only_complaint(&cluster).starts_with("alerts : cannot be read: there is no leader"));
+    assert_eq!(
+        unknown(&cluster),
+        ["backups", "alerts"].map(|check| format!("{check} : cannot be read: there is no leader"))
+    );
 }
 
 #[test]
@@ -290,7 +301,7 @@ fn certificates_that_clients_get() {
 
 #[test]
 fn backups_that_are_not_where_they_should_be() {
-    let gone = Cluster { place: "there is no repository".into(), ..five() };
+    let gone = Cluster { place: Some("there is no repository".into()), ..five() };
     let text = "backups : the backup target cannot be read: there is no repository";
     assert!(only_complaint(&gone).starts_with(text));
     let all = [alert(AlertKind::ClusterBackup, "", "", "it is not copied")].into();
@@ -303,7 +314,7 @@ fn a_manager_that_does_not_start_on_a_node_that_works() {
     let mut damaged = five();
     damaged.nodes[1].manager.as_mut().unwrap().reachable = false;
     assert!(
-        complaints(&damaged)[0].contains("node demote m2, then promote m2"),
+        complaints(&damaged)[0].contains("node demote m2, then swarmctl node promote m2"),
         "{:?}",
         complaints(&damaged)
     );
@@ -320,4 +331,131 @@ fn ports_that_would_close_are_named_and_a_skipped_rule_fails() {
     assert!(named[0].remedy.ends_with("update --published-ports=firewall"), "{named:?}");
     check(&mut cluster, "w2").problems.push(problem("firewall", "rule 1 cannot be evaluated"));
     assert_eq!(only_complaint(&cluster), "ports w2: firewall: rule 1 cannot be evaluated ()");
+}
+
+/// Returns the facts of [`five`] without the nodes whose bits are set. `is_noticed`: the leader has declared them down.
+fn outage(lost: u32, is_noticed: bool) -> (Cluster, Vec<String>) {
+    let (mut cluster, mut names) = (five(), Vec::new());
+    cluster.has_leader = (lost & 0b111).count_ones() < 2;
+    let leader = (!lost).trailing_zeros();
+    for (number, facts) in (0..).zip(&mut cluster.nodes) {
+        let is_lost = lost >> number & 1 == 1;
+        if let Some(status) = &mut facts.manager {
+            (status.leader, status.reachable) = (cluster.has_leader && number == leader, !is_lost);
+        }
+        if is_lost {
+            names.push(facts.node.display_name().to_owned());
+            cluster.networks.as_mut().unwrap().remove(facts.node.id.as_str());
+            facts.machine = Err(NoMachine::Silent("no response in time".into()));
+        }
+        if !cluster.has_leader {
+            facts.machine = Err(NoMachine::Down);
+        } else if is_lost && is_noticed {
+            (facts.node.status.state, facts.machine) = (NodeState::Down, Err(NoMachine::Down));
+        }
+    }
+    (cluster, names)
+}
+
+fn outages() -> impl Iterator<Item = (Cluster, Vec<String>)> {
+    // One manager answers the command.
+    (1..32).filter(|lost| lost & 0b111 != 0b111).flat_map(|lost| [outage(lost, false), outage(lost, true)])
+}
+
+#[test]
+fn each_line_is_true_in_every_outage() {
+    for (cluster, lost) in outages() {
+        let lines = all(&cluster, Vec::new());
+        let context = format!("{lost:?}: {lines:#?}");
+        assert!(lines[0].result == Verdict::Wrong && lines.is_sorted_by_key(|line| line.result), "{context}");
+        let blamed: Vec<&String> =
+            lines.iter().filter(|line| line.check == "nodes").map(|line| &line.node).collect();
+        if cluster.has_leader {
+            assert_eq!(blamed, Vec::from_iter(&lost), "{context}");
+        } else {
+            let managers: Vec<&str> =
+                lost.iter().map(String::as_str).filter(|name| name.starts_with('m')).collect();
+            assert!(lines[0].found.ends_with(&format!("unreachable: {}", managers.join(", "))), "{context}");
+            assert!(lines[1..].iter().all(|line| line.result == Verdict::Unknown), "{context}");
+        }
+        for line in &lines {
+            assert!(line.node.is_empty() || lost.contains(&line.node), "{context}");
+            let is_measured = ["clocks", "disks", "certificates", "ports", "networks"].contains(&line.check);
+            assert!(!is_measured || line.result == Verdict::Unknown, "{context}");
+            assert_eq!(line.result == Verdict::Wrong, !line.remedy.is_empty(), "{context}");
+            // The step that keeps all data comes first.
+            let discards =
+                ["rm --force", "demote", "force-new-cluster"].iter().any(|step| line.remedy.contains(step));
+            assert!(!discards || line.remedy.starts_with("start "), "{context}");
+            assert!(!line.remedy.contains("force-new-cluster") || !cluster.has_leader, "{context}");
+        }
+    }
+}
+
+#[test]
+fn lines_fit_the_terminal_and_lose_no_text() {
+    for (cluster, _) in outages() {
+        let lines = all(&cluster, Vec::new());
+        for width in [30, 60, 80, 120] {
+            let text = super::super::screen::render(&lines, width);
+            assert!(text.lines().all(|line| line.chars().count() <= width), "{text}");
+            let letters = |text: &str| text.split_whitespace().collect::<String>();
+            let shown = letters(&text);
+            assert!(
+                lines
+                    .iter()
+                    .all(|line| shown.contains(&letters(&line.found))
+                        && shown.contains(&letters(&line.remedy)))
+            );
+        }
+    }
+}
+
+#[test]
+fn a_user_of_stacks_sees_no_failure_for_what_it_may_not_read() {
+    let limit = |mut cluster: Cluster| {
+        let readable = cluster.nodes.iter_mut().filter(|facts| facts.machine.is_ok());
+        readable.for_each(|facts| facts.machine = Err(NoMachine::Older));
+        Cluster { is_limited: true, networks: Err("denied".into()), alerts: Err("denied".into()), ..cluster }
+    };
+    let lines = all(&limit(five()), Vec::new());
+    assert_eq!(
+        lines.iter().map(|line| (line.check, line.result)).collect::<Vec<_>>(),
+        FOR_STACKS.map(|check| (check, Verdict::Right))
+    );
+    for (cluster, _) in outages() {
+        let lines = all(&limit(cluster), Vec::new());
+        assert_eq!(lines[0].result, Verdict::Wrong);
+        assert!(
+            lines.iter().all(|line| ["", "contact an admin of the cluster"].contains(&&*line.remedy)),
+            "{lines:?}"
+        );
+    }
+}
+
+#[test]
+fn a_manager_without_its_address_explains_the_missing_workers() {
+    let mut moved = cluster(&["m1", "w1"]);
+    moved.nodes[0].manager.as_mut().unwrap().addr = "192.0.2.1:2377".into();
+    moved.nodes[0].node.description.network.site =
+        vec![SitePrefix { net: "192.0.2.77/24".parse().unwrap(), kind: SiteKind::Address }];
+    assert_eq!(complaints(&moved), [""; 0], "a router forwards it");
+    (moved.nodes[1].node.status.state, moved.nodes[1].machine) = (NodeState::Unknown, Err(NoMachine::Down));
+    let first = all(&moved, Vec::new()).remove(0);
+    assert!(
+        first.found.contains("192.0.2.1:2377 is not an address") && first.remedy.contains("--advertise-addr"),
+        "{first:?}"
+    );
+}
+
+#[test]
+fn a_failing_disk_and_a_failed_control_loop() {
+    let mut failing = five();
+    failing.nodes[3].node.description.disk_error = "I/O error".into();
+    assert!(
+        only_complaint(&failing).starts_with("disks w1: fails, so the node takes no new tasks: I/O error")
+    );
+    let all = [alert(AlertKind::ControlLoopFailed, "n", "m1", "a control loop has panicked")].into();
+    let panicked = Cluster { alerts: Ok(Alerts { all, ..Alerts::default() }), ..five() };
+    assert!(only_complaint(&panicked).starts_with("alerts : m1: a control loop has panicked (journalctl"));
 }

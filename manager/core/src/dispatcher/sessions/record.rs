@@ -36,6 +36,8 @@ impl Sessions {
             (node.status.reason, node.status.message) = (NodeReason::Other, message);
             if node.description.is_shutting_down {
                 node.status.message = SHUTTING_DOWN.into();
+            } else if !node.description.disk_error.is_empty() {
+                node.status.message = format!("its disk fails: {}", node.description.disk_error);
             }
             node.status.addr.clone_from(&live.addr);
             Reason::NodeRegistered

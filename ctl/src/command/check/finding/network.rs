@@ -1,0 +1,75 @@
+//! Problems of ports and networks that nodes report.
+
+use swarm_proto::v1::NodeNetworkCheck;
+use swarm_types::network_set::NetworkProblem;
+use swarm_types::published_ports::OPEN_PORTS;
+
+use super::super::open_port::REMEDY;
+use super::{Cluster, Finding, NodeFacts, Summary, Verdict, count, on_nodes, wrong};
+
+/// Returns `text` if all nodes were checked.
+pub(super) fn summary(cluster: &Cluster, text: &str) -> Summary {
+    let checks = cluster.networks.as_ref().map_err(|why| format!("cannot be checked: {why}"))?;
+    let is_checked =
+        |facts: &NodeFacts| checks.get(facts.node.id.as_str()).is_some_and(|check| check.error.is_empty());
+    on_nodes(cluster, is_checked, text.to_owned())
+}
+
+/// Returns the problems of ports, or all others. Their texts contain the remedy.
+pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
+    let Ok(checks) = &cluster.networks else { return Vec::new() };
+    let ready = |id: &str| {
+        let found = cluster.nodes.iter().find(|facts| facts.node.id.as_str() == id);
+        found.filter(|facts| facts.responds()).map(|facts| facts.node.display_name())
+    };
+    let mut found = Vec::new();
+    for check in checks.values() {
+        for problem in check.problems.iter().cloned().map(NetworkProblem::from) {
+            // The cluster's setting keeps them open, so the check does not fail.
+            if problem.subject == OPEN_PORTS {
+                let open = wrong("ports", &check.node_name, problem.text, format!("to close them: {REMEDY}"));
+                found.extend(of_ports.then_some(Finding { result: Verdict::Right, ..open }));
+                continue;
+            }
+            let (is_port, text) = match problem.way_to() {
+                Some(peer) => match ready(peer.as_str()) {
+                    Some(peer) => (true, format!("way to {peer}: {}", problem.text)),
+                    // The other node is known to be down.
+                    None => continue,
+                },
+                None => (
+                    ["port ", "firewall", "tunnel"].iter().any(|start| problem.subject.starts_with(start)),
+                    format!("{}: {}", problem.subject, problem.text),
+                ),
+            };
+            if is_port == of_ports {
+                let check_name = if of_ports { "ports" } else { "networks" };
+                found.push(wrong(check_name, &check.node_name, text, ""));
+            }
+        }
+    }
+    found
+}
+
+pub(super) fn networks(cluster: &Cluster) -> Vec<Finding> {
+    let Ok(checks) = &cluster.networks else { return Vec::new() };
+    let mut found = problems(cluster, false);
+    let responds = |check: &&NodeNetworkCheck| {
+        cluster.nodes.iter().any(|facts| facts.node.id.as_str() == check.node_id && facts.responds())
+    };
+    // The line about nodes has the others.
+    for check in checks.values().filter(responds) {
+        let name = &check.node_name;
+        if !check.error.is_empty() {
+            let (why, remedy) = (format!("cannot be checked: {}", check.error), "swarmctl network check");
+            found.push(Finding { result: Verdict::Unknown, ..wrong("networks", name, why, remedy) });
+        }
+        if let Some(first) = check.differences.first() {
+            let number = count(check.differences.len(), "difference");
+            let why = format!("{number}, such as {}: {} {}", first.place, first.what, first.how);
+            let remedy = "swarmctl network check shows all; another program may change the node's networks";
+            found.push(wrong("networks", name, why, remedy));
+        }
+    }
+    found
+}

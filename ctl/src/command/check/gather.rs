@@ -1,0 +1,225 @@
+//! Collects the facts for the checks. All calls run at the same time, and none is awaited for long during an outage.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use swarm_proto::refusal::Refusal;
+use swarm_proto::v1;
+use swarm_types::alert::Alerts;
+use swarm_types::node::{Node, NodeState};
+use swarm_types::time::Timestamp;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tonic::Code;
+
+use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, has_outage};
+use super::{balancer, image, level};
+use crate::client::Client;
+use crate::command::{backup, domain, node};
+use crate::error::{Failure, Outcome};
+
+/// Time limit for slow checks, such as that of the backup target, while all nodes respond.
+const LONGEST: Duration = Duration::from_secs(40);
+/// Time limit for reading the state of the connected manager a second time.
+const AGAIN: Duration = Duration::from_millis(500);
+/// Time in which nodes repair differences of their networks by themselves.
+const REPAIR: Duration = Duration::from_secs(3);
+const LATE: &str = "no response in time";
+
+/// End of the time for the checks, which an outage moves forward.
+struct Deadline(watch::Sender<Instant>);
+
+impl Deadline {
+    /// Returns the result of `work`; none if the time is over before.
+    async fn limit<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let (mut work, mut end) = (Box::pin(work), self.0.subscribe());
+        loop {
+            let at = *end.borrow_and_update();
+            tokio::select! {
+                biased;
+                result = &mut work => return Some(result),
+                () = sleep_until(at) => return None,
+                _ = end.changed() => {}
+            }
+        }
+    }
+}
+
+type Entries = Vec<(Node, Option<v1::ManagerStatus>)>;
+
+async fn entries(client: &Client) -> Result<Vec<v1::NodeEntry>, tonic::Status> {
+    Ok(client.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes)
+}
+
+fn read(entries: Vec<v1::NodeEntry>) -> Outcome<Entries> {
+    entries.into_iter().map(node::entry).collect()
+}
+
+/// Returns the facts, and the findings of the checks that have none unless something is wrong. `limit`: time for nodes to respond.
+pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster, Vec<Finding>)> {
+    // A manager has its own view of the cluster, also without a leader.
+    let own = client.stale();
+    let mut control = own.control();
+    let first = async { tokio::try_join!(entries(&own), control.get_cluster(v1::GetClusterRequest {})) };
+    let late = |_| {
+        Failure::Refused(format!("check the cluster: {LATE} from this manager: try another one with --host"))
+    };
+    let (known, cluster) = timeout(limit.max(LONGEST / 4), first).await.map_err(late)??;
+    let (known, cluster) = (read(known)?, cluster.into_inner().cluster.unwrap_or_default());
+    let is_key_unseen = backup::is_key_unseen(&cluster, &known);
+    let end = Instant::now() + limit.min(LONGEST * 100);
+    let deadline = Deadline(watch::Sender::new(end + LONGEST));
+    let nodes = async {
+        let found = nodes(client, known, end).await;
+        if found.as_ref().ok().is_none_or(|(nodes, has_leader)| has_outage(nodes, *has_leader)) {
+            deadline.0.send_replace(end);
+        }
+        found
+    };
+    let place = async { backup::copies(client).await.err().unwrap_or_default() };
+    let (nodes, networks, alerts, closed, place, balancers, levels, images) = tokio::join!(
+        nodes,
+        settled_networks(client, &deadline),
+        deadline.limit(alerts(client)),
+        deadline.limit(closed_domains(client)),
+        deadline.limit(place),
+        deadline.limit(balancer::findings(client)),
+        deadline.limit(level::findings(client)),
+        deadline.limit(image::findings(client)),
+    );
+    let (nodes, has_leader) = nodes?;
+    let (alerts, is_limited) = alerts.unwrap_or_else(|| (Err(LATE.to_owned()), false));
+    let spec = cluster.spec.unwrap_or_default();
+    let cluster = Cluster {
+        closed: closed.unwrap_or_else(|| Err(LATE.to_owned())),
+        nodes,
+        has_leader,
+        is_limited,
+        networks,
+        cert_life: Duration::from_millis(spec.cert_expiry_ms),
+        has_autolock: spec.autolock.unwrap_or_default(),
+        is_key_unseen,
+        alerts,
+        place,
+    };
+    Ok((cluster, [balancers, levels, images].into_iter().flatten().flatten().collect()))
+}
+
+/// Returns the nodes with their machines, and true if a leader has listed them.
+async fn nodes(client: &Client, known: Entries, end: Instant) -> Outcome<(Vec<NodeFacts>, bool)> {
+    let ready = known.iter().filter(|(node, _)| node.status.state == NodeState::Ready);
+    let machines = ready.map(|(node, _)| async move {
+        let found = timeout_at(end, machine(client, node.id.as_str())).await;
+        (node.id, found.unwrap_or_else(|_| Err(NoMachine::Silent(LATE.into()))))
+    });
+    let (machines, listed) = tokio::join!(join_all(machines), timeout_at(end, entries(client)));
+    let mut machines: BTreeMap<_, _> = machines.into_iter().collect();
+    let (entries, has_leader) = match listed {
+        Ok(Ok(listed)) => {
+            let listed = read(listed)?;
+            // With `--stale`, the list does not come from a leader.
+            let has_leader = listed.iter().any(|(_, manager)| manager.as_ref().is_some_and(|one| one.leader));
+            (listed, has_leader)
+        }
+        Ok(Err(e)) if !matches!(e.code(), Code::Unavailable | Code::DeadlineExceeded) => return Err(e.into()),
+        // Meanwhile this manager has noticed which others are gone.
+        Ok(Err(_)) | Err(_) => match timeout(AGAIN, entries(&client.stale())).await {
+            Ok(Ok(listed)) => (read(listed)?, false),
+            Ok(Err(_)) | Err(_) => (known, false),
+        },
+    };
+    let facts = |(node, manager): (Node, _)| {
+        let machine =
+            machines.remove(&node.id).filter(|_| has_leader && node.status.state == NodeState::Ready);
+        NodeFacts { node, manager, machine: machine.unwrap_or(Err(NoMachine::Down)) }
+    };
+    let mut nodes: Vec<NodeFacts> = entries.into_iter().map(facts).collect();
+    nodes.sort_by(|a, b| a.node.display_name().cmp(b.node.display_name()).then(a.node.id.cmp(&b.node.id)));
+    Ok((nodes, has_leader))
+}
+
+/// Returns the alerts, and true if the user is limited to stacks: all others may read them.
+async fn alerts(client: &Client) -> (Result<Alerts, String>, bool) {
+    match client.control().list_alerts(v1::ListAlertsRequest {}).await {
+        Ok(answer) => (Ok(Alerts::from(answer.into_inner().alerts.unwrap_or_default())), false),
+        // Older managers have no alerts.
+        Err(e) if e.code() == Code::Unimplemented || Refusal::of(&e) == Some(Refusal::UnknownCall) => {
+            (Ok(Alerts::default()), false)
+        }
+        Err(e) => (Err(e.message().to_owned()), e.code() == Code::PermissionDenied),
+    }
+}
+
+/// Returns a line for each name of Traefik's labels that is not served, or the reason why the list cannot be read.
+async fn closed_domains(client: &Client) -> Result<Vec<String>, String> {
+    match client.control().list_domains(v1::ListDomainsRequest {}).await {
+        Ok(answer) => Ok(domain::closed(&answer.into_inner().domains)),
+        // Older managers have no domains.
+        Err(e) if matches!(e.code(), Code::Unimplemented | Code::PermissionDenied) => Ok(Vec::new()),
+        Err(e) => Err(e.message().to_owned()),
+    }
+}
+
+async fn machine(client: &Client, node: &str) -> Result<Machine, NoMachine> {
+    let mut api = client.node_api(node);
+    let mut request = async || {
+        let answer = api.get_machine_state(v1::GetMachineStateRequest {}).await;
+        answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
+            // Managers refuse a call that they do not know.
+            Code::Unimplemented | Code::PermissionDenied => NoMachine::Older,
+            _ => NoMachine::Silent(status.message().to_owned()),
+        })
+    };
+    // The first call may have to open a connection, which would falsify the comparison of the clocks.
+    request().await?;
+    let sent = crate::system::now();
+    let state = request().await?;
+    Ok(Machine {
+        clock: Clock::read(Timestamp(state.clock_ms), sent, crate::system::now()),
+        now: Timestamp(state.clock_ms),
+        disk_bytes: state.disk_bytes,
+        free_disk_bytes: state.free_disk_bytes,
+        cert_ends: Timestamp(state.cert_expires_at_ms),
+        served: state.certificates.into_iter().map(|one| (one.name, Timestamp(one.expires_at_ms))).collect(),
+    })
+}
+
+type Checked = BTreeMap<String, v1::NodeNetworkCheck>;
+
+/// Checks the networks of the nodes that respond in time. Checks them a second time if there are differences, because nodes that
+/// were just changed are not wrong.
+async fn settled_networks(client: &Client, deadline: &Deadline) -> Networks {
+    let mut nodes = Checked::new();
+    deadline.limit(check_networks(client, &mut nodes)).await.transpose()?;
+    if nodes.values().all(|node| node.differences.is_empty()) {
+        return Ok(nodes);
+    }
+    for node in nodes.values_mut().filter(|node| !node.differences.is_empty()) {
+        node.differences.clear();
+        node.error = "it differs from the desired state, and may still be changing".into();
+    }
+    let again = async {
+        sleep(REPAIR).await;
+        check_networks(client, &mut nodes).await
+    };
+    deadline.limit(again).await.transpose()?;
+    Ok(nodes)
+}
+
+/// Checks the networks of all nodes.
+pub(super) async fn networks(client: &Client) -> Networks {
+    let mut nodes = Checked::new();
+    check_networks(client, &mut nodes).await.map(|()| nodes)
+}
+
+/// Adds the result of each node as it arrives.
+async fn check_networks(client: &Client, nodes: &mut Checked) -> Result<(), String> {
+    let request = v1::CheckNetworksRequest { network: String::new() };
+    let failed = |status: tonic::Status| status.message().to_owned();
+    let mut stream = client.control().check_networks(request).await.map_err(failed)?.into_inner();
+    while let Some(node) = stream.message().await.map_err(failed)? {
+        nodes.insert(node.node_id.clone(), node);
+    }
+    Ok(())
+}
