@@ -24,6 +24,8 @@ mod network;
 mod node;
 #[cfg(test)]
 mod reference;
+#[cfg(test)]
+mod remedy;
 mod schedule;
 pub(crate) mod service;
 mod stack;

@@ -375,6 +375,7 @@ async fn an_older_manager_gets_no_change_from_a_dry_run() {
     let lines = [
         "service create --dry-run --name web image:1",
         "service update --dry-run --force web",
+        "service restart --dry-run web",
         "service update --dry-run --rollback web",
         "service rollback --dry-run web",
         "service scale --dry-run web=3",

@@ -135,7 +135,7 @@ mod tests {
             "join-token worker",
             "service scale web=2",
             "service rollback web",
-            "service update --force web",
+            "service restart web",
             "service update --reserve-cpu 0.5 --reserve-memory 0m --limit-memory 128m web",
             "service update --constraint-rm node.labels.zone!=a --replicas-max-per-node 2 web",
             "service update --generic-resource-add gpu=1 --generic-resource-rm fpga web",

@@ -306,7 +306,7 @@ fn a_job_that_fails_gives_its_exit_code() {
     let Verdict::Failed(trouble) = p.verdict() else { panic!("{:?}", p.verdict()) };
     assert_eq!(trouble.exit_code(), Some(3));
     let text = trouble.text(&trouble::Details::default());
-    assert!(text.contains("code 3") && text.ends_with("service update --force job"), "{text}");
+    assert!(text.contains("code 3") && text.ends_with("service run job"), "{text}");
 }
 
 #[test]

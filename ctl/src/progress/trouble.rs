@@ -115,7 +115,7 @@ impl Trouble {
             None => format!("More: swarmctl service ps --no-trunc {service}"),
         };
         let undo = match (self.is_job, self.is_new, self.has_previous) {
-            (true, ..) => format!(". Run it again: swarmctl service update --force {service}"),
+            (true, ..) => format!(". Run it again: swarmctl service run {service}"),
             (false, true, _) => format!(". Undo: swarmctl service rm {service}"),
             (false, false, true) => format!(". Undo: swarmctl service rollback {service}"),
             (false, false, false) => String::new(),

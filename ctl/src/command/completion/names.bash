@@ -26,7 +26,7 @@ _swarmctl_names() {
                     :service|:node|:secret|:config|:volume|:network) noun="$word" ;;
                     :middleware) noun=middleware ;;
                     :stack|:image|:context|:task|:system|:swarm|:dev|:docker) return ;;
-                    *:inspect|*:rm|*:remove|*:update|*:ps|*:logs|*:rollback|service:history|*:promote|*:demote|volume:move|volume:use|volume:backup|volume:snapshot|volume:history|volume:restore)
+                    *:inspect|*:rm|*:remove|*:update|*:ps|*:logs|*:rollback|service:history|service:restart|*:promote|*:demote|volume:move|volume:use|volume:backup|volume:snapshot|volume:history|volume:restore)
                         [ -z "$noun" ] || verb="$word" ;;
                     # The volume that is moved; the next argument is a node.
                     volume:*) [ "$verb" != move ] || noun=node ;;

@@ -9,6 +9,7 @@ pub(crate) mod ls;
 mod pre_deploy;
 mod ps;
 pub(super) mod registry_login;
+mod restart;
 mod rm;
 mod run;
 mod scale;
@@ -41,6 +42,8 @@ pub(crate) enum ServiceCommand {
     Scale(scale::Args),
     /// Change a service
     Update(Box<update::Args>),
+    /// Replace all tasks of a service, in the order and at the pace of its update settings
+    Restart(restart::Args),
     /// List the versions of a service, with user, machine and changes
     History(history::Args),
     /// Undo the last change of a service
@@ -63,6 +66,7 @@ pub(crate) async fn run(command: ServiceCommand, globals: &Globals) -> Outcome {
         ServiceCommand::Inspect(args) => inspect::run(args, &client).await,
         ServiceCommand::Scale(args) => scale::run(args, &client).await,
         ServiceCommand::Update(args) => Box::pin(update::run(*args, &client)).await,
+        ServiceCommand::Restart(args) => Box::pin(restart::run(args, &client)).await,
         ServiceCommand::Rollback(args) => update::rollback(args, &client).await,
         ServiceCommand::History(args) => history::run(args, &client).await,
         ServiceCommand::Run(args) => Box::pin(run::run(args, &client)).await,

@@ -1,14 +1,14 @@
 //! `swarmctl service run`: runs a job now, and waits for its end.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_proto::v1::RunServiceRequest;
 use swarm_types::job_run::{Run, RunResult};
-use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::service::Service;
 use swarm_types::time::Timestamp;
 
 use super::Change;
+use super::restart::force;
 use crate::client::Client;
 use crate::command::dry_run;
 use crate::error::{Failure, Outcome};
@@ -67,15 +67,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 async fn run_again(service: &Service, args: &Args, client: &Client) -> Outcome {
     let name = &service.spec.annotations.name;
     if !service.spec.mode.is_job() {
-        let text =
-            format!("run {name}: it is no job: `swarmctl service update --force {name}` replaces its tasks");
+        let text = format!("run {name}: it is no job: `swarmctl service restart {name}` replaces its tasks");
         return Err(Failure::Refused(text));
     }
-    let force = |spec: &mut ServiceSpec| {
-        let task = Arc::make_mut(&mut spec.task);
-        task.force_update = task.force_update.wrapping_add(1);
-        Ok(())
-    };
     if args.dry_run {
         let command = super::dry_command(client, service.id.as_str(), Change::Edit(&force)).await?;
         return dry_run::run(client, vec![command], &args.format).await;

@@ -162,7 +162,7 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
     wait(client, &before, &args.wait, Wait::default()).await
 }
 
-async fn wait(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait) -> Outcome {
+pub(super) async fn wait(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait) -> Outcome {
     let wait = Wait { before: before.update_status.clone(), ..wait };
     progress::follow(client, before.id.as_str(), flags, wait).await?;
     if !flags.detach {

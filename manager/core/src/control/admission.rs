@@ -251,7 +251,7 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
     if view.ingress_network().is_none() && gateway(spec, &networks) {
         warnings.push(
             "there is no ingress network, which is the way out of tasks: those of this service have none, also when one is \
-             made later, until `service update --force`"
+             made later, until `swarmctl service restart`"
                 .into(),
         );
     }

@@ -155,7 +155,7 @@ pub fn warnings(view: &View, network: &Network) -> Vec<String> {
         let names: Vec<&str> = names.collect();
         if !names.is_empty() {
             warnings.push(format!(
-                "tasks that were started without an ingress network have no way out until `service update --force`: {}",
+                "tasks that were started without an ingress network have no way out until `swarmctl service restart`: {}",
                 names.join(", ")
             ));
         }

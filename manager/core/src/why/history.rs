@@ -64,7 +64,12 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
     if slot.spent().is_some_and(|last| last.id == task.id) {
         finding.details.push(format!("not started again: {}", policy(task)));
         if task.status.state != TaskState::Complete {
-            let again = || Remedy::new(remedy::update(service, "--force"), "the service's tasks start anew");
+            let again = || {
+                Remedy::new(
+                    format!("swarmctl service restart {}", service.spec.annotations.name),
+                    "the service's tasks start anew",
+                )
+            };
             finding.remedies.push(against_repetition(service, task).unwrap_or_else(again));
         }
     }

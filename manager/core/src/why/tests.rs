@@ -99,6 +99,7 @@ fn carry_out(world: &mut Testbed, step: &str) {
             let (name, replicas) = pair.split_once('=').unwrap();
             update_service(world, name, &["--replicas", replicas]);
         }
+        ["swarmctl", "service", "restart", name] => update_service(world, name, &["--force"]),
         ["swarmctl", "service", "rollback", name] => {
             let service = world.view().service_by_name(name).unwrap().clone();
             world.change(|draft| {

@@ -255,11 +255,11 @@ const FAILURES: &[Case] = &[
         run(w, web().with(|_, task| task.restart.delay = Duration::from_secs(3600)));
         fail(w, false);
     }),
-    ("the restart condition is none", "service update --force web", |w| {
+    ("the restart condition is none", "service restart web", |w| {
         run(w, web().with(|_, task| task.restart.condition = RestartCondition::None));
         fail(w, false);
     }),
-    ("the limit of 1 restart is used up", "service update --force web", |w| {
+    ("the limit of 1 restart is used up", "service restart web", |w| {
         run(w, web().with(|_, task| task.restart.max_attempts = 1));
         fail(w, false);
         w.settle(SETTLE);
