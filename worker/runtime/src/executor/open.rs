@@ -136,6 +136,7 @@ impl RuntimeExecutor {
         let ranges = Ranges::open(settings.dir.join("id-ranges"), OF_CONTAINERS);
         let layer_owners = LayerOwners::open(settings.dir.join("layer-owners"));
         Ok(RuntimeExecutor {
+            disk: super::DiskCheck::new(&settings.dir),
             settings,
             description,
             selinux: None,
