@@ -225,6 +225,8 @@ fn recovering_from_outages() {
     sql(&reader, "m1", "postgres", "insert into notes values ('saved')");
     let mut guide = Guide::page("recovery.md");
     guide.replace_host("new", "m4");
+    let reason = "it needs a sole manager whose address has changed";
+    reader.only_parse(&mut guide, "swarmctl init --force-new-cluster --advertise-addr 192.0.2.77", reason);
     // Setting the target triggers the first cluster backup, and the next one is 12 hours away.
     guide.replace(STORAGE, &set_backup_target(&reader));
     reader.hosts.ok("m1", "volume backup db-data");
