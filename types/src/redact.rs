@@ -53,7 +53,8 @@ pub fn label(key: &str, value: &str) -> String {
     match middleware.and_then(|rest| rest.split_once('.')) {
         Some((_, option)) => middleware_option(option, value),
         None if key.starts_with("traefik.")
-            && (key.contains(".healthcheck.headers.") || value.contains("Header")) =>
+            && (key.contains(".healthcheck.headers.")
+                || key.ends_with(".rule") && value.contains("Header")) =>
         {
             HIDDEN.to_owned()
         }

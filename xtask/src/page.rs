@@ -1,6 +1,6 @@
 //! Reads the commands in the `console` blocks of a page, and compares their output with what the page shows.
 //!
-//! `tests/tests/hosts/tutorial.rs` includes this file too, so it uses nothing but the standard library.
+//! `tests/tests/hosts/reader.rs` includes this file too, so it uses nothing but the standard library.
 
 /// Stands for any text in a line of the page.
 const ANY: char = '…';

@@ -10,8 +10,6 @@ use super::Cli;
 /// Commands with a flag that have a name of their own, which messages use instead.
 const SYNONYMS: [(&str, &str, &str); 2] =
     [("service update", "force", "service restart"), ("service update", "rollback", "service rollback")];
-/// Files that may still use the first spelling of a synonym.
-const EXEMPT: [&str; 1] = ["worker/runtime/src/executor/volumes/snapshot.rs"];
 
 /// Adds the text after each `swarmctl` in the sources below `dir`, with its file. Comments, examples and tests are left out.
 fn mentions(dir: &Path, found: &mut Vec<(String, String)>) {
@@ -101,9 +99,6 @@ fn a_remedy_spells_a_command_in_one_way_everywhere() {
     let (root, mut found, mut spellings) = (root(), Vec::new(), Spellings::new());
     mentions(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap(), &mut found);
     assert!(found.len() > 100, "only {} commands were found", found.len());
-    found.retain(|(file, text)| {
-        !(EXEMPT.iter().any(|exempt| file.ends_with(exempt)) && text.contains("--force"))
-    });
     let complaint = |(file, text): &(String, String)| {
         check(&root, text, &mut spellings).err().map(|why| format!("{file}: swarmctl {text}\n    {why}"))
     };

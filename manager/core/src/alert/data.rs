@@ -42,7 +42,7 @@ fn awaited(view: &View, task: &Task) -> Option<Arc<Volume>> {
         let home = volume.newest().filter(|_| !volume.spec.is_shared());
         let takes_tasks = |node: &NodeId| view.node(node).is_some_and(|node| node.takes_tasks());
         // After a failed rollback the wait has no end, so the service is reported as any other that lacks tasks.
-        failed::snapshot(volume).is_none()
+        !failed::keeps_stopped(volume)
             && home.is_some_and(|(node, _)| volume.moving.is_some() || !takes_tasks(&node))
     })
 }

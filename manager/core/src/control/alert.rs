@@ -65,8 +65,12 @@ pub fn note(draft: &mut Draft, changes: &Changes) -> Result<(), Denied> {
 /// Fails if there is no cluster.
 pub fn note_outage(draft: &mut Draft, length: Duration) -> Result<(), Denied> {
     let (mut cluster, ended) = (cluster::get(draft)?, draft.now());
-    cluster.alerts.last_outage = Some(Outage { began: ended.minus(length), ended });
-    draft.put_cluster(cluster);
+    // An earlier leader may have stored it before it stepped down.
+    if cluster.alerts.last_outage.is_none_or(|last| ended.since(last.ended) >= crate::alert::outage::SHORTEST)
+    {
+        cluster.alerts.last_outage = Some(Outage { began: ended.minus(length), ended });
+        draft.put_cluster(cluster);
+    }
     Ok(())
 }
 

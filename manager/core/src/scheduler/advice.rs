@@ -23,7 +23,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Returns the location of the data that a task waits for, and the commands that let it start; none if it waits for
 /// something else.
 pub(super) fn of(view: &View, needs: &Needs) -> Option<String> {
-    needs.followed().find_map(|name| about(view, view.volume_by_name(name)?))
+    let volumes = || needs.followed().filter_map(|name| view.volume_by_name(name));
+    // The task cannot start anywhere while one of its volumes is being worked on.
+    volumes().filter(|volume| volume.moving.is_some()).chain(volumes()).find_map(|volume| about(view, volume))
 }
 
 /// Returns the location of a volume's data, and the commands that let tasks start; none if they can start anywhere.

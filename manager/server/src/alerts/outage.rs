@@ -32,8 +32,8 @@ const RETRY: Duration = Duration::from_secs(30);
 const CALM: Duration = Duration::from_secs(10);
 /// Longest silence between two managers that are in an election.
 const ELECTION_SILENCE: Duration = Duration::from_secs(3);
-/// Attempts to store the end of an outage.
-const WRITES: usize = 5;
+/// Time for storing the end of an outage. It is below [`outage::SHORTEST`], which tells a second record from another outage.
+const STORE_WITHIN: Duration = Duration::from_secs(20);
 
 /// True if another manager responds, as far as a manager without a leader knows: candidates send messages only now and then.
 pub(crate) fn is_in_election(member: &MemberStatus) -> bool {
@@ -117,22 +117,25 @@ impl Outages {
 /// Follows whether there is a leader. Returns when Raft has stopped.
 pub(super) async fn follow(shared: &Shared) {
     let (outages, mut changes) = (&shared.outages, shared.raft.watch());
+    // The first leader after an outage may lose its term before it has stored anything, so every manager keeps the length for a while.
+    let mut unstored: Option<(Duration, Instant)> = None;
     loop {
         let has_leader = changes.borrow_and_update().leader.is_some();
         let ended = lock(&outages.watch).observe(has_leader, outages.clock.now());
         if let Some(length) = ended {
             tracing::info!(outage_s = length.as_secs(), "this manager has a leader again");
-            for _ in 0..WRITES {
-                if shared.hands_over()
-                    || shared.write(|draft, _| alert::note_outage(draft, length)).await.is_ok()
-                {
-                    break;
-                }
-                sleep(TICK).await;
-            }
+            unstored = Some((length, Instant::now() + STORE_WITHIN));
         }
-        if changes.changed().await.is_err() {
-            return;
+        unstored.take_if(|(_, until)| Instant::now() > *until);
+        if let Some((length, _)) = unstored.filter(|_| !shared.hands_over())
+            && shared.barrier().await.is_ok()
+            && shared.write(|draft, _| alert::note_outage(draft, length)).await.is_ok()
+        {
+            unstored = None;
+        }
+        tokio::select! {
+            changed = changes.changed() => if changed.is_err() { return },
+            () = sleep(TICK), if unstored.is_some() => {}
         }
     }
 }

@@ -293,9 +293,9 @@ impl NodeVolumes {
         let is_unleased =
             |id: &String| self.containers.tasks.config(id).is_some_and(|config| !config.has_lease);
         match writers.into_iter().find(is_unleased) {
-            Some(id) => Err(format!(
-                "task {id} writes to it without a lease: `swarmctl service update --force` replaces it"
-            )),
+            Some(id) => {
+                Err(format!("task {id} writes to it without a lease: `swarmctl service restart` replaces it"))
+            }
             None => Ok(()),
         }
     }
