@@ -52,12 +52,12 @@ const SEGMENT: u32 = 1280 - 40 - 20;
 pub(crate) type SharedCalls = Arc<ArcSwap<Calls>>;
 
 /// The listener on the port for other nodes.
-pub(crate) struct Door {
+pub(crate) struct ClusterListener {
     task: JoinHandle<()>,
     stop: CancellationToken,
 }
 
-impl Door {
+impl ClusterListener {
     /// Opens the port at `addr`.
     pub(crate) async fn open(
         addr: &str,
@@ -65,15 +65,15 @@ impl Door {
         calls: SharedCalls,
         docker: RemoteDockerApi,
         manager: ManagerCalls,
-    ) -> io::Result<Door> {
+    ) -> io::Result<ClusterListener> {
         let addr: SocketAddr = addr.parse().map_err(io::Error::other)?;
         let listener = TcpListener::bind(addr).await?;
         setsockopt(&listener, sockopt::TcpMaxSeg, &SEGMENT).map_err(io::Error::from)?;
         let stop = CancellationToken::new();
-        // The task belongs to the `Door`, which waits for it.
+        // The task belongs to the `ClusterListener`, which waits for it.
         #[allow(clippy::disallowed_methods)]
         let task = tokio::spawn(serve_remote(listener, identity, calls, docker, manager, stop.clone()));
-        Ok(Door { task, stop })
+        Ok(ClusterListener { task, stop })
     }
 
     /// Closes the port and all connections to it.

@@ -18,7 +18,7 @@ use v1::raft_client::RaftClient;
 use crate::api_router::ManagerApi;
 use crate::connect::Connector;
 use crate::entropy;
-use crate::listen::Door;
+use crate::listen::ClusterListener;
 use crate::member::{Machine, MemberError};
 use crate::state_dir::{BACKUPS, NodeRecord};
 use crate::taken_port;
@@ -41,7 +41,7 @@ pub(crate) struct Outside {
 /// A running manager and its port for other nodes.
 pub(crate) struct ManagerRole {
     pub(crate) manager: Manager,
-    door: Door,
+    listener: ClusterListener,
 }
 
 impl ManagerRole {
@@ -91,7 +91,7 @@ impl ManagerRole {
 
     pub(crate) async fn stop(self) {
         self.manager.stop().await;
-        self.door.close().await;
+        self.listener.close().await;
     }
 }
 
@@ -116,22 +116,23 @@ impl Candidate<'_> {
         // The port must be open before the manager joins: the others send messages at once.
         let (calls, docker) = (machine.remote_calls.clone(), machine.docker.clone());
         let manager = machine.manager_calls.clone();
-        let door = match Door::open(&record.listen_addr, identity, calls, docker, manager).await {
-            Ok(door) => door,
-            Err(e) => {
-                let e = taken_port::explained(e, &record.listen_addr).await;
-                return Err(MemberError::Listen(record.listen_addr.clone(), e));
-            }
-        };
+        let listener =
+            match ClusterListener::open(&record.listen_addr, identity, calls, docker, manager).await {
+                Ok(listener) => listener,
+                Err(e) => {
+                    let e = taken_port::explained(e, &record.listen_addr).await;
+                    return Err(MemberError::Listen(record.listen_addr.clone(), e));
+                }
+            };
         match self.run(record, start).await {
             Ok(manager) => {
                 let calls = manager.calls(machine.manager_calls.own());
                 machine.manager_calls.set(Some(ManagerApi { calls, members: manager.members() }));
                 manager.wait_for_vote().await;
-                Ok(ManagerRole { manager, door })
+                Ok(ManagerRole { manager, listener })
             }
             Err(e) => {
-                door.close().await;
+                listener.close().await;
                 Err(e)
             }
         }

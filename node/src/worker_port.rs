@@ -13,7 +13,7 @@ use swarm_identity::tls::TlsIdentity;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::Handle;
 
-use crate::listen::Door;
+use crate::listen::ClusterListener;
 use crate::member::Machine;
 use crate::state_dir::NodeRecord;
 use crate::taken_port;
@@ -26,7 +26,7 @@ const AFTER_RESTORE: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The port, if it is open.
 #[derive(Default)]
 pub(crate) struct WorkerPort {
-    door: Option<Door>,
+    listener: Option<ClusterListener>,
     /// Time since which the node has had no session with a manager, as far as it was noticed.
     alone_since: Option<Timestamp>,
     /// True if it was logged that the port cannot be opened. It is tried again every few seconds.
@@ -51,17 +51,17 @@ impl WorkerPort {
             layers.set_port(None);
             return self.close().await;
         }
-        if self.door.is_none() {
+        if self.listener.is_none() {
             self.open(machine, identity, record).await;
         }
-        layers.set_port(self.door.is_some().then(|| record.advertise_addr.clone()));
+        layers.set_port(self.listener.is_some().then(|| record.advertise_addr.clone()));
     }
 
     async fn open(&mut self, machine: &Machine, identity: &Arc<TlsIdentity>, record: &NodeRecord) {
         let (addr, calls) = (&record.listen_addr, machine.remote_calls.clone());
         let (docker, manager) = (machine.docker.clone(), machine.manager_calls.clone());
-        match Door::open(addr, identity.clone(), calls, docker, manager).await {
-            Ok(door) => (self.door, self.is_reported) = (Some(door), false),
+        match ClusterListener::open(addr, identity.clone(), calls, docker, manager).await {
+            Ok(listener) => (self.listener, self.is_reported) = (Some(listener), false),
             // Another program may have taken the port meanwhile: a worker works without it.
             Err(e) if !self.is_reported => {
                 self.is_reported = true;
@@ -74,8 +74,8 @@ impl WorkerPort {
 
     /// Closes the port and all connections to it.
     pub(crate) async fn close(&mut self) {
-        if let Some(door) = self.door.take() {
-            door.close().await;
+        if let Some(listener) = self.listener.take() {
+            listener.close().await;
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The set contains the networks of the node's tasks, and the ingress network. The node applies it to the kernel, and
 //! keeps the last one while no manager answers.
 
-mod told;
+mod convert;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -41,7 +41,7 @@ use crate::store::{Event, View};
 use crate::update::Update;
 
 /// Pause before the next pass if a loop has more to do but proposed nothing.
-const BREATH: Duration = Duration::from_millis(10);
+const MIN_PASS_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of refused plans in a row after which the next one waits for [`PAUSE`], because something is wrong.
 const REFUSALS: u32 = 3;
 /// Pause after repeated refusals or a lost proposal.
@@ -70,7 +70,7 @@ pub const LOOPS: &[(&str, Restore)] = &[
     ("reaper", |view| Box::new(Reaper::restore(view))),
 ];
 
-struct Room {
+struct RunningLoop {
     name: &'static str,
     state: Box<dyn ControlLoop + Send>,
 }
@@ -81,7 +81,7 @@ pub struct Leader {
     statuses: Statuses,
     assignments: Assignments,
     networks: Networks,
-    rooms: Vec<Room>,
+    running: Vec<RunningLoop>,
     /// All loops of a pass, including the disabled ones.
     loops: Vec<(&'static str, Restore)>,
     /// Panic messages of the loops that panicked. They are disabled until `retry_at`.
@@ -118,7 +118,7 @@ impl Leader {
             statuses: Statuses::restore(view),
             assignments: Assignments::default(),
             networks: Networks::new(view, now),
-            rooms: Vec::new(),
+            running: Vec::new(),
             loops: loops.to_vec(),
             parked: BTreeMap::new(),
             retry_at: None,
@@ -139,10 +139,10 @@ impl Leader {
 
     /// Builds the loops that are not disabled from the store.
     fn restore_loops(&mut self, view: &View) {
-        self.rooms.clear();
+        self.running.clear();
         for &(name, restore) in &self.loops {
             if let Some(state) = guard(&mut self.parked, name, || restore(view)) {
-                self.rooms.push(Room { name, state });
+                self.running.push(RunningLoop { name, state });
             }
         }
     }
@@ -181,7 +181,7 @@ impl Leader {
         if self.due && !self.in_flight && self.now >= self.pause_until {
             self.pass(view, &mut effects);
         }
-        if self.rooms.len() < self.loops.len() {
+        if self.running.len() < self.loops.len() {
             self.retry_at.get_or_insert(self.now.plus(RETRY_PARKED));
         }
         self.release(view, &mut effects);
@@ -258,7 +258,7 @@ impl Leader {
         for event in events {
             self.assignments.observe(event, |task| self.networks.keep_back(task));
         }
-        observe_all(&mut self.rooms, &mut self.parked, events);
+        observe_all(&mut self.running, &mut self.parked, events);
         effects.extend(self.assignments.flush(view).into_iter().map(send));
         self.due = true;
     }
@@ -364,15 +364,15 @@ impl Leader {
         let (parked, ids, now) = (&mut self.parked, &mut self.ids, self.now);
         wake = wake.min(run(parked, "sessions", &mut self.sessions, &mut plan, ids, now));
         wake = wake.min(run(parked, "statuses", &mut self.statuses, &mut plan, ids, now));
-        for room in &mut self.rooms {
-            wake = wake.min(run(parked, room.name, room.state.as_mut(), &mut plan, ids, now));
+        for one in &mut self.running {
+            wake = wake.min(run(parked, one.name, one.state.as_mut(), &mut plan, ids, now));
         }
-        self.rooms.retain(|room| !parked.contains_key(room.name));
+        self.running.retain(|one| !parked.contains_key(one.name));
         self.wake = match wake {
             // The commit of the proposal triggers the next pass.
             Wake::Now if !plan.is_empty() => Wake::Never,
-            Wake::Now => Wake::At(self.now.plus(BREATH)),
-            Wake::At(at) if at <= self.now => Wake::At(self.now.plus(BREATH)),
+            Wake::Now => Wake::At(self.now.plus(MIN_PASS_INTERVAL)),
+            Wake::At(at) if at <= self.now => Wake::At(self.now.plus(MIN_PASS_INTERVAL)),
             wake => wake,
         };
         if !plan.is_empty() {
@@ -430,7 +430,7 @@ fn send(delivery: Delivery) -> Effect {
 fn run(
     parked: &mut BTreeMap<&'static str, String>,
     name: &'static str,
-    room: &mut dyn ControlLoop,
+    one: &mut dyn ControlLoop,
     plan: &mut Plan,
     ids: &mut IdSource,
     now: Timestamp,
@@ -438,9 +438,9 @@ fn run(
     let before = plan.checkpoint();
     let wake = guard(parked, name, || {
         for event in plan.fresh() {
-            room.observe(event);
+            one.observe(event);
         }
-        room.plan(plan, &mut Context { now, ids })
+        one.plan(plan, &mut Context { now, ids })
     });
     wake.unwrap_or_else(|| {
         plan.rollback(before);
@@ -448,9 +448,13 @@ fn run(
     })
 }
 
-fn observe_all(rooms: &mut Vec<Room>, parked: &mut BTreeMap<&'static str, String>, events: &[Event]) {
-    rooms.retain_mut(|room| {
-        let seen = guard(parked, room.name, || events.iter().for_each(|event| room.state.observe(event)));
+fn observe_all(
+    running: &mut Vec<RunningLoop>,
+    parked: &mut BTreeMap<&'static str, String>,
+    events: &[Event],
+) {
+    running.retain_mut(|one| {
+        let seen = guard(parked, one.name, || events.iter().for_each(|event| one.state.observe(event)));
         seen.is_some()
     });
 }

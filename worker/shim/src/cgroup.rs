@@ -38,14 +38,14 @@ pub struct Group {
 /// which takes some ten milliseconds. Creating a process in the cgroup (version 2) avoids that wait, and so
 /// does a single thread that moves itself (version 1).
 #[derive(Debug, Default)]
-pub struct Doors {
+pub struct CgroupEntry {
     /// Files `tasks` of the version 1 cgroups.
     tasks: Vec<fs::File>,
     /// Directory of the version 2 cgroup; new processes are created in it.
-    pub(crate) born_into: Option<fs::File>,
+    pub(crate) clone_into_dir: Option<fs::File>,
 }
 
-impl Doors {
+impl CgroupEntry {
     /// Moves the calling process, which must have one thread, into the version 1 groups.
     pub(crate) fn enter(self) -> io::Result<()> {
         use std::io::Write;
@@ -70,7 +70,7 @@ impl CgroupPlan {
     ///
     /// # Errors
     /// The failed step and its cause.
-    pub fn make(&self) -> Result<Doors, String> {
+    pub fn make(&self) -> Result<CgroupEntry, String> {
         for group in &self.groups {
             make(&group.dir).map_err(|e| format!("create cgroup {}: {e}", group.dir.display()))?;
             for (file, value) in &group.writes {
@@ -88,21 +88,21 @@ impl CgroupPlan {
     ///
     /// # Errors
     /// The failed step and its cause.
-    pub fn open(&self, first: Option<i32>) -> Result<Doors, String> {
-        let mut doors = Doors::default();
+    pub fn open(&self, first: Option<i32>) -> Result<CgroupEntry, String> {
+        let mut cgroup_entry = CgroupEntry::default();
         for group in &self.groups {
             let open = |e| format!("open cgroup {}: {e}", group.dir.display());
             match fs::OpenOptions::new().write(true).open(group.dir.join("tasks")) {
-                Ok(tasks) => doors.tasks.push(tasks),
+                Ok(tasks) => cgroup_entry.tasks.push(tasks),
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {
                     let moved_to = first.and_then(|pid| descendant_with(&group.dir, pid));
-                    doors.born_into =
+                    cgroup_entry.clone_into_dir =
                         Some(fs::File::open(moved_to.as_ref().unwrap_or(&group.dir)).map_err(open)?);
                 }
                 Err(e) => return Err(open(e)),
             }
         }
-        Ok(doors)
+        Ok(cgroup_entry)
     }
 
     /// True if the OOM killer has killed a process of the container.

@@ -97,7 +97,7 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
         return Err(gone());
     }
     let mapping = IdMapping::of_running(&config, first).map_err(|_| gone())?;
-    let doors = config.cgroup.open(Some(first.pid)).map_err(StartFailure::setup)?;
+    let cgroup_entry = config.cgroup.open(Some(first.pid)).map_err(StartFailure::setup)?;
     let null = null(request).map_err(|e| fail("open the null device", &e))?;
     let open_files: OwnedFd = File::open("/proc/self/fd").map_err(|e| fail("open /proc/self/fd", &e))?.into();
     // Programs of the container must not read this process's memory or open files.
@@ -110,18 +110,18 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
     let mut started = started.map_err(|e| fail("make a pipe", &e.into()))?;
     sys::block_signals();
     // Operations on files run outside of the container's cgroup, which may have no memory left.
-    let group = doors.born_into.as_ref().filter(|_| request.files.is_none()).map(AsFd::as_fd);
+    let group = cgroup_entry.clone_into_dir.as_ref().filter(|_| request.files.is_none()).map(AsFd::as_fd);
     let child = sys::clone(0, group).map_err(|e| fail("start a process in the container", &e))?;
     let Some(child) = child else {
         sys::reset_signals();
         if let Some(work) = &request.files {
-            drop((doors, pidfd));
+            drop((cgroup_entry, pidfd));
             sys::leave(files::run(work, mapping));
         }
         let output = Some(null).filter(|_| request.detach);
         // After the cgroups: with `nsdelegate`, which systemd sets, the kernel moves a process only between cgroups that
         // are both inside the caller's cgroup namespace.
-        let entered = doors.enter().and_then(|()| Ok(setns(pidfd, CloneFlags::CLONE_NEWCGROUP)?));
+        let entered = cgroup_entry.enter().and_then(|()| Ok(setns(pidfd, CloneFlags::CLONE_NEWCGROUP)?));
         let failure = match entered {
             Ok(()) => become_program(bundle, config, request, terminal.as_ref(), output.as_ref(), mapping),
             Err(e) => fail("enter the container's cgroups", &e),
@@ -135,7 +135,7 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
         }
         sys::leave(failure.code)
     };
-    drop((doors, pidfd));
+    drop((cgroup_entry, pidfd));
     if let Some((told, ours)) = started {
         drop(ours);
         return until_started(told);

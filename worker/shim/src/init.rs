@@ -19,7 +19,7 @@ use swarm_worker_network_fdstore::send_files;
 
 use crate::bundle::Bundle;
 use crate::capability::{COUNT, Set};
-use crate::cgroup::Doors;
+use crate::cgroup::CgroupEntry;
 use crate::config::{ContainerConfig, Network, Rlimit};
 use crate::exec::{self, reason};
 use crate::hooks::Turn;
@@ -59,7 +59,7 @@ struct Output<'a> {
 pub(crate) fn run(
     bundle: &Bundle,
     config: &ContainerConfig,
-    doors: Doors,
+    cgroup_entry: CgroupEntry,
     pipes: Pipes,
     mapping: Option<IdMapping>,
 ) -> ! {
@@ -67,7 +67,7 @@ pub(crate) fn run(
     let mut status = File::from(status);
     let output =
         Output { stdout: &stdout, stderr: &stderr, terminal: terminal.as_ref(), stdin: stdin.as_ref() };
-    let failure = match prepare(bundle, config, doors, &orphaned, &output, turn, mapping) {
+    let failure = match prepare(bundle, config, cgroup_entry, &orphaned, &output, turn, mapping) {
         Ok((path, env)) => match config.init.then(pid1::split).transpose() {
             Ok(Some(Some(program))) => {
                 drop((stdout, stderr, orphaned, terminal, stdin, status)); // closing `status` reports the start
@@ -89,7 +89,7 @@ type Program = (String, Vec<String>);
 fn prepare(
     bundle: &Bundle,
     config: &ContainerConfig,
-    doors: Doors,
+    cgroup_entry: CgroupEntry,
     orphaned: &OwnedFd,
     output: &Output<'_>,
     turn: Option<Turn>,
@@ -106,7 +106,7 @@ fn prepare(
     let shared_memory = namespace::join(config)?;
     mapping.as_ref().map_or(Ok(()), IdMapping::join_network)?;
     procfs::apply(config)?;
-    step("enter the cgroups", doors.enter())?;
+    step("enter the cgroups", cgroup_entry.enter())?;
     namespace::separate_cgroups(config)?;
     step("begin a session", nix::unistd::setsid().map(drop).map_err(Into::into))?;
     // Files created in the root for mounts and the working directory get mode 0755 or 0644, as do the program's.

@@ -152,11 +152,11 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
     let (terminal, terminal_in) = config.tty.then(socket_pair).transpose()?.unzip();
     let turns = hooks::write_bundle(bundle, &config).and_then(|()| Turn::pair(&config));
     let (turn, turn_in) = turns.map_err(|e| StartFailure::setup(format!("prepare for hooks: {e}")))?;
-    let doors = config.cgroup.make().map_err(|failure| {
+    let cgroup_entry = config.cgroup.make().map_err(|failure| {
         clean(&config.cgroup);
         StartFailure::setup(failure)
     })?;
-    let child = match namespace::clone(&config, doors.born_into.as_ref().map(AsFd::as_fd)) {
+    let child = match namespace::clone(&config, cgroup_entry.clone_into_dir.as_ref().map(AsFd::as_fd)) {
         Err(e) => {
             clean(&config.cgroup);
             return Err(StartFailure::setup(format!("create namespaces: {e}")));
@@ -172,11 +172,11 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
                 stdin: stdin_out,
                 turn: turn_in,
             };
-            init::run(bundle, &config, doors, pipes, mapping)
+            init::run(bundle, &config, cgroup_entry, pipes, mapping)
         }
         Ok(Some(child)) => child,
     };
-    drop((stdout_in, stderr_in, orphaned, status_in, terminal_in, stdin_out, turn_in, doors));
+    drop((stdout_in, stderr_in, orphaned, status_in, terminal_in, stdin_out, turn_in, cgroup_entry));
     let begun = watch_lease(bundle, &config, &child, lease)
         .and_then(|watch| Ok((begin(bundle, &config, &child, status, turn, myself)?, watch)));
     // With a terminal, the program's output comes from there, and the pipes are closed.

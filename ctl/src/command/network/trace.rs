@@ -1,8 +1,8 @@
 //! `swarmctl network trace SERVICE[:PORT[/proto]]`: shows the path of a connection, as configured by the managers.
 
 mod name;
+mod path;
 mod rules;
-mod way;
 
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
@@ -18,7 +18,7 @@ use crate::error::{Failure, Outcome};
 use crate::flags::publish;
 use crate::output;
 use name::Names;
-use way::{Way, World};
+use path::{PortPath, World};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -79,7 +79,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         World { service: &service, tasks: &tasks, nodes: &nodes, problems: &problems, networks: &networks };
     let (json, text) = match args.target.port {
         Some((port, protocol)) => {
-            let way = Way::find(&world, port, protocol, entry).map_err(Failure::Refused)?;
+            let way = PortPath::find(&world, port, protocol, entry).map_err(Failure::Refused)?;
             (way.json(), way.text())
         }
         None => {

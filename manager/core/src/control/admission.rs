@@ -18,7 +18,7 @@ use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::site::overlap;
 
 use super::encryption::{cannot_encrypt, encrypts};
-use super::{Denied, domain, label_domain, port_of_domains, resolve, way_out};
+use super::{Denied, domain, label_domain, outbound, port_of_domains, resolve};
 use crate::allocator::{endpoint, port};
 use crate::certificate;
 use crate::store::{Draft, Key, View};
@@ -33,7 +33,7 @@ use crate::store::{Draft, Key, View};
 /// is no ingress network for the ports, a domain belongs to another service, or a standalone container has the service's
 /// name.
 pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -> Result<(), Denied> {
-    way_out::choose(draft, id, spec);
+    outbound::choose(draft, id, spec);
     super::cronjob::admit(draft, id, spec);
     super::port_source::admit(draft, id, spec)?;
     label_domain::read(draft, id, spec);

@@ -25,6 +25,7 @@ pub mod label_domain;
 pub mod mailto;
 pub mod network;
 pub mod node;
+mod outbound;
 mod port_of_domains;
 mod port_source;
 pub(crate) mod pre_deploy;
@@ -45,7 +46,6 @@ pub mod volume_left;
 pub mod volume_move;
 mod volume_shared;
 pub mod volume_snapshot;
-mod way_out;
 
 use std::sync::Arc;
 

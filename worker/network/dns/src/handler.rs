@@ -47,10 +47,10 @@ pub(crate) enum Step {
 }
 
 impl Handler {
-    /// Handles a message that came from `source` to a socket of `door`.
+    /// Handles a message that came from `source` to a socket of `location`.
     pub(crate) fn handle(
         &self,
-        door: Listener,
+        location: Listener,
         source: IpAddr,
         bytes: &[u8],
         transport: Transport,
@@ -67,15 +67,15 @@ impl Handler {
                 return Step::Nothing;
             }
         };
-        let asker = Asker { door, source, most: request.most_records() };
+        let asker = Asker { location, source, most: request.most_records() };
         let world = self.world.load();
-        let links = match door {
+        let links = match location {
             Listener::Task(task) => self.resolvers.load().get(&task).map(|own| Arc::clone(&own.links)),
             Listener::Network(_) => None,
         };
         let mut answer = world.ask(asker, &links.unwrap_or_default(), &request.query, shuffle);
         if answer == Answer::Forward {
-            let task = world.task_at(door, source);
+            let task = world.task_at(location, source);
             let own = task.and_then(|task| self.resolvers.load().get(&task).cloned()).unwrap_or_default();
             let domains = if own.domains.is_empty() { self.forwarder.domains() } else { own.domains };
             if world.is_ours_in(asker, &request.query, &domains) {
@@ -109,11 +109,11 @@ impl Handler {
     }
 
     /// Records the time at which a source exceeded its query rate, for [`Server::problems`](crate::Server::problems).
-    pub(crate) fn note_flood(&self, door: Listener, source: IpAddr, now: Instant) {
+    pub(crate) fn note_flood(&self, location: Listener, source: IpAddr, now: Instant) {
         let mut floods = lock(&self.floods);
         // Many forged source addresses count as one flood.
-        if floods.len() < 16 || floods.contains_key(&(door, source)) {
-            floods.insert((door, source), now);
+        if floods.len() < 16 || floods.contains_key(&(location, source)) {
+            floods.insert((location, source), now);
         }
     }
 }

@@ -119,26 +119,26 @@ impl Server {
     /// # Errors
     ///
     /// If a socket cannot be registered with the runtime.
-    pub fn listen(&self, door: Listener, sockets: Sockets) -> io::Result<()> {
+    pub fn listen(&self, location: Listener, sockets: Sockets) -> io::Result<()> {
         let _entered = self.runtime.enter();
         let mut loops = JoinSet::new();
         for socket in sockets.udp {
             socket.set_nonblocking(true)?;
             let socket = tokio::net::UdpSocket::from_std(socket)?;
-            loops.spawn_on(udp::serve(self.handler.clone(), door, socket), &self.runtime);
+            loops.spawn_on(udp::serve(self.handler.clone(), location, socket), &self.runtime);
         }
         for listener in sockets.tcp {
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            loops.spawn_on(tcp::serve(self.handler.clone(), door, listener), &self.runtime);
+            loops.spawn_on(tcp::serve(self.handler.clone(), location, listener), &self.runtime);
         }
-        lock(&self.listening).insert(door, loops);
+        lock(&self.listening).insert(location, loops);
         Ok(())
     }
 
     /// Closes the sockets and connections of a listener.
-    pub fn close(&self, door: Listener) {
-        lock(&self.listening).remove(&door);
+    pub fn close(&self, location: Listener) {
+        lock(&self.listening).remove(&location);
     }
 
     /// Returns the listeners one of whose sockets was closed by another process. Their other sockets are closed
@@ -164,8 +164,8 @@ impl Server {
         let mut floods = lock(&self.handler.floods);
         floods.retain(|_, at| now.duration_since(*at) < KEEP_FLOOD);
         let set = lock(&self.told).set.clone();
-        for (door, source) in floods.keys() {
-            let (who, place) = who_asks(&set, door, source);
+        for (location, source) in floods.keys() {
+            let (who, place) = who_asks(&set, location, source);
             problems.push(NetworkProblem {
                 subject: format!("names of {place}"),
                 text: format!(
@@ -202,8 +202,8 @@ impl fmt::Debug for Server {
 }
 
 /// Returns the names of a querying task and of its network, for a message to users.
-fn who_asks(set: &NetworkSet, door: &Listener, source: &IpAddr) -> (String, String) {
-    match door {
+fn who_asks(set: &NetworkSet, location: &Listener, source: &IpAddr) -> (String, String) {
+    match location {
         Listener::Network(network) => {
             let entry = set.networks.get(network);
             let task = entry.and_then(|e| e.endpoints.values().find(|t| t.addrs.contains(source)));

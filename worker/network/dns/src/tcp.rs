@@ -31,7 +31,7 @@ const REST: Duration = Duration::from_millis(20);
 /// State that the connections of one listener share.
 struct Room {
     handler: Arc<Handler>,
-    door: Listener,
+    location: Listener,
     flood: Mutex<Flood>,
     by_source: Mutex<HashMap<IpAddr, usize>>,
 }
@@ -43,9 +43,9 @@ struct Seat {
 }
 
 /// Accepts connections until another process closes the socket (`ss -K`), which is then unusable.
-pub(crate) async fn serve(handler: Arc<Handler>, door: Listener, listener: TcpListener) {
+pub(crate) async fn serve(handler: Arc<Handler>, location: Listener, listener: TcpListener) {
     let flood = Flood::new(handler.settings.questions_per_second, handler.settings.burst);
-    let room = Room { handler, door, flood: Mutex::new(flood), by_source: Mutex::default() };
+    let room = Room { handler, location, flood: Mutex::new(flood), by_source: Mutex::default() };
     let room = Arc::new(room);
     let mut connections = JoinSet::new();
     // A failure that lasts gets one line in the log.
@@ -64,12 +64,12 @@ pub(crate) async fn serve(handler: Arc<Handler>, door: Listener, listener: TcpLi
                 }
             }
             Err(error) if is_closed(&error) => {
-                warn!(?door, %error, "another process closed the TCP socket for DNS, it is opened again");
+                warn!(?location, %error, "another process closed the TCP socket for DNS, it is opened again");
                 return;
             }
             Err(error) => {
                 if !std::mem::replace(&mut fails, true) {
-                    warn!(?door, %error, "cannot accept TCP connections for DNS, trying again");
+                    warn!(?location, %error, "cannot accept TCP connections for DNS, trying again");
                 }
                 tokio::time::sleep(REST).await;
             }
@@ -136,26 +136,27 @@ async fn read(seat: &Seat, mut reader: OwnedReadHalf, answers: mpsc::Sender<Vec<
         };
         while !lock(&room.flood).admit(seat.source, Instant::now()) {
             count(&room.handler.tally.flooded);
-            room.handler.note_flood(room.door, seat.source, Instant::now());
+            room.handler.note_flood(room.location, seat.source, Instant::now());
             tokio::time::sleep(REST).await;
         }
         let bytes = &buffer[..len];
-        let answer = match room.handler.handle(room.door, seat.source, bytes, Transport::Tcp, &mut shuffle) {
-            Step::Send(bytes) => bytes,
-            Step::Nothing => break,
-            Step::Forward(request) => match room.handler.forward(seat.source, request) {
-                Err(error) => error,
-                Ok(answer) => {
-                    while forwards.len() >= PIPELINE {
-                        forwards.join_next().await;
+        let answer =
+            match room.handler.handle(room.location, seat.source, bytes, Transport::Tcp, &mut shuffle) {
+                Step::Send(bytes) => bytes,
+                Step::Nothing => break,
+                Step::Forward(request) => match room.handler.forward(seat.source, request) {
+                    Err(error) => error,
+                    Ok(answer) => {
+                        while forwards.len() >= PIPELINE {
+                            forwards.join_next().await;
+                        }
+                        let answers = answers.clone();
+                        // if the client has closed the connection, the answer is dropped
+                        forwards.spawn(async move { answers.send(answer.await).await.unwrap_or_default() });
+                        continue;
                     }
-                    let answers = answers.clone();
-                    // if the client has closed the connection, the answer is dropped
-                    forwards.spawn(async move { answers.send(answer.await).await.unwrap_or_default() });
-                    continue;
-                }
-            },
-        };
+                },
+            };
         if answers.send(answer).await.is_err() {
             break;
         }

@@ -26,7 +26,7 @@ const MAX_QUESTION: usize = 2048;
 const REST: Duration = Duration::from_millis(100);
 
 /// Answers the queries of a socket; never returns.
-pub(crate) async fn serve(handler: Arc<Handler>, door: Listener, socket: UdpSocket) {
+pub(crate) async fn serve(handler: Arc<Handler>, location: Listener, socket: UdpSocket) {
     let socket = Arc::new(socket);
     let mut flood = Flood::new(handler.settings.questions_per_second, handler.settings.burst);
     let mut shuffle = Shuffle::default();
@@ -46,7 +46,7 @@ pub(crate) async fn serve(handler: Arc<Handler>, door: Listener, socket: UdpSock
             }
             Err(error) => {
                 if !std::mem::replace(&mut fails, true) {
-                    warn!(?door, %error, "cannot receive DNS queries over UDP, trying again");
+                    warn!(?location, %error, "cannot receive DNS queries over UDP, trying again");
                 }
                 tokio::time::sleep(REST).await;
                 continue;
@@ -58,10 +58,10 @@ pub(crate) async fn serve(handler: Arc<Handler>, door: Listener, socket: UdpSock
             let source = from.ip().to_canonical();
             if !flood.admit(source, now) {
                 count(&handler.tally.flooded);
-                handler.note_flood(door, source, now);
+                handler.note_flood(location, source, now);
                 continue;
             }
-            match handler.handle(door, source, &buffer[..len], Transport::Udp, &mut shuffle) {
+            match handler.handle(location, source, &buffer[..len], Transport::Udp, &mut shuffle) {
                 Step::Send(bytes) => answers.push((bytes, from)),
                 Step::Nothing => {}
                 Step::Forward(request) => match handler.forward(source, request) {

@@ -56,7 +56,7 @@ pub(crate) struct Views {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Asker {
     /// Listener that received the query.
-    pub(crate) door: Listener,
+    pub(crate) listener: Listener,
     /// Source address of the query.
     pub(crate) source: IpAddr,
     /// Greatest number of records that may fit into the answer.
@@ -115,7 +115,7 @@ impl Views {
         if query.query_class != DNSClass::IN || transfer {
             return Answer::Refused;
         }
-        let zones = self.zones_of(asker.door, asker.source);
+        let zones = self.zones_of(asker.listener, asker.source);
         let most = asker.most.min(MOST_RECORDS);
         let mut pick = |addrs: &mut Vec<IpAddr>| shuffle.front(addrs, most);
         let own = self.service_at(&zones, asker);
@@ -135,7 +135,7 @@ impl Views {
     /// first label of the name has addresses: the name may then be a host of the domain.
     pub(crate) fn is_ours_in(&self, asker: Asker, query: &Query, domains: &[String]) -> bool {
         let Some(name) = text(&query.name) else { return false };
-        let zones = self.zones_of(asker.door, asker.source);
+        let zones = self.zones_of(asker.listener, asker.source);
         let own = self.service_at(&zones, asker);
         let is_ours = |name: &str| {
             zones.iter().any(|zone| match zone.find(name, own) {
@@ -148,13 +148,13 @@ impl Views {
     }
 
     fn service_at(&self, zones: &[&Zone], asker: Asker) -> Option<ServiceId> {
-        let task = self.task_at(asker.door, asker.source)?;
+        let task = self.task_at(asker.listener, asker.source)?;
         zones.iter().find_map(|zone| zone.service_of(task))
     }
 
     /// Returns the querying task; none if the source address belongs to no task.
-    pub(crate) fn task_at(&self, door: Listener, source: IpAddr) -> Option<TaskId> {
-        match door {
+    pub(crate) fn task_at(&self, listener: Listener, source: IpAddr) -> Option<TaskId> {
+        match listener {
             Listener::Network(network) => self.zones.get(&network)?.task_at(source),
             Listener::Task(task) => Some(task),
         }
@@ -162,8 +162,8 @@ impl Views {
 
     /// Returns the networks of the querying task, in the order in which their names are tried. For an unknown
     /// source this is the network that received the query.
-    fn zones_of(&self, door: Listener, source: IpAddr) -> Vec<&Zone> {
-        let asked = match door {
+    fn zones_of(&self, listener: Listener, source: IpAddr) -> Vec<&Zone> {
+        let asked = match listener {
             Listener::Network(network) => network,
             Listener::Task(task) => {
                 let order = self.attachments.get(&task).into_iter().flatten();

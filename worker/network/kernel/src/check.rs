@@ -6,7 +6,7 @@ use std::fs::File;
 use swarm_worker_network_plan::kernel::{Place, Route};
 
 use crate::kernel::Difference;
-use crate::links::{self, Rooms};
+use crate::links::{self, OpenNamespaces};
 use crate::netns::{Have, Netns, plain};
 use crate::nft::diff;
 use crate::nft::{LowTables, lower};
@@ -30,10 +30,14 @@ impl Found {
 }
 
 /// Returns all differences of one namespace.
-pub(crate) fn netns(rooms: &mut Rooms, place: Place, home: &File) -> Result<Vec<Difference>, Refusal> {
-    let have = links::look(rooms, place)?;
+pub(crate) fn netns(
+    namespaces: &mut OpenNamespaces,
+    place: Place,
+    home: &File,
+) -> Result<Vec<Difference>, Refusal> {
+    let have = links::look(namespaces, place)?;
     let mut found = Found { place, all: Vec::new() };
-    let Some(netns) = rooms.get_mut(&place) else {
+    let Some(netns) = namespaces.get_mut(&place) else {
         found.add(place.to_string(), "missing");
         return Ok(found.all);
     };

@@ -174,7 +174,7 @@ pub(crate) fn forget_led(socket: &mut Socket, to: &[IpNet]) -> std::io::Result<V
 }
 
 /// Deletes the entries of UDP packets to these ports that NAT did not change. Returns their number.
-pub(crate) fn forget_unled(socket: &mut Socket, ports: &BTreeSet<u16>) -> std::io::Result<u64> {
+pub(crate) fn flush_unforwarded(socket: &mut Socket, ports: &BTreeSet<u16>) -> std::io::Result<u64> {
     let entries = socket.dump(GET, |w| w.fixed(&head(BOTH)), |body| unled(body, ports))?;
     delete(socket, &entries)
 }

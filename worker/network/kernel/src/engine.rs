@@ -2,7 +2,7 @@
 //! changes namespaces, so nothing here waits for anything but the kernel.
 
 mod audit;
-mod led;
+mod forwarded;
 mod look;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use crate::kernel::{Applied, Difference, KernelError, Settings};
-use crate::links::{self, Rooms, Work, Works};
+use crate::links::{self, OpenNamespaces, Work, Works};
 use crate::namespace::Folder;
 use crate::netns::{Have, Netns};
 use crate::thread::Command;
@@ -36,7 +36,7 @@ pub(crate) struct Engine {
     folder: Folder,
     /// Network namespace of the thread while it works in no other.
     home: File,
-    rooms: Rooms,
+    namespaces: OpenNamespaces,
     epoll: Epoll,
     problems: watch::Sender<Vec<NetworkProblem>>,
     repairs: watch::Sender<u64>,
@@ -76,7 +76,7 @@ impl Engine {
             settings,
             folder,
             home,
-            rooms: Rooms::new(),
+            namespaces: OpenNamespaces::new(),
             epoll,
             problems,
             repairs,
@@ -102,7 +102,7 @@ impl Engine {
         for socket in netns.monitor_sockets() {
             self.epoll.add(socket.fd(), EpollEvent::new(EpollFlags::EPOLLIN, token(socket)))?;
         }
-        self.rooms.insert(place, netns);
+        self.namespaces.insert(place, netns);
         Ok(())
     }
 
@@ -166,7 +166,7 @@ impl Engine {
     }
 
     fn netns(&mut self, place: Place) -> io::Result<&mut Netns> {
-        self.rooms.get_mut(&place).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.namespaces.get_mut(&place).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn apply(&mut self, plan: Plan) -> Applied {
@@ -184,13 +184,15 @@ impl Engine {
         self.host_rules.setting = plan.published_ports;
         self.host_rules.serves_domains = plan.serves_domains;
         self.plan_host_rules(false);
-        let spent = |rooms: &Rooms| rooms.values().map(|r| r.route.spent() + r.nft.spent()).sum::<Duration>();
-        let before = spent(&self.rooms);
+        let spent = |namespaces: &OpenNamespaces| {
+            namespaces.values().map(|r| r.route.spent() + r.nft.spent()).sum::<Duration>()
+        };
+        let before = spent(&self.namespaces);
         self.work();
         self.renew(&host_before);
         self.part(&host_before);
-        let in_kernel = spent(&self.rooms).saturating_sub(before);
-        self.remove_rooms();
+        let in_kernel = spent(&self.namespaces).saturating_sub(before);
+        self.remove_namespaces();
         // A firewall of another program may block the first container.
         let now = self.plan.get(&Place::Host).map(|host| probe::forwarding(host));
         if first || now != Some(probe::forwarding(&host_before)) {
@@ -200,14 +202,14 @@ impl Engine {
     }
 
     /// Opens the namespaces of the plan, and creates those that are missing.
-    fn open_rooms(&mut self) {
+    fn open_namespaces(&mut self) {
         self.unmade.clear();
         let places: Vec<Place> = self.plan.keys().copied().collect();
         for place in places {
             if let Some(path) = self.folder.path(place) {
-                let is_there = self.rooms.get(&place).is_some_and(|netns| netns.is_at(&path));
+                let is_there = self.namespaces.get(&place).is_some_and(|netns| netns.is_at(&path));
                 if !is_there {
-                    drop(self.rooms.remove(&place));
+                    drop(self.namespaces.remove(&place));
                     let file = self.folder.open(place, &self.home);
                     if let Err(err) = file.and_then(|file| self.enter_room(place, file)) {
                         let text = format!("create the network namespace {}: {err}", path.display());
@@ -217,7 +219,7 @@ impl Engine {
                     }
                 }
             }
-            if let (Some(netns), Some(want)) = (self.rooms.get_mut(&place), self.plan.get(&place)) {
+            if let (Some(netns), Some(want)) = (self.namespaces.get_mut(&place), self.plan.get(&place)) {
                 netns.want(want.clone());
             }
         }
@@ -226,28 +228,30 @@ impl Engine {
     /// Applies the plan to each namespace that differs from it or whose state is unknown. Returns the number of
     /// changes in each.
     fn work(&mut self) -> BTreeMap<Place, usize> {
-        self.open_rooms();
-        let places =
-            self.rooms.iter().filter(|(place, netns)| self.plan.contains_key(place) && !netns.is_as_wanted());
+        self.open_namespaces();
+        let places = self
+            .namespaces
+            .iter()
+            .filter(|(place, netns)| self.plan.contains_key(place) && !netns.is_as_wanted());
         let places: Vec<Place> = places.map(|(place, _)| *place).collect();
         let mut works = Works::new();
         self.begin(places, &mut works);
         for (place, work) in &mut works {
-            if let Some(netns) = self.rooms.get_mut(place) {
+            if let Some(netns) = self.namespaces.get_mut(place) {
                 settings(netns, &self.home, false, work);
             }
         }
-        let mut outside = links::remove(&mut self.rooms, &mut works);
-        outside.extend(links::create(&mut self.rooms, &mut works));
+        let mut outside = links::remove(&mut self.namespaces, &mut works);
+        outside.extend(links::create(&mut self.namespaces, &mut works));
         outside.retain(|place| !works.contains_key(place) && self.plan.contains_key(place));
         outside.iter().for_each(|place| {
-            self.rooms.get_mut(place).map(Netns::doubt_paths);
+            self.namespaces.get_mut(place).map(Netns::doubt_paths);
         });
         self.begin(outside.into_iter().collect(), &mut works);
-        links::early_paths(&mut self.rooms, &mut works);
+        links::early_paths(&mut self.namespaces, &mut works);
         let mut changed = BTreeMap::new();
         for (place, mut work) in works {
-            let Some(netns) = self.rooms.get_mut(&place) else { continue };
+            let Some(netns) = self.namespaces.get_mut(&place) else { continue };
             sync::tables(netns, &work.created, &mut work.outcome);
             sync::raise(netns, &work.have, &work.created, &mut work.outcome);
             settings(netns, &self.home, true, &mut work);
@@ -275,15 +279,15 @@ impl Engine {
     /// Determines the current state of these namespaces: the known one, or else the one that the kernel reports.
     fn begin(&mut self, places: Vec<Place>, works: &mut Works) {
         for place in places {
-            let known = self.rooms.get(&place).and_then(|netns| netns.known.clone());
+            let known = self.namespaces.get(&place).and_then(|netns| netns.known.clone());
             let known = known.map(|namespace| Ok(Have { namespace, ..Have::default() }));
             let mut work = Work::default();
-            match known.unwrap_or_else(|| links::look(&mut self.rooms, place)) {
+            match known.unwrap_or_else(|| links::look(&mut self.namespaces, place)) {
                 Ok(have) => work.have = have,
                 // Unreadable state is not missing state: new devices would cut all existing connections.
                 Err(why) => {
                     work.outcome.fail(format!("look at what is there: {}", describe::refused(&why)));
-                    if let Some(netns) = self.rooms.get_mut(&place) {
+                    if let Some(netns) = self.namespaces.get_mut(&place) {
                         netns.problems = work.outcome.problems(netns);
                     }
                     self.repair_at.get_or_insert(Instant::now() + RETRY);
@@ -295,8 +299,8 @@ impl Engine {
     }
 
     /// Removes swarmd's namespaces that are not in the plan, with everything in them.
-    fn remove_rooms(&mut self) {
-        let open = self.rooms.keys().copied().collect::<BTreeSet<_>>();
+    fn remove_namespaces(&mut self) {
+        let open = self.namespaces.keys().copied().collect::<BTreeSet<_>>();
         let there = self.folder.list().unwrap_or_default();
         for place in open.into_iter().chain(there).filter(|place| *place != Place::Host) {
             if self.plan.contains_key(&place) {
@@ -305,7 +309,7 @@ impl Engine {
             let path = self.folder.path(place);
             let file = path.and_then(|path| crate::namespace::look(&path).ok().flatten());
             let found = file.and_then(|file| Netns::open(place, file, &self.home).ok());
-            if let Some(mut netns) = self.rooms.remove(&place).or(found) {
+            if let Some(mut netns) = self.namespaces.remove(&place).or(found) {
                 // Remove the devices first: the kernel takes some time to destroy a namespace, and until then no
                 // other VXLAN device can have the same VNI.
                 links::remove_all(&mut netns);
@@ -321,7 +325,7 @@ impl Engine {
         let changed = self.work();
         if !changed.is_empty() {
             let count = *self.repairs.borrow() + 1;
-            let failed = self.rooms.values().map(|netns| netns.problems.len()).sum::<usize>();
+            let failed = self.namespaces.values().map(|netns| netns.problems.len()).sum::<usize>();
             let places: Vec<String> = changed.keys().map(ToString::to_string).collect();
             warn!(
                 network.changed = changed.values().sum::<usize>(),
@@ -335,9 +339,12 @@ impl Engine {
     }
 
     fn publish(&mut self) -> Vec<NetworkProblem> {
-        let rooms = self.rooms.values().flat_map(|netns| &netns.problems);
-        let all =
-            rooms.chain(self.unmade.values()).chain(&self.general).chain(self.host_rules.problems()).cloned();
+        let namespaces = self.namespaces.values().flat_map(|netns| &netns.problems);
+        let all = namespaces
+            .chain(self.unmade.values())
+            .chain(&self.general)
+            .chain(self.host_rules.problems())
+            .cloned();
         let mut all: Vec<NetworkProblem> = all.collect();
         // The problems of one namespace keep their order: the first one may be the cause of the others.
         all.sort_by(|a, b| a.subject.cmp(&b.subject));
@@ -354,7 +361,7 @@ impl Engine {
         let places: Vec<Place> =
             self.plan.keys().copied().filter(|p| place.is_none_or(|place| place == *p)).collect();
         for place in places {
-            let in_place = check::netns(&mut self.rooms, place, &self.home);
+            let in_place = check::netns(&mut self.namespaces, place, &self.home);
             let failed = |why: swarm_sys::netlink::Refusal| {
                 KernelError::Query(format!("look at what is in {}", place), why.into())
             };

@@ -34,40 +34,40 @@ impl Work {
 /// Adds new routes in sandboxes whose devices stay, before any firewall rule. Otherwise the host's rules might
 /// forward connections to a new task before the sandbox of its network has a route to it, and the clients would be
 /// refused.
-pub(crate) fn early_paths(rooms: &mut Rooms, works: &mut Works) {
+pub(crate) fn early_paths(namespaces: &mut OpenNamespaces, works: &mut Works) {
     for (place, work) in works.iter_mut().filter(|(place, _)| matches!(place, Place::Sandbox(_))) {
-        let Some(netns) = rooms.get_mut(place).filter(|netns| work.keeps_links(netns)) else { continue };
+        let Some(netns) = namespaces.get_mut(place).filter(|netns| work.keeps_links(netns)) else { continue };
         sync::new_paths(netns, &work.have.namespace, &mut work.outcome);
         work.has_paths = true;
     }
 }
 
-pub(crate) type Rooms = BTreeMap<Place, Netns>;
+pub(crate) type OpenNamespaces = BTreeMap<Place, Netns>;
 pub(crate) type Works = BTreeMap<Place, Work>;
 
 /// Reads the state of a namespace from the kernel, without nftables tables.
-pub(crate) fn look(rooms: &mut Rooms, place: Place) -> Result<Have, Refusal> {
-    let Some(netns) = rooms.get_mut(&place) else { return Ok(Have::default()) };
+pub(crate) fn look(namespaces: &mut OpenNamespaces, place: Place) -> Result<Have, Refusal> {
+    let Some(netns) = namespaces.get_mut(&place) else { return Ok(Have::default()) };
     let devices = link::all(&mut netns.route)?;
     let want = netns.want.clone();
     let mut kinds = BTreeMap::new();
     for (name, device) in &devices {
         let wanted = want.links.get(name).map(|link| &link.kind);
         let kind = match wanted {
-            Some(wanted) if is_kind(rooms, device, wanted)? => Some(wanted.clone()),
+            Some(wanted) if is_kind(namespaces, device, wanted)? => Some(wanted.clone()),
             // any other kind, so that the device counts as different
             Some(LinkKind::Dummy) => Some(LinkKind::Macvlan { parent: String::new() }),
             _ => None,
         };
         kinds.extend(kind.map(|kind| (name.clone(), kind)));
     }
-    let Some(netns) = rooms.get_mut(&place) else { return Ok(Have::default()) };
+    let Some(netns) = namespaces.get_mut(&place) else { return Ok(Have::default()) };
     netns.look(&devices, &kinds)
 }
 
 /// True if a device is what the plan demands. The two ends of a pair must refer to each other.
-fn is_kind(rooms: &mut Rooms, device: &Device, wanted: &LinkKind) -> Result<bool, Refusal> {
-    let at = |rooms: &mut Rooms, place: Place, name: &str| match rooms.get_mut(&place) {
+fn is_kind(namespaces: &mut OpenNamespaces, device: &Device, wanted: &LinkKind) -> Result<bool, Refusal> {
+    let at = |namespaces: &mut OpenNamespaces, place: Place, name: &str| match namespaces.get_mut(&place) {
         Some(netns) => link::one(&mut netns.route, name),
         None => Ok(None),
     };
@@ -78,11 +78,11 @@ fn is_kind(rooms: &mut Rooms, device: &Device, wanted: &LinkKind) -> Result<bool
             device.kind == "vxlan" && is == (*vni, Some(*local), *port)
         }
         LinkKind::Macvlan { parent } => {
-            let parent = at(rooms, Place::Host, parent)?;
+            let parent = at(namespaces, Place::Host, parent)?;
             device.kind == "macvlan" && parent.is_some_and(|parent| parent.index == device.below)
         }
         LinkKind::Veth { peer, peer_name } => {
-            let other = at(rooms, *peer, peer_name)?;
+            let other = at(namespaces, *peer, peer_name)?;
             let know_each_other =
                 other.is_some_and(|o| o.kind == "veth" && o.index == device.below && o.below == device.index);
             device.kind == "veth" && know_each_other
@@ -92,10 +92,10 @@ fn is_kind(rooms: &mut Rooms, device: &Device, wanted: &LinkKind) -> Result<bool
 
 /// Removes devices that are not wanted or are of another kind. Returns namespaces that are not in `works` and lost
 /// a device by this.
-pub(crate) fn remove(rooms: &mut Rooms, works: &mut Works) -> BTreeSet<Place> {
+pub(crate) fn remove(namespaces: &mut OpenNamespaces, works: &mut Works) -> BTreeSet<Place> {
     let mut lost = Vec::new();
     for (place, work) in works.iter_mut() {
-        let Some(netns) = rooms.get_mut(place) else { continue };
+        let Some(netns) = namespaces.get_mut(place) else { continue };
         let want = netns.want.clone();
         let differs = |(name, link): &(&String, &Link)| {
             want.links.get(*name).is_none_or(|wanted| wanted.kind != link.kind)
@@ -137,7 +137,7 @@ pub(crate) fn remove(rooms: &mut Rooms, works: &mut Works) -> BTreeSet<Place> {
         match works.get_mut(&place) {
             Some(work) => {
                 work.have.forget(&name);
-                rooms.get_mut(&place).map(|netns| netns.indexes.remove(&name));
+                namespaces.get_mut(&place).map(|netns| netns.indexes.remove(&name));
             }
             None => outside.extend([place]),
         }
@@ -166,12 +166,12 @@ pub(crate) fn remove_all(netns: &mut Netns) {
 }
 
 /// Creates missing devices, which are not up yet. Returns namespaces that are not in `works` and got a device by this.
-pub(crate) fn create(rooms: &mut Rooms, works: &mut Works) -> BTreeSet<Place> {
+pub(crate) fn create(namespaces: &mut OpenNamespaces, works: &mut Works) -> BTreeSet<Place> {
     let mut made: BTreeSet<(Place, String)> = BTreeSet::new();
     let mut outside = BTreeSet::new();
     let places: Vec<Place> = works.keys().copied().collect();
     for place in places {
-        let Some(want) = rooms.get(&place).map(|netns| netns.want.clone()) else { continue };
+        let Some(want) = namespaces.get(&place).map(|netns| netns.want.clone()) else { continue };
         let work = works.entry(place).or_default();
         let there = &work.have.namespace.links;
         let missing = want.links.iter().filter(|(name, _)| !there.contains_key(*name));
@@ -179,7 +179,7 @@ pub(crate) fn create(rooms: &mut Rooms, works: &mut Works) -> BTreeSet<Place> {
         for (name, link) in missing {
             let work = works.entry(place).or_default();
             work.outcome.changed += 1;
-            if let Err(why) = make(rooms, place, name, link) {
+            if let Err(why) = make(namespaces, place, name, link) {
                 // Without the device, its addresses and routes fail too.
                 work.outcome.fail_first(format!("add {}: {why}", describe::link(name, link)));
                 continue;
@@ -201,34 +201,34 @@ pub(crate) fn create(rooms: &mut Rooms, works: &mut Works) -> BTreeSet<Place> {
     outside
 }
 
-fn make(rooms: &mut Rooms, place: Place, name: &str, link: &Link) -> Result<(), String> {
-    let result = try_make(rooms, place, name, link)?;
+fn make(namespaces: &mut OpenNamespaces, place: Place, name: &str, link: &Link) -> Result<(), String> {
+    let result = try_make(namespaces, place, name, link)?;
     let result = match result {
         Err(why) if why.errno == Errno::EEXIST => {
             // another program left an end of a pair whose other end is wrong
-            clear(rooms, place, name)?;
+            clear(namespaces, place, name)?;
             if let LinkKind::Veth { peer, peer_name } = &link.kind {
-                clear(rooms, *peer, peer_name)?;
+                clear(namespaces, *peer, peer_name)?;
             }
-            try_make(rooms, place, name, link)?
+            try_make(namespaces, place, name, link)?
         }
         other => other,
     };
     result.map_err(|why| describe::refused(&why))?;
-    learn(rooms, place, name)?;
+    learn(namespaces, place, name)?;
     if let LinkKind::Veth { peer, peer_name } = &link.kind {
-        learn(rooms, *peer, peer_name)?;
+        learn(namespaces, *peer, peer_name)?;
     }
     Ok(())
 }
 
-fn learn(rooms: &mut Rooms, place: Place, name: &str) -> Result<(), String> {
-    let Some(netns) = rooms.get_mut(&place) else { return Ok(()) };
+fn learn(namespaces: &mut OpenNamespaces, place: Place, name: &str) -> Result<(), String> {
+    let Some(netns) = namespaces.get_mut(&place) else { return Ok(()) };
     netns.learn(name).map(drop).map_err(|why| why.to_string())
 }
 
-fn clear(rooms: &mut Rooms, place: Place, name: &str) -> Result<(), String> {
-    let Some(netns) = rooms.get_mut(&place) else { return Ok(()) };
+fn clear(namespaces: &mut OpenNamespaces, place: Place, name: &str) -> Result<(), String> {
+    let Some(netns) = namespaces.get_mut(&place) else { return Ok(()) };
     let found = link::one(&mut netns.route, name).map_err(|why| why.to_string())?;
     if let Some(device) = found {
         let mut requests = Buffer::default();
@@ -238,12 +238,17 @@ fn clear(rooms: &mut Rooms, place: Place, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn try_make(rooms: &mut Rooms, place: Place, name: &str, link: &Link) -> Result<Result<(), Refusal>, String> {
+fn try_make(
+    namespaces: &mut OpenNamespaces,
+    place: Place,
+    name: &str,
+    link: &Link,
+) -> Result<Result<(), Refusal>, String> {
     let mut requests = Buffer::default();
     // VXLAN sockets and parent devices are in the host's namespace: such devices are created from there
     let from = match &link.kind {
         LinkKind::Veth { peer, peer_name } => {
-            let other = rooms.get(peer).ok_or_else(|| format!("there is no {}", peer))?;
+            let other = namespaces.get(peer).ok_or_else(|| format!("there is no {}", peer))?;
             let theirs = other.want.links.get(peer_name);
             let peer = Peer { namespace: other.file.as_raw_fd(), name: peer_name, link: theirs };
             link::create(&mut requests, name, link, None, Some(peer), 0);
@@ -256,7 +261,7 @@ fn try_make(rooms: &mut Rooms, place: Place, name: &str, link: &Link) -> Result<
         LinkKind::Vxlan { .. } | LinkKind::Macvlan { .. } => {
             let parent = match &link.kind {
                 LinkKind::Macvlan { parent } => {
-                    let host = rooms.get_mut(&Place::Host).ok_or("the host's namespace is not open")?;
+                    let host = namespaces.get_mut(&Place::Host).ok_or("the host's namespace is not open")?;
                     let found = link::one(&mut host.route, parent).map_err(|why| why.to_string())?;
                     found
                         .ok_or_else(|| format!("this node has no device {parent}: name one that it has"))?
@@ -264,12 +269,12 @@ fn try_make(rooms: &mut Rooms, place: Place, name: &str, link: &Link) -> Result<
                 }
                 _ => 0,
             };
-            let namespace = rooms.get(&place).map(|netns| &netns.file).filter(|_| place != Place::Host);
+            let namespace = namespaces.get(&place).map(|netns| &netns.file).filter(|_| place != Place::Host);
             link::create(&mut requests, name, link, namespace, None, parent);
             Place::Host
         }
     };
-    let netns = rooms.get_mut(&from).ok_or("the namespace is not open")?;
+    let netns = namespaces.get_mut(&from).ok_or("the namespace is not open")?;
     match netns.route.send_all(&mut requests) {
         Ok(refused) => Ok(refused.into_iter().next().map_or(Ok(()), |(_, why)| Err(why))),
         Err(err) => Ok(Err(errno_of(&err))),

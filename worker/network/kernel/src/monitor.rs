@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use swarm_worker_network_plan::kernel::{Mac, Place, Route, Way};
+use swarm_worker_network_plan::kernel::{Mac, Place, Route, RouteTarget};
 
 use crate::netns::{Netns, is_link_local, named};
 use crate::nft::number::{SUBSYSTEM, message as table};
@@ -157,7 +157,7 @@ impl Seen<'_> {
             return Some(is_wanted);
         }
         let takes_place = || {
-            let least = Way::Device { name: String::new(), via: None };
+            let least = RouteTarget::Device { name: String::new(), via: None };
             let least = Route { way: least, src: None, metric: 0, ..route.clone() };
             let same = |r: &&Route| (r.table, r.to) == (route.table, route.to);
             self.netns.want.routes.range(least..).take_while(same).any(|r| r.metric == route.metric)

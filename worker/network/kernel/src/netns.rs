@@ -10,7 +10,7 @@ use std::time::Instant;
 use nix::sys::socket::SockProtocol;
 use swarm_types::network_set::NetworkProblem;
 use swarm_worker_network_plan::address::{LOCAL, STANDALONE};
-use swarm_worker_network_plan::kernel::{Link, LinkKind, Namespace, OURS, Place, Route, Rule, Way};
+use swarm_worker_network_plan::kernel::{Link, LinkKind, Namespace, OURS, Place, Route, RouteTarget, Rule};
 
 use crate::link::{self, Device};
 use crate::namespace::enter;
@@ -82,7 +82,7 @@ impl Have {
         namespace.forwarding.retain(|(on, _), _| on != device);
         namespace.sysctls.retain(|key, _| sysctl::device(key) != Some(device));
         let routes = Arc::make_mut(&mut namespace.routes);
-        routes.retain(|route| !matches!(&route.way, Way::Device { name, .. } if name == device));
+        routes.retain(|route| !matches!(&route.way, RouteTarget::Device { name, .. } if name == device));
     }
 }
 
@@ -178,7 +178,7 @@ impl Netns {
                 let is_planned = |name: &String| {
                     self.want.links.contains_key(name) || self.before.links.contains_key(name)
                 };
-                protocol == OURS && matches!(&route.way, Way::Device { name, .. } if is_planned(name))
+                protocol == OURS && matches!(&route.way, RouteTarget::Device { name, .. } if is_planned(name))
             }
         }
     }
@@ -320,7 +320,7 @@ impl Netns {
 }
 
 fn leads_to_standalone(route: &Route) -> bool {
-    matches!(&route.way, Way::Device { name, .. } if name.starts_with(STANDALONE))
+    matches!(&route.way, RouteTarget::Device { name, .. } if name.starts_with(STANDALONE))
 }
 
 fn is_our_table(place: Place, name: &str) -> bool {
@@ -337,7 +337,7 @@ pub(crate) fn is_link_local(addr: std::net::IpAddr) -> bool {
 
 /// Converts a route to the form that plans use, with the name of its device.
 pub(crate) fn named(mut found: Route, device: Option<&str>) -> Route {
-    if let Way::Device { name, .. } = &mut found.way {
+    if let RouteTarget::Device { name, .. } = &mut found.way {
         *name = device.unwrap_or_default().to_owned();
     }
     plain(found)

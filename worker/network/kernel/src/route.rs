@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use swarm_worker_network_plan::address::LOCAL;
-use swarm_worker_network_plan::kernel::{Mac, OURS, Route, Rule, Way};
+use swarm_worker_network_plan::kernel::{Mac, OURS, Route, RouteTarget, Rule};
 
 use swarm_sys::netlink::{Buffer, CREATE, REPLACE, Writer, attributes_after, ne32, octets, u32_at};
 use swarm_sys::netlink::{Refusal, Socket};
@@ -115,10 +115,10 @@ pub(crate) fn read_address(body: &[u8]) -> Option<(u32, IpNet)> {
 pub(crate) fn route(requests: &mut Buffer, to: To, route: &Route, index: u32) {
     requests.message(to.kind(message::NEW_ROUTE), to.flags(), |w| {
         let (is_direct, kind, flags) = match &route.way {
-            Way::Unreachable => (false, UNREACHABLE, 0),
-            Way::Device { .. } if route.table == LOCAL => (false, OWN, 0),
-            Way::Device { via: None, .. } => (true, UNICAST, 0),
-            Way::Device { via: Some(_), .. } => (false, UNICAST, ONLINK),
+            RouteTarget::Unreachable => (false, UNREACHABLE, 0),
+            RouteTarget::Device { .. } if route.table == LOCAL => (false, OWN, 0),
+            RouteTarget::Device { via: None, .. } => (true, UNICAST, 0),
+            RouteTarget::Device { via: Some(_), .. } => (false, UNICAST, ONLINK),
         };
         // IPv6 has no scopes; in a removal, 255 matches any scope
         let scope = match (to, route.to.addr().is_ipv4() && is_direct) {
@@ -145,7 +145,7 @@ pub(crate) fn route(requests: &mut Buffer, to: To, route: &Route, index: u32) {
         w.fixed(&head);
         w.bytes(1, &octets(route.to.network()));
         w.u32(15, route.table);
-        if let Way::Device { via, .. } = &route.way {
+        if let RouteTarget::Device { via, .. } = &route.way {
             w.u32(4, index);
             match via {
                 Some(via) if via.is_ipv4() == route.to.addr().is_ipv4() => w.bytes(5, &octets(*via)),
@@ -222,7 +222,11 @@ pub(crate) fn read_route(body: &[u8]) -> Option<FoundRoute> {
             _ => {}
         }
     }
-    let way = if kind == UNREACHABLE { Way::Unreachable } else { Way::Device { name: String::new(), via } };
+    let way = if kind == UNREACHABLE {
+        RouteTarget::Unreachable
+    } else {
+        RouteTarget::Device { name: String::new(), via }
+    };
     let route = Route { table: number, to: IpNet::new(to, prefix).ok()?, way, src, metric };
     Some(FoundRoute { protocol, kind, index, route })
 }
@@ -383,7 +387,7 @@ mod tests {
             mask in 1u32.., mac: [u8; 6], index: u32,
         ) {
             let net = IpNet::new(to.into(), prefix).expect("a subnet").trunc();
-            let way = Way::Device { name: String::new(), via: Some(via.into()) };
+            let way = RouteTarget::Device { name: String::new(), via: Some(via.into()) };
             let wanted = Route { table, to: net, way, src: None, metric };
             let policy = Rule {
                 priority: metric, v6: false, from: (prefix > 0).then_some(net), mark: Some((mark & mask, mask)), table,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use nix::errno::Errno;
 use swarm_types::network_set::NetworkProblem;
 use swarm_worker_network_plan::firewall::Table;
-use swarm_worker_network_plan::kernel::{Namespace, Place, Route, Way};
+use swarm_worker_network_plan::kernel::{Namespace, Place, Route, RouteTarget};
 
 use crate::netns::{Have, Netns, plain};
 use crate::nft::diff::{self, Change, TableChange};
@@ -159,7 +159,7 @@ pub(crate) fn new_paths(netns: &mut Netns, have: &Namespace, outcome: &mut Outco
     let [wanted, there] = [&want, have].map(routes);
     // a route to a next hop may need a route to a device
     let (direct, onward): (Vec<_>, Vec<_>) =
-        wanted.difference(&there).partition(|r| matches!(&r.way, Way::Device { via: None, .. }));
+        wanted.difference(&there).partition(|r| matches!(&r.way, RouteTarget::Device { via: None, .. }));
     for each in direct.into_iter().chain(onward) {
         let index = way_index(netns, each);
         first.add(To::Be, Subject::Route(each), |b| route::route(b, To::Be, each, index));
@@ -188,7 +188,7 @@ pub(crate) fn old_paths(netns: &mut Netns, have: &Namespace, outcome: &mut Outco
         // a new route with the same key has replaced it
         let is_replaced = keys.contains(&(each.table, each.to, each.metric));
         // in IPv6, a route to a next hop is not replaced by one of another kind: both exist
-        let stays = each.to.addr().is_ipv6() && matches!(&each.way, Way::Device { via: Some(_), .. });
+        let stays = each.to.addr().is_ipv6() && matches!(&each.way, RouteTarget::Device { via: Some(_), .. });
         if !is_replaced || stays {
             let index = way_index(netns, each);
             then.add(go, Subject::Route(each), |b| route::route(b, go, each, index));
@@ -217,8 +217,8 @@ fn remove_neighbours<'a>(netns: &Netns, have: &'a Namespace, want: &Namespace, t
 
 fn way_index(netns: &Netns, route: &Route) -> u32 {
     match &route.way {
-        Way::Device { name, .. } => index_of(netns, name),
-        Way::Unreachable => 0,
+        RouteTarget::Device { name, .. } => index_of(netns, name),
+        RouteTarget::Unreachable => 0,
     }
 }
 

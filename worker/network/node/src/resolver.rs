@@ -94,15 +94,16 @@ impl Resolver {
     /// Closes the sockets in namespaces that are not in the plan.
     pub(crate) fn close_others(&mut self, set: &NetworkSet, plan: &Plan) {
         let wanted = self.wanted(set, plan);
-        let gone: Vec<_> = self.open.keys().filter(|door| !wanted.contains_key(door)).copied().collect();
-        gone.into_iter().for_each(|door| self.close(door));
-        self.failed.retain(|door, _| wanted.contains_key(door));
+        let gone: Vec<_> =
+            self.open.keys().filter(|location| !wanted.contains_key(location)).copied().collect();
+        gone.into_iter().for_each(|location| self.close(location));
+        self.failed.retain(|location, _| wanted.contains_key(location));
     }
 
-    fn close(&mut self, door: Listener) {
-        self.server.close(door);
-        if let Some(seat) = self.open.remove(&door) {
-            self.kept.forget(door, &seat);
+    fn close(&mut self, location: Listener) {
+        self.server.close(location);
+        if let Some(seat) = self.open.remove(&location) {
+            self.kept.forget(location, &seat);
         }
     }
 
@@ -113,28 +114,28 @@ impl Resolver {
         let wanted = self.wanted(set, plan);
         let is_over = wanted.is_empty();
         self.kept.forget_others(wanted.keys());
-        for (door, addrs) in wanted {
-            let place = match door {
+        for (location, addrs) in wanted {
+            let place = match location {
                 Listener::Network(network) => Place::Sandbox(network),
                 Listener::Task(task) => Place::Task(task),
             };
             let file = kernel.path(place).and_then(|path| std::fs::metadata(path).ok());
             let now = (file.map_or(0, |file| file.ino()), addrs);
-            if self.open.get(&door) == Some(&now) {
+            if self.open.get(&location) == Some(&now) {
                 continue;
             }
             // The old sockets are closed first, because they may use the same addresses.
-            self.close(door);
-            match self.open_at(door, &now, place, kernel).await {
+            self.close(location);
+            match self.open_at(location, &now, place, kernel).await {
                 Ok(()) => {
-                    self.failed.remove(&door);
-                    self.open.insert(door, now);
+                    self.failed.remove(&location);
+                    self.open.insert(location, now);
                 }
                 Err(e) => {
-                    self.kept.forget(door, &now);
-                    let subject = format!("names of {}", name(set, door));
+                    self.kept.forget(location, &now);
+                    let subject = format!("names of {}", name(set, location));
                     let text = format!("cannot listen at {:?}: {e}: names are not answered there", now.1);
-                    self.failed.insert(door, NetworkProblem { subject, text });
+                    self.failed.insert(location, NetworkProblem { subject, text });
                 }
             }
         }
@@ -146,12 +147,12 @@ impl Resolver {
     /// Serves the sockets that the previous daemon had there, or new ones.
     async fn open_at(
         &mut self,
-        door: Listener,
+        location: Listener,
         seat: &Seat,
         place: Place,
         kernel: &Kernel,
     ) -> io::Result<()> {
-        let sockets = match self.kept.take(door, seat) {
+        let sockets = match self.kept.take(location, seat) {
             Some(sockets) => sockets,
             None => {
                 let addrs = seat.1.clone();
@@ -160,15 +161,15 @@ impl Resolver {
             }
         };
         let others = copies(&sockets)?;
-        self.server.listen(door, sockets)?;
-        self.kept.keep(door, seat, others);
+        self.server.listen(location, sockets)?;
+        self.kept.keep(location, seat, others);
         Ok(())
     }
 
     /// True if sockets are missing: they could not be opened, or another program closed them.
     pub(crate) fn has_failed(&mut self) -> bool {
         let closed = self.server.take_closed();
-        closed.iter().for_each(|door| self.close(*door));
+        closed.iter().for_each(|location| self.close(*location));
         self.kept.tend();
         !closed.is_empty() || !self.failed.is_empty()
     }
@@ -213,8 +214,8 @@ fn reached(set: &Arc<NetworkSet>) -> Arc<NetworkSet> {
     Arc::new(seen)
 }
 
-fn name(set: &NetworkSet, door: Listener) -> String {
-    match door {
+fn name(set: &NetworkSet, location: Listener) -> String {
+    match location {
         Listener::Network(id) => {
             set.networks.get(&id).map_or(id.to_string(), |entry| entry.network.name.clone())
         }

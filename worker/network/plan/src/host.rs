@@ -25,7 +25,7 @@ use super::firewall::{
     Chain, ChainKind, Compare, Field, HookPoint, MapElements, Rule, Statement, Table, Value, Verdict,
 };
 use super::ingress::{self, ESTABLISHED, INVALID, RELATED};
-use super::kernel::{Link, LinkKind, Namespace, Place, Route, Way};
+use super::kernel::{Link, LinkKind, Namespace, Place, Route, RouteTarget};
 use super::port::{Held, Ports};
 use super::sandbox::{DNAT, DSTNAT, FILTER, LOCAL, RAW, SRCNAT, Sandbox};
 use super::underlay::Underlay;
@@ -84,7 +84,7 @@ impl Host<'_> {
             ns.neighbours.insert((INGRESS.into(), via), UPLINK_MAC);
             let subnets = ingress.subnets().into_iter().filter(|(v, ..)| v == version);
             routes.extend(subnets.map(|(_, to, _)| {
-                let way = Way::Device { name: INGRESS.into(), via: Some(via) };
+                let way = RouteTarget::Device { name: INGRESS.into(), via: Some(via) };
                 Route { table: MAIN, to, way, src: Some(*entry), metric: 0 }
             }));
             routes.extend((*version == Version::V6).then(own_loopback));
@@ -347,7 +347,7 @@ fn leave(version: Version, entry: IpAddr) -> Vec<Rule> {
 /// device that a route to `::1` names; it drops packets from the wire with `::1` before any rule of swarmd.
 fn own_loopback() -> Route {
     let to = address::host_net(Ipv6Addr::LOCALHOST.into());
-    let way = Way::Device { name: INGRESS.into(), via: None };
+    let way = RouteTarget::Device { name: INGRESS.into(), via: None };
     // The metric is higher than that of the kernel's own route, which local programs continue to use.
     Route { table: address::LOCAL, to, way, src: None, metric: 2000 }
 }

@@ -22,7 +22,7 @@ use super::address::{MAIN, Version};
 use super::firewall::{
     Chain, ChainKind, Compare, Family, Field, HookPoint, MapElements, Rule, Statement, Table, Value, Verdict,
 };
-use super::kernel::{self, Link, LinkKind, Mac, Namespace, Place, Route, Way};
+use super::kernel::{self, Link, LinkKind, Mac, Namespace, Place, Route, RouteTarget};
 use super::sandbox::{FILTER, GONE, MANGLE, RAW, SRCNAT, Sandbox, gone, refuse, spoof};
 
 /// Returns the IP versions of the network, each with the node's own address and the gateway.
@@ -38,10 +38,10 @@ pub(crate) fn extend(sandbox: &Sandbox<'_>, ns: &mut Namespace, routes: &mut BTr
     ns.links.insert(UPLINK.into(), Link { kind, mac: Some(UPLINK_MAC), mtu });
     for (version, entry, gateway) in entries(sandbox) {
         ns.neighbours.insert((UPLINK.into(), entry), INGRESS_MAC);
-        let direct = Way::Device { name: UPLINK.into(), via: None };
+        let direct = RouteTarget::Device { name: UPLINK.into(), via: None };
         let to = address::host_net(entry);
         routes.insert(Route { table: MAIN, to, way: direct, src: None, metric: 0 });
-        let out = Way::Device { name: UPLINK.into(), via: Some(entry) };
+        let out = RouteTarget::Device { name: UPLINK.into(), via: Some(entry) };
         for table in [MAIN, CALLS] {
             let (to, way) = (version.any(), out.clone());
             routes.insert(Route { table, to, way, src: Some(gateway), metric: 0 });
@@ -52,7 +52,7 @@ pub(crate) fn extend(sandbox: &Sandbox<'_>, ns: &mut Namespace, routes: &mut BTr
         }
         let placeholder = address::label(version, 0);
         ns.neighbours.insert((VXLAN.into(), placeholder), PLACEHOLDER_MAC);
-        let back = Way::Device { name: VXLAN.into(), via: Some(placeholder) };
+        let back = RouteTarget::Device { name: VXLAN.into(), via: Some(placeholder) };
         routes.insert(Route { table: REPLIES, to: version.any(), way: back, src: None, metric: 0 });
         ns.rules.insert(marked(version, REPLY_MARK, REPLIES));
     }

@@ -157,7 +157,7 @@ pub struct Route {
     /// Destination.
     pub to: IpNet,
     /// Path to the destination.
-    pub way: Way,
+    pub way: RouteTarget,
     /// Source address of packets that the namespace itself sends.
     pub src: Option<IpAddr>,
     /// Metric; 0: the kernel's default.
@@ -166,7 +166,7 @@ pub struct Route {
 
 /// Path of a route.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Way {
+pub enum RouteTarget {
     /// Through a device, to a next hop or directly (scope link). The next hop needs no other route (`onlink`).
     Device {
         /// Name of the device.

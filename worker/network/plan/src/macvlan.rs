@@ -14,7 +14,7 @@ use swarm_types::id::TaskId;
 use swarm_types::network_set::NetworkPart;
 
 use super::address::{self, MAIN};
-use super::kernel::{Link, LinkKind, Namespace, Route, Way};
+use super::kernel::{Link, LinkKind, Namespace, Route, RouteTarget};
 use super::task::{self, Interface};
 use super::underlay::Underlay;
 
@@ -48,7 +48,7 @@ pub(crate) fn plug(
     for (version, subnet, _) in ground.subnets(network) {
         let Some(addr) = version.first(addrs) else { continue };
         ns.addrs.insert((device.clone(), task::seen(addr, subnet)));
-        let way = Way::Device { name: device.clone(), via: None };
+        let way = RouteTarget::Device { name: device.clone(), via: None };
         routes.insert(Route { table: MAIN, to: subnet, way, src: Some(addr), metric: task::metric(n) });
     }
 }

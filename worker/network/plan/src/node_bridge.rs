@@ -25,7 +25,7 @@ use super::firewall::{
     Chain, ChainKind, Choice, Chooser, Compare, Field, HookPoint, Rule, Statement, Table, Value, Verdict,
 };
 use super::ingress::{ESTABLISHED, RELATED};
-use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, Way};
+use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, RouteTarget};
 use super::node_network::{device_name, is_on, mtu, way_out};
 use super::planner::LocalTask;
 use super::port::PortKey;
@@ -158,7 +158,7 @@ fn connect(host: &mut Namespace, endpoint: &Endpoint<'_>) -> Vec<Route> {
         }
         Version::V6 => host.sysctls.extend(with_ipv6(name)),
     }
-    let way = Way::Device { name: name.clone(), via: None };
+    let way = RouteTarget::Device { name: name.clone(), via: None };
     let route = |addr| Route {
         table: MAIN,
         to: address::host_net(addr),
@@ -190,7 +190,7 @@ fn container(endpoints: &[Endpoint<'_>]) -> Namespace {
         let route = |to, via| Route {
             table: MAIN,
             to,
-            way: Way::Device { name: name.clone(), via },
+            way: RouteTarget::Device { name: name.clone(), via },
             src: Some(endpoint.addr),
             metric: 0,
         };
@@ -206,7 +206,7 @@ fn container(endpoints: &[Endpoint<'_>]) -> Namespace {
     if let Some((endpoint, addr)) =
         endpoints.iter().find_map(|endpoint| Some((endpoint, *endpoint.link_local.first()?)))
     {
-        let way = Way::Device { name: endpoint.inside.clone(), via: Some(endpoint.gateway) };
+        let way = RouteTarget::Device { name: endpoint.inside.clone(), via: Some(endpoint.gateway) };
         routes.insert(Route { table: MAIN, to: link_local(), way, src: Some(addr.into()), metric: 0 });
     }
     ns.routes = Arc::new(routes);
@@ -449,7 +449,7 @@ mod tests {
         let own = &plan.namespaces[&both.place()];
         assert_eq!(own.links.keys().collect::<Vec<_>>(), ["eth0", "eth1"]);
         let out: Vec<_> = own.routes.iter().filter(|route| route.to.prefix_len() == 0).collect();
-        let [Route { way: Way::Device { name, .. }, .. }] = out.as_slice() else { panic!("{out:?}") };
+        let [Route { way: RouteTarget::Device { name, .. }, .. }] = out.as_slice() else { panic!("{out:?}") };
         assert_eq!(name, "eth0");
         assert_eq!(own.tables.len(), 1, "the other network has names");
         let host = &plan.namespaces[&Place::Host];

@@ -296,7 +296,7 @@ impl Ports {
 }
 
 /// Returns the UDP ports of this node that lead to tasks, according to the plan of the host's namespace.
-pub fn led_udp(host: &Namespace) -> BTreeSet<u16> {
+pub fn forwarded_udp(host: &Namespace) -> BTreeSet<u16> {
     let tables = host.tables.iter().filter(|table| table.name == super::host::TABLE);
     let maps = tables.flat_map(|table| ["pub", "pub_ip"].into_iter().filter_map(|name| table.maps.get(name)));
     let keys = maps.flat_map(|map| match &map.elements {

@@ -94,7 +94,7 @@ fn devices_are_right(plan: &Plan) {
         let mut seen = BTreeSet::new();
         for route in ns.routes.iter() {
             assert!(seen.insert((route.table, route.to, route.metric)), "{place}: two routes: {route}");
-            if let super::kernel::Way::Device { name, .. } = &route.way {
+            if let super::kernel::RouteTarget::Device { name, .. } = &route.way {
                 there(name);
             }
         }

@@ -13,7 +13,7 @@ use swarm_types::id::{NodeId, TaskId};
 use swarm_types::network_set::TaskEndpoint;
 
 use super::address::{self, MAIN, VXLAN, Version};
-use super::kernel::{Route, Way};
+use super::kernel::{Route, RouteTarget};
 
 /// Nodes that can be reached, with their indexes.
 pub(crate) type Reachable = BTreeMap<NodeId, u16>;
@@ -110,7 +110,7 @@ impl SandboxRoutes {
     fn way(&self, addr: IpAddr, nodes: &Reachable) -> Option<Route> {
         let index = self.owners.get(&addr)?.iter().find_map(|(_, _, node)| nodes.get(node))?;
         let via = Some(address::label(Version::of(addr), *index));
-        let way = Way::Device { name: VXLAN.into(), via };
+        let way = RouteTarget::Device { name: VXLAN.into(), via };
         Some(Route { table: MAIN, to: address::host_net(addr), way, src: None, metric: 0 })
     }
 }

@@ -21,7 +21,7 @@ use super::address::{self, GATEWAY_MAC, MAIN, NOWHERE, NOWHERE_END, VXLAN, Versi
 use super::firewall::{
     Chain, ChainKind, Compare, Field, HookPoint, MapElements, Rule, Statement, Table, Value, Verdict,
 };
-use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Route, Way};
+use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Route, RouteTarget};
 use super::service::{Vip, Vips};
 use super::underlay::Underlay;
 
@@ -101,10 +101,10 @@ impl Sandbox<'_> {
         // The ingress sandbox has a default route to the host.
         let whole = |version: Version, net| if self.network.ingress { net } else { version.any() };
         let nowhere = self.subnets().into_iter().map(|(version, net, _)| {
-            route(whole(version, net), Way::Device { name: NOWHERE.into(), via: None })
+            route(whole(version, net), RouteTarget::Device { name: NOWHERE.into(), via: None })
         });
         let locals = self.locals.values().flat_map(|local| {
-            let way = Way::Device { name: local.veth.clone(), via: None };
+            let way = RouteTarget::Device { name: local.veth.clone(), via: None };
             self.own_addrs(local).map(move |addr| route(address::host_net(addr), way.clone()))
         });
         // Two tasks with the same address are an error; the first one keeps it.
@@ -235,7 +235,7 @@ pub(crate) fn refuse() -> Chain {
 }
 
 /// Returns a route of the main table.
-pub(crate) fn route(to: IpNet, way: Way) -> Route {
+pub(crate) fn route(to: IpNet, way: RouteTarget) -> Route {
     Route { table: MAIN, to, way, src: None, metric: 0 }
 }
 

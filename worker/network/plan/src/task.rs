@@ -19,7 +19,7 @@ use super::address::{self, GATEWAY_MAC, MAIN, REPLIES, Version, WAY_OUT};
 use super::firewall::{
     Chain, ChainKind, Choice, Chooser, Family, Field, HookPoint, Rule, Statement, Table, Value, Verdict,
 };
-use super::kernel::{self, Link, LinkKind, Namespace, Place, Route, Way};
+use super::kernel::{self, Link, LinkKind, Namespace, Place, Route, RouteTarget};
 use super::macvlan;
 use super::sandbox::{DSTNAT, RAW, SRCNAT};
 use super::underlay::Underlay;
@@ -126,7 +126,7 @@ fn plug(
         let Some(addr) = version.first(addrs) else { continue };
         ns.addrs.insert((device.clone(), seen(addr, subnet)));
         ns.neighbours.insert((device.clone(), gateway), GATEWAY_MAC);
-        let way = |via| Way::Device { name: device.clone(), via };
+        let way = |via| RouteTarget::Device { name: device.clone(), via };
         let main = |to, way| Route { table: MAIN, to, way, src: Some(addr), metric: metric(n) };
         routes.insert(main(address::host_net(gateway), way(None)));
         routes.insert(main(subnet, way(Some(gateway))));
@@ -150,7 +150,7 @@ fn plug(
 fn default(ground: &Underlay, interface: &Interface, table: u32) -> Vec<Route> {
     let route = |(version, _, gateway): (Version, IpNet, IpAddr)| {
         let src = Some(version.first(&interface.addrs)?);
-        let way = Way::Device { name: interface.device.clone(), via: Some(gateway) };
+        let way = RouteTarget::Device { name: interface.device.clone(), via: Some(gateway) };
         Some(Route { table, to: version.any(), way, src, metric: 0 })
     };
     ground.subnets(&interface.network).into_iter().filter_map(route).collect()

@@ -19,7 +19,7 @@ use super::firewall::{
     Chain, ChainKind, Choice, Chooser, Compare, Family, Field, Hook, HookPoint, Map, MapElements, Rule, Set,
     Statement, Table, Value, Verdict,
 };
-use super::kernel::{self, Link, LinkKind, Namespace, Place, Plan, Route, Way};
+use super::kernel::{self, Link, LinkKind, Namespace, Place, Plan, Route, RouteTarget};
 
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -94,11 +94,11 @@ impl Display for Route {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let default = self.to.prefix_len() == 0;
         match &self.way {
-            Way::Unreachable => write!(f, "unreachable {}", self.to)?,
-            Way::Device { .. } if default => f.write_str("default")?,
-            Way::Device { .. } => write!(f, "{}", self.to)?,
+            RouteTarget::Unreachable => write!(f, "unreachable {}", self.to)?,
+            RouteTarget::Device { .. } if default => f.write_str("default")?,
+            RouteTarget::Device { .. } => write!(f, "{}", self.to)?,
         }
-        if let Way::Device { name, via } = &self.way {
+        if let RouteTarget::Device { name, via } = &self.way {
             if let Some(via) = via {
                 write!(f, " via {via}")?;
             }

@@ -9,8 +9,8 @@ use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::network_set::{ServiceEndpoint, TaskEndpoint};
 use swarm_types::task::Task;
 
+use super::path::World;
 use super::rules::{self, Chain};
-use super::way::World;
 use crate::output::table;
 
 /// All networks on which the service has a name.

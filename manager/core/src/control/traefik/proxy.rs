@@ -47,7 +47,7 @@ struct EntryPoint {
 
 /// Way of requests to a router.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Way {
+pub(super) struct Entry {
     /// Names of the entry points' middlewares, which come before those of the router.
     pub(super) middlewares: String,
     pub(super) is_https: bool,
@@ -55,7 +55,7 @@ pub(super) struct Way {
 
 /// Reason why no request gets to a router.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct NoWay {
+pub(super) struct NoEntry {
     pub(super) reason: String,
     /// Label that opens the way; empty: none does.
     pub(super) opener: String,
@@ -127,11 +127,11 @@ impl Proxy {
     }
 
     /// Checks that the Traefik serves a service with these labels.
-    fn admits(&self, labels: &Labels) -> Result<(), NoWay> {
+    fn admits(&self, labels: &Labels) -> Result<(), NoEntry> {
         let of = &self.service;
         let enable = labels.iter().find(|(key, _)| strip(key, "traefik.").as_deref() == Some("enable"));
         if self.needs_enable && !enable.is_some_and(|(_, value)| is_yes(unquoted(value))) {
-            return Err(NoWay {
+            return Err(NoEntry {
                 reason: format!("Traefik's service {of} leaves out services without traefik.enable=true"),
                 opener: "traefik.enable=true".into(),
                 is_meant: true,
@@ -145,7 +145,7 @@ impl Proxy {
                 Ok(false) => format!("Traefik's service {of} leaves it out by its constraint {text}"),
                 Err(why) => format!("the constraint of Traefik's service {of} cannot be read: {why}"),
             };
-            return Err(NoWay { reason, opener: String::new(), is_meant });
+            return Err(NoEntry { reason, opener: String::new(), is_meant });
         }
         Ok(())
     }
@@ -198,7 +198,7 @@ impl EntryPoint {
 ///
 /// # Errors
 /// Returns the reason if Traefik does not serve the router to everyone, or may not.
-pub(super) fn way(proxies: &[Proxy], labels: &Labels, router: &str, names: &str) -> Result<Way, NoWay> {
+pub(super) fn way(proxies: &[Proxy], labels: &Labels, router: &str, names: &str) -> Result<Entry, NoEntry> {
     let names: Vec<String> = names
         .split(',')
         .map(|name| name.trim().to_ascii_lowercase())
@@ -208,7 +208,7 @@ pub(super) fn way(proxies: &[Proxy], labels: &Labels, router: &str, names: &str)
     for proxy in proxies {
         if let Some(why) = &proxy.unknown {
             let reason = format!("Traefik's service {} may restrict it: {why}", proxy.service);
-            return Err(NoWay { reason, opener: String::new(), is_meant: false });
+            return Err(NoEntry { reason, opener: String::new(), is_meant: false });
         }
         match proxy.admits(labels) {
             Err(no) if proxy.is_public() => refusal = refusal.or(Some(no)),
@@ -233,8 +233,8 @@ pub(super) fn way(proxies: &[Proxy], labels: &Labels, router: &str, names: &str)
     let standard =
         |port: u16| names.iter().any(|name| STANDARD.iter().any(|(known, at)| known == name && *at == port));
     match names.is_empty() || standard(HTTP) || standard(HTTPS) {
-        true => Ok(Way { middlewares: String::new(), is_https: names.is_empty() || standard(HTTPS) }),
-        false => Err(NoWay {
+        true => Ok(Entry { middlewares: String::new(), is_https: names.is_empty() || standard(HTTPS) }),
+        false => Err(NoEntry {
             reason: format!(
                 "entry point {} may be private: without a Traefik that opens it on port 80 or 443, only web, websecure, http and \
                  https are public",
@@ -247,7 +247,7 @@ pub(super) fn way(proxies: &[Proxy], labels: &Labels, router: &str, names: &str)
 }
 
 /// Returns the reason why a Traefik does not serve a router to everyone. `is_there`: it has the router's entry points.
-fn closed(proxy: &Proxy, router: &str, names: &[String], is_there: bool) -> NoWay {
+fn closed(proxy: &Proxy, router: &str, names: &[String], is_there: bool) -> NoEntry {
     let (of, names) = (&proxy.service, names.join(", "));
     let reason = match (is_there, names.as_str()) {
         (false, _) => format!("Traefik's service {of} has no entry point {names}"),
@@ -257,23 +257,23 @@ fn closed(proxy: &Proxy, router: &str, names: &[String], is_there: bool) -> NoWa
     let public = proxy.entry_points.iter().filter(|(_, entry)| entry.is_open());
     let public = public.max_by_key(|(_, entry)| entry.port).map(|(name, _)| name);
     let opener = public.map(|name| format!("traefik.http.routers.{router}.entrypoints={name}"));
-    NoWay { reason, opener: opener.unwrap_or_default(), is_meant: true }
+    NoEntry { reason, opener: opener.unwrap_or_default(), is_meant: true }
 }
 
 /// Returns the way through public entry points. HTTP leads to HTTPS, so those of HTTPS decide if there is one.
-fn through(found: &[(&String, &EntryPoint)]) -> Result<Way, NoWay> {
+fn through(found: &[(&String, &EntryPoint)]) -> Result<Entry, NoEntry> {
     let is_https = found.iter().any(|(_, entry)| entry.port == HTTPS);
     let used = found.iter().filter(|(_, entry)| !is_https || entry.port == HTTPS);
     let mut middlewares: Vec<&str> = Vec::new();
     for (name, entry) in used {
         if let Some(why) = &entry.refused {
             let reason = format!("of its entry point {name}, {why}");
-            return Err(NoWay { reason, opener: String::new(), is_meant: false });
+            return Err(NoEntry { reason, opener: String::new(), is_meant: false });
         }
         let new = entry.middlewares.iter().map(String::as_str);
         middlewares.extend(new.filter(|name| !middlewares.contains(name)).collect::<Vec<_>>());
     }
-    Ok(Way { middlewares: middlewares.join(","), is_https })
+    Ok(Entry { middlewares: middlewares.join(","), is_https })
 }
 
 /// Returns the rule that a Traefik gives to routers without one; none if it has no rule of its own for them.

@@ -14,7 +14,7 @@ use swarm_types::service::ServiceSpec;
 
 use super::guard::{self, Guard, Protector};
 use super::middleware::{self, Middlewares, Refusal};
-use super::proxy::{self, NoWay, Way};
+use super::proxy::{self, Entry, NoEntry};
 use super::redirect::Redirect;
 use super::rule::{self, Place};
 use super::word::{self, Effect};
@@ -44,8 +44,8 @@ pub(super) fn all(
         proxy::way(&shared.proxies, own, name, names)
     };
     let parsed = http.routers.iter().map(|(name, options)| (name, options, way(name, options)));
-    let mut routers: Vec<(&String, &Options<'_>, Result<Way, NoWay>)> = parsed.collect();
-    let is_secure = |options: &Options<'_>, way: &Result<Way, NoWay>| {
+    let mut routers: Vec<(&String, &Options<'_>, Result<Entry, NoEntry>)> = parsed.collect();
+    let is_secure = |options: &Options<'_>, way: &Result<Entry, NoEntry>| {
         let is_tls = |option: &String| option == "tls" || option.starts_with("tls.");
         options.keys().any(is_tls) || way.as_ref().is_ok_and(|way| way.is_https)
     };
@@ -70,7 +70,7 @@ pub(super) fn all(
 }
 
 /// Notes a router to which no request gets, and returns its places.
-fn closed(name: &str, options: &Options<'_>, no: &NoWay, read: &mut Read) -> Vec<Place> {
+fn closed(name: &str, options: &Options<'_>, no: &NoEntry, read: &mut Read) -> Vec<Place> {
     let Some(rule) = options.get("rule") else { return Vec::new() };
     let key = options.get("entrypoints").unwrap_or(rule).key;
     read.remark(key, &format!("{}, so {name} is not served", no.reason));
@@ -87,7 +87,7 @@ fn closed(name: &str, options: &Options<'_>, no: &NoWay, read: &mut Read) -> Vec
 
 /// True if a router for HTTP alone has requests for a place that another one serves by HTTPS, and to which no request gets. Mostly
 /// the former only leads clients there, by a middleware or by the settings of Traefik.
-fn leads_to_private(way: &Way, place: &Place, private: &[Place]) -> bool {
+fn leads_to_private(way: &Entry, place: &Place, private: &[Place]) -> bool {
     let is_host = |other: &Place| {
         guard::is_host_in(&place.host, &other.host) || guard::is_host_in(&other.host, &place.host)
     };
@@ -107,7 +107,7 @@ fn note(places: &[Place], reason: &str, read: &mut Read) {
 }
 
 /// Adds the domains of a router.
-fn router(name: &str, options: &Options<'_>, way: &Way, context: &Context<'_>, read: &mut Read) {
+fn router(name: &str, options: &Options<'_>, way: &Entry, context: &Context<'_>, read: &mut Read) {
     let Some(rule) = options.get("rule") else {
         if let Some(label) = options.values().next() {
             read.remark(label.key, &format!("router {name} has no rule"));
@@ -198,7 +198,7 @@ fn add(
 fn rules(
     options: &Options<'_>,
     rule: Label<'_>,
-    way: &Way,
+    way: &Entry,
     context: &Context<'_>,
     applied: &mut Read,
 ) -> Result<Rules, String> {

@@ -56,7 +56,8 @@ impl Scene {
             &NetworkSet::default(),
         );
         let query = Query::query(Name::from_ascii(name).unwrap(), RecordType::from_str(kind).unwrap());
-        let asker = Asker { door: Listener::Network(network), source: source.parse().unwrap(), most: 100 };
+        let asker =
+            Asker { location: Listener::Network(network), source: source.parse().unwrap(), most: 100 };
         shown(world.ask(asker, &BTreeMap::new(), &query, &mut Shuffle::default()))
     }
 
@@ -69,7 +70,7 @@ impl Scene {
         // The task has a link to `web`.
         let links = [("site".to_owned(), "web".to_owned())].into();
         shown(world.ask(
-            Asker { door: Listener::Task(task), source, most: 100 },
+            Asker { location: Listener::Task(task), source, most: 100 },
             &links,
             &query,
             &mut Shuffle::default(),
@@ -239,8 +240,8 @@ fn names_of_ours_are_not_asked_for_in_the_domains_of_the_host() {
     service(&mut scene.set, scene.front, "late", &[], &[]);
     let late = task(&mut scene.set, scene.front, "late", 1, &["10.1.0.60"]);
     starting(&mut scene.set, scene.front, late);
-    let (door, source) = (Listener::Network(scene.front), [10, 1, 0, 50].into());
-    let asker = Asker { door, source, most: 100 };
+    let (location, source) = (Listener::Network(scene.front), [10, 1, 0, 50].into());
+    let asker = Asker { location, source, most: 100 };
     let world = Views::new(&scene.set, Arc::default(), &Views::default(), &NetworkSet::default());
     let domains = ["lab.example".to_owned(), "example".to_owned()];
     for (name, is_ours) in [

@@ -15,8 +15,8 @@ impl Engine {
     /// changed.
     pub(super) fn audit(&mut self) {
         if self.has_plan {
-            let due = audited(self.rooms.keys().copied(), &mut self.last_audited);
-            for (_, netns) in self.rooms.iter_mut().filter(|(place, _)| due.contains(place)) {
+            let due = audited(self.namespaces.keys().copied(), &mut self.last_audited);
+            for (_, netns) in self.namespaces.iter_mut().filter(|(place, _)| due.contains(place)) {
                 netns.doubt_paths();
                 if crate::nft::dump::generation(&mut netns.nft).ok() != netns.generation {
                     netns.doubt_tables();

@@ -22,7 +22,7 @@ impl Engine {
     /// notifications for forwarding and little else. The sysctls of tasks are left to the audit: there are many,
     /// and they are not changed by mistake.
     pub(super) fn look_at_settings(&mut self) {
-        for (place, netns) in &mut self.rooms {
+        for (place, netns) in &mut self.namespaces {
             let is_one = matches!(place, Place::Host | Place::Sandbox(_)) && netns.known.is_some();
             if is_one && sysctl::is_any_wrong(&netns.file, &self.home, &netns.want.sysctls) {
                 netns.doubt_paths();
@@ -33,7 +33,7 @@ impl Engine {
 
     /// Adds the tables that apply the host's rules to the plan. Returns true if that has changed the plan.
     pub(super) fn plan_host_rules(&mut self, poll: bool) -> bool {
-        match (self.rooms.get_mut(&Place::Host), self.plan.get_mut(&Place::Host)) {
+        match (self.namespaces.get_mut(&Place::Host), self.plan.get_mut(&Place::Host)) {
             (Some(netns), Some(plan)) => self.host_rules.update(netns, &self.home, plan, poll),
             _ => false,
         }
@@ -55,14 +55,14 @@ impl Engine {
     /// Returns the tokens of the sockets that have notifications; none if that is not known.
     fn ready_sockets(&self) -> Option<BTreeSet<u64>> {
         // Two sockets of each namespace, and the event for commands.
-        let mut events = vec![EpollEvent::empty(); 2 * self.rooms.len() + 1];
+        let mut events = vec![EpollEvent::empty(); 2 * self.namespaces.len() + 1];
         let count = self.epoll.wait(&mut events, EpollTimeout::ZERO).ok()?;
         Some(events[..count].iter().map(EpollEvent::data).collect())
     }
 
     pub(super) fn read_notifications(&mut self) {
         let ready = self.ready_sockets();
-        for (place, netns) in &mut self.rooms {
+        for (place, netns) in &mut self.namespaces {
             let is_quiet =
                 |ready: &BTreeSet<u64>| netns.monitor_sockets().iter().all(|s| !ready.contains(&token(s)));
             if ready.as_ref().is_some_and(is_quiet) {
@@ -97,20 +97,20 @@ impl Engine {
         (self.looked_at, self.look_at) = (now, now + self.settings.look);
         self.general.clear();
         self.host_rules.expire();
-        let links = self.rooms.values().flat_map(|netns| netns.want.links.values());
+        let links = self.namespaces.values().flat_map(|netns| netns.want.links.values());
         let vxlans = links.filter_map(|link| match link.kind {
             LinkKind::Vxlan { local, port, .. } => Some((local, port)),
             _ => None,
         });
         let vxlans: BTreeSet<_> = vxlans.collect();
         let port = vxlans.iter().map(|(_, port)| *port).max().unwrap_or(DATA_PATH_PORT);
-        if let Some(host) = self.rooms.get_mut(&Place::Host) {
+        if let Some(host) = self.namespaces.get_mut(&Place::Host) {
             match probe::firewall(&mut self.firewalls, host, &self.home, &vxlans, port) {
                 Ok(found) => self.general.extend(found),
                 Err(err) => warn!(error = %err, "cannot check if firewalls of this node block containers"),
             }
         }
-        for (place, netns) in &mut self.rooms {
+        for (place, netns) in &mut self.namespaces {
             let Ok(load) = conntrack::load(&mut netns.nft) else { continue };
             if load.is_full(netns.dropped) {
                 netns.full_at = Some(now);

@@ -17,7 +17,7 @@ use swarm_worker_network_plan::firewall::{
     Chain, ChainKind, Choice, Chooser, Family, Hook, HookPoint, Map, MapElements, Rule, Set, Statement,
     Table, Value, Verdict,
 };
-use swarm_worker_network_plan::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, Way};
+use swarm_worker_network_plan::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, RouteTarget};
 
 pub struct World {
     host: String,
@@ -184,17 +184,17 @@ pub fn veth(peer: Place, peer_name: &str, mac: u8) -> Link {
 }
 
 pub fn direct(to: &str, device: &str) -> Route {
-    let way = Way::Device { name: device.into(), via: None };
+    let way = RouteTarget::Device { name: device.into(), via: None };
     Route { table: 254, to: net(to), way, src: None, metric: 0 }
 }
 
 pub fn via(to: &str, gateway: &str, device: &str) -> Route {
-    let way = Way::Device { name: device.into(), via: Some(ip(gateway)) };
+    let way = RouteTarget::Device { name: device.into(), via: Some(ip(gateway)) };
     Route { table: 254, to: net(to), way, src: None, metric: 0 }
 }
 
 pub fn unreachable(to: &str) -> Route {
-    Route { table: 254, to: net(to), way: Way::Unreachable, src: None, metric: 0 }
+    Route { table: 254, to: net(to), way: RouteTarget::Unreachable, src: None, metric: 0 }
 }
 
 /// Returns the chain of a service: one rule that leads to its backends.

@@ -53,10 +53,10 @@ impl Keeping {
 
     /// Returns the previous daemon's sockets for this place. Others of the same listener are closed, because
     /// they may use its addresses.
-    pub(super) fn take(&mut self, door: Listener, seat: &Seat) -> Option<Sockets> {
+    pub(super) fn take(&mut self, location: Listener, seat: &Seat) -> Option<Sockets> {
         // UDP and TCP alternate, as they were sent to the process.
-        let found = self.found.remove(&word(door, seat));
-        self.forget_found(|name| name.starts_with(&beginning(&door)));
+        let found = self.found.remove(&word(location, seat));
+        self.forget_found(|name| name.starts_with(&beginning(&location)));
         let mut found = found?.into_iter();
         let mut sockets = Sockets::default();
         for _ in &seat.1 {
@@ -68,8 +68,8 @@ impl Keeping {
 
     /// Closes the found sockets of all other listeners, which only keep removed namespaces alive. This includes
     /// sockets that another version of this program named differently.
-    pub(super) fn forget_others<'a>(&mut self, doors: impl Iterator<Item = &'a Listener>) {
-        let wanted: Vec<_> = doors.map(beginning).collect();
+    pub(super) fn forget_others<'a>(&mut self, locations: impl Iterator<Item = &'a Listener>) {
+        let wanted: Vec<_> = locations.map(beginning).collect();
         self.forget_found(|name| !wanted.iter().any(|beginning| name.starts_with(beginning)));
     }
 
@@ -82,8 +82,8 @@ impl Keeping {
     }
 
     /// Gives copies of the sockets to the process.
-    pub(super) fn keep(&mut self, door: Listener, seat: &Seat, sockets: Vec<OwnedFd>) {
-        let name = word(door, seat);
+    pub(super) fn keep(&mut self, location: Listener, seat: &Seat, sockets: Vec<OwnedFd>) {
+        let name = word(location, seat);
         let borrowed: Vec<_> = sockets.iter().map(AsFd::as_fd).collect();
         self.tell(|keeper| keeper.keep(&name, &borrowed));
         drop(borrowed);
@@ -91,8 +91,8 @@ impl Keeping {
         self.tend();
     }
 
-    pub(super) fn forget(&mut self, door: Listener, seat: &Seat) {
-        let name = word(door, seat);
+    pub(super) fn forget(&mut self, location: Listener, seat: &Seat) {
+        let name = word(location, seat);
         self.ours.remove(&name);
         self.tell(|keeper| keeper.forget(&name));
     }
@@ -150,11 +150,11 @@ impl Keeping {
 }
 
 /// Returns the name under which the process keeps the sockets of a listener.
-fn word(door: Listener, (namespace, addrs): &Seat) -> String {
-    format!("{}{addrs:?} {namespace}", beginning(&door))
+fn word(location: Listener, (namespace, addrs): &Seat) -> String {
+    format!("{}{addrs:?} {namespace}", beginning(&location))
 }
 
 /// Returns the beginning of all names of a listener's sockets.
-fn beginning(door: &Listener) -> String {
-    format!("{door:?} ")
+fn beginning(location: &Listener) -> String {
+    format!("{location:?} ")
 }

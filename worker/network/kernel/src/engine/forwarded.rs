@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ipnet::IpNet;
 use swarm_worker_network_plan::address::INGRESS;
-use swarm_worker_network_plan::kernel::{Namespace, Place, Route, Way};
-use swarm_worker_network_plan::port::led_udp;
+use swarm_worker_network_plan::kernel::{Namespace, Place, Route, RouteTarget};
+use swarm_worker_network_plan::port::forwarded_udp;
 use tracing::warn;
 
 use super::Engine;
@@ -16,10 +16,10 @@ impl Engine {
     /// Deletes the connection entries of UDP ports that are forwarded to tasks from now on: the kernel would
     /// otherwise deliver packets from the same client port as before, to a port without a listener.
     pub(super) fn renew(&mut self, before: &Namespace) {
-        let led = self.plan.get(&Place::Host).map(|host| led_udp(host)).unwrap_or_default();
-        let new: BTreeSet<u16> = led.difference(&led_udp(before)).copied().collect();
-        let Some(host) = self.rooms.get_mut(&Place::Host).filter(|_| !new.is_empty()) else { return };
-        if let Err(error) = conntrack::forget_unled(&mut host.nft, &new) {
+        let forwarded = self.plan.get(&Place::Host).map(|host| forwarded_udp(host)).unwrap_or_default();
+        let new: BTreeSet<u16> = forwarded.difference(&forwarded_udp(before)).copied().collect();
+        let Some(host) = self.namespaces.get_mut(&Place::Host).filter(|_| !new.is_empty()) else { return };
+        if let Err(error) = conntrack::flush_unforwarded(&mut host.nft, &new) {
             warn!(%error, "cannot delete old UDP connections of published ports, clients may get no answer");
         }
     }
@@ -29,11 +29,12 @@ impl Engine {
     pub(super) fn part(&mut self, before: &Namespace) {
         let has_way = |host: &Namespace| host.links.contains_key(INGRESS);
         let is_there = self.plan.get(&Place::Host).is_some_and(|host| has_way(host));
-        let Some(host) = self.rooms.get_mut(&Place::Host).filter(|_| has_way(before) && !is_there) else {
+        let Some(host) = self.namespaces.get_mut(&Place::Host).filter(|_| has_way(before) && !is_there)
+        else {
             return;
         };
         let led_to = |route: &Route| {
-            matches!(&route.way, Way::Device { name, .. } if name == INGRESS).then_some(route.to)
+            matches!(&route.way, RouteTarget::Device { name, .. } if name == INGRESS).then_some(route.to)
         };
         let subnets: Vec<IpNet> = before.routes.iter().filter_map(led_to).collect();
         let reset = conntrack::forget_led(&mut host.nft, &subnets).and_then(|waiting| {

@@ -1,4 +1,4 @@
-//! Way out: whether the tasks of a service without networks reach other hosts by the default bridge of their node, or by
+//! Outbound access: whether the tasks of a service without networks reach other hosts by the default bridge of their node, or by
 //! the ingress network.
 //!
 //! Reads:   the stored service, the versions of the nodes.

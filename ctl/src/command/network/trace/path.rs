@@ -38,7 +38,7 @@ pub(super) struct World<'a> {
 pub(super) type Serving<'a> = Vec<(&'a Task, Arc<TaskEndpoint>)>;
 
 /// The entry nodes and tasks of a published port.
-pub(super) struct Way {
+pub(super) struct PortPath {
     service: String,
     mode: &'static str,
     balance: &'static str,
@@ -89,14 +89,14 @@ struct Backend {
     problem: String,
 }
 
-impl Way {
+impl PortPath {
     /// Returns the path, or an error if the port is not published.
     pub(super) fn find(
         world: &World<'_>,
         number: u16,
         protocol: Protocol,
         entry: Option<NodeId>,
-    ) -> Result<Way, String> {
+    ) -> Result<PortPath, String> {
         let spec = &world.service.spec;
         let port = world.port(number, protocol)?;
         let mut serving = world.ingress().map(|network| world.serving(network)).unwrap_or_default();
@@ -120,7 +120,7 @@ impl Way {
         let mut entries: Vec<Entry> = world.nodes.iter().filter(open).filter(is_entry).map(enter).collect();
         entries.sort_by(|a, b| a.node.cmp(&b.node));
         let sources = PortSources::of_service(world.service);
-        Ok(Way {
+        Ok(PortPath {
             admitted: sources.admitted(&port, &world.service.endpoint.ports).map(<[IpNet]>::to_vec),
             service: spec.annotations.name.clone(),
             mode: spec.endpoint.mode.as_str(),
@@ -429,7 +429,7 @@ mod tests {
         service.endpoint.vips.insert("front".into(), vec![IpAddr::from([10, 0, 1, 100])]);
         service
     }
-    fn way(service: &Service, tasks: &[Task], number: u16, entry: Option<&str>) -> Result<Way, String> {
+    fn way(service: &Service, tasks: &[Task], number: u16, entry: Option<&str>) -> Result<PortPath, String> {
         let nodes = [node("m1", 1, "3"), node("w1", 2, "fast"), node("w2", 3, "1")];
         let mut networks = [network("front", "front", false), network("ingress", "ingress", true)];
         networks[1].subnets = vec![subnet("10.255.0.0/16"), subnet("fd53:255::/64")];
@@ -442,7 +442,7 @@ mod tests {
             _ => Vec::new(),
         };
         let world = World { service, tasks, nodes: &nodes, problems: &problems, networks: &networks };
-        Way::find(&world, number, Protocol::Tcp, entry.map(Into::into))
+        PortPath::find(&world, number, Protocol::Tcp, entry.map(Into::into))
     }
 
     #[test]
@@ -517,7 +517,7 @@ mod tests {
         let networks = [network("ingress", "ingress", true)];
         let shares = |nodes: &[Node]| {
             let world = World { service: &service, tasks: &tasks, nodes, problems: &[], networks: &networks };
-            let way = Way::find(&world, 8080, Protocol::Tcp, None).unwrap();
+            let way = PortPath::find(&world, 8080, Protocol::Tcp, None).unwrap();
             way.backends.iter().map(|b| b.share).collect::<Vec<_>>()
         };
         // Clients are assigned by a hash of their address, so the distribution is not exactly even.
@@ -539,7 +539,7 @@ mod tests {
             let service = service(text);
             let world =
                 World { service: &service, tasks: &[], nodes: &nodes, problems: &[], networks: &networks };
-            let way = Way::find(&world, 8080, protocol, None).unwrap();
+            let way = PortPath::find(&world, 8080, protocol, None).unwrap();
             (way.entries[0].outside_in_words(), way.json()["Entries"][0]["Sources"].to_string())
         };
         let (words, json) = seen("8080:80", Protocol::Tcp);
@@ -551,7 +551,7 @@ mod tests {
         let elsewhere = service("192.0.2.2:8080:80");
         let world =
             World { service: &elsewhere, tasks: &[], nodes: &nodes, problems: &[], networks: &networks };
-        let way = Way::find(&world, 8080, Protocol::Tcp, None).unwrap();
+        let way = PortPath::find(&world, 8080, Protocol::Tcp, None).unwrap();
         assert!(way.text().contains("no node has such a port"), "no node has the address");
     }
 
