@@ -241,7 +241,7 @@ mod tests {
         let attachment = AttachmentSpec { network: "net-old".into(), ..AttachmentSpec::default() };
         let spec = testing::service("web").with(|_, task| task.networks = vec![attachment]).build();
         let contents = contents(Service { id: "s".into(), spec, ..Service::default() });
-        let web = || contents.service("web").unwrap();
+        let web = || contents.service("web").unwrap().spec.clone().unwrap();
         let network = |id: &str, name: &str| {
             let mut network = Network { id: id.into(), ..Network::default() };
             network.spec.annotations.name = name.into();

@@ -3,6 +3,8 @@
 //! Clients write and read it, but they lose the settings that they do not know, and a user who is limited to the stack could
 //! choose what an admin's rollback creates. So managers replace what clients send, in both directions.
 
+use std::sync::Arc;
+
 use prost::Message;
 use swarm_manager_core::control::resolve;
 use swarm_manager_core::store::View;
@@ -15,18 +17,16 @@ use v1::cluster_change::Change;
 /// Completes a request that writes a record, or restores the services in one.
 pub(super) fn complete(view: &View, request: &mut v1::ApplyRequest) {
     let changes = || request.changes.iter().filter_map(|one| one.change.as_ref());
-    let removed: Vec<&Service> = changes()
+    let removed: Vec<Arc<Service>> = changes()
         .filter_map(|change| match change {
-            Change::RemoveService(remove) => {
-                resolve::service(view, &remove.reference).ok().map(AsRef::as_ref)
-            }
+            Change::RemoveService(remove) => resolve::service(view, &remove.reference).ok().cloned(),
             _ => None,
         })
         .collect();
-    let restored: Vec<&DataObject> = changes()
+    let restored: Vec<DataObject> = changes()
         .filter_map(|change| match change {
             Change::UpdateData(update) if update.put_labels.contains_key(RESTORED_LABEL) => {
-                stored(view, update).map(|(_, record)| record)
+                stored(view, update).map(|(_, record)| record.clone())
             }
             _ => None,
         })
@@ -58,7 +58,7 @@ pub(super) fn complete(view: &View, request: &mut v1::ApplyRequest) {
 }
 
 /// Returns the stack and the stored record that an update names.
-fn stored<'a>(view: &'a View, update: &v1::UpdateDataRequest) -> Option<(&'a str, &'a DataObject)> {
+fn stored<'a>(view: &'a View, update: &'a v1::UpdateDataRequest) -> Option<(&'a str, &'a DataObject)> {
     let config = resolve::data(view, DataKind::Config, &update.reference)
         .ok()
         .filter(|_| update.kind() == v1::DataKind::Config)?;
@@ -71,7 +71,7 @@ fn belongs_to(labels: &Labels, stack: &str) -> bool {
 }
 
 /// Returns the record of the removed services. The client's own, `sent`, only names the networks, which it removes later.
-fn write(view: &View, stack: &str, removed: &[&Service], sent: &[u8]) -> v1::ApplyRequest {
+fn write(view: &View, stack: &str, removed: &[Arc<Service>], sent: &[u8]) -> v1::ApplyRequest {
     let sent = v1::ApplyRequest::decode(sent).unwrap_or_default().changes.into_iter();
     let networks = sent.filter_map(|one| match one.change? {
         Change::CreateNetwork(create) => {

@@ -47,10 +47,10 @@ pub(crate) enum Step {
 }
 
 impl Handler {
-    /// Handles a message that came from `source` to a socket of `location`.
+    /// Handles a message that came from `source` to a socket of `listener`.
     pub(crate) fn handle(
         &self,
-        location: Listener,
+        listener: Listener,
         source: IpAddr,
         bytes: &[u8],
         transport: Transport,
@@ -67,15 +67,15 @@ impl Handler {
                 return Step::Nothing;
             }
         };
-        let asker = Asker { location, source, most: request.most_records() };
+        let asker = Asker { listener, source, most: request.most_records() };
         let world = self.world.load();
-        let links = match location {
+        let links = match listener {
             Listener::Task(task) => self.resolvers.load().get(&task).map(|own| Arc::clone(&own.links)),
             Listener::Network(_) => None,
         };
         let mut answer = world.ask(asker, &links.unwrap_or_default(), &request.query, shuffle);
         if answer == Answer::Forward {
-            let task = world.task_at(location, source);
+            let task = world.task_at(listener, source);
             let own = task.and_then(|task| self.resolvers.load().get(&task).cloned()).unwrap_or_default();
             let domains = if own.domains.is_empty() { self.forwarder.domains() } else { own.domains };
             if world.is_ours_in(asker, &request.query, &domains) {
@@ -109,11 +109,11 @@ impl Handler {
     }
 
     /// Records the time at which a source exceeded its query rate, for [`Server::problems`](crate::Server::problems).
-    pub(crate) fn note_flood(&self, location: Listener, source: IpAddr, now: Instant) {
+    pub(crate) fn note_flood(&self, listener: Listener, source: IpAddr, now: Instant) {
         let mut floods = lock(&self.floods);
         // Many forged source addresses count as one flood.
-        if floods.len() < 16 || floods.contains_key(&(location, source)) {
-            floods.insert((location, source), now);
+        if floods.len() < 16 || floods.contains_key(&(listener, source)) {
+            floods.insert((listener, source), now);
         }
     }
 }

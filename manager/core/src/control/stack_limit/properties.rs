@@ -358,7 +358,11 @@ fn a_new_pre_deploy_step_requires_a_user_namespace() {
     let mut world = World::new();
     let mut web = spec("shop", "web", []);
     world.deploy(false, web.clone()).unwrap();
-    let step = swarm_types::pre_deploy::PreDeploy { command: vec!["id".into()], ..Default::default() };
+    let step = swarm_types::pre_deploy::PreDeploy {
+        command: vec!["id".into()],
+        timeout: std::time::Duration::from_secs(60),
+        on_rollback: Vec::new(),
+    };
     web.pre_deploy = Some(step.into());
     world.deploy(true, web).unwrap();
     let web = world.store.view().service_by_name("shop_web").unwrap().clone();

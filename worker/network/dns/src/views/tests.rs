@@ -57,7 +57,7 @@ impl Scene {
         );
         let query = Query::query(Name::from_ascii(name).unwrap(), RecordType::from_str(kind).unwrap());
         let asker =
-            Asker { location: Listener::Network(network), source: source.parse().unwrap(), most: 100 };
+            Asker { listener: Listener::Network(network), source: source.parse().unwrap(), most: 100 };
         shown(world.ask(asker, &BTreeMap::new(), &query, &mut Shuffle::default()))
     }
 
@@ -70,7 +70,7 @@ impl Scene {
         // The task has a link to `web`.
         let links = [("site".to_owned(), "web".to_owned())].into();
         shown(world.ask(
-            Asker { location: Listener::Task(task), source, most: 100 },
+            Asker { listener: Listener::Task(task), source, most: 100 },
             &links,
             &query,
             &mut Shuffle::default(),
@@ -240,8 +240,8 @@ fn names_of_ours_are_not_asked_for_in_the_domains_of_the_host() {
     service(&mut scene.set, scene.front, "late", &[], &[]);
     let late = task(&mut scene.set, scene.front, "late", 1, &["10.1.0.60"]);
     starting(&mut scene.set, scene.front, late);
-    let (location, source) = (Listener::Network(scene.front), [10, 1, 0, 50].into());
-    let asker = Asker { location, source, most: 100 };
+    let (listener, source) = (Listener::Network(scene.front), [10, 1, 0, 50].into());
+    let asker = Asker { listener, source, most: 100 };
     let world = Views::new(&scene.set, Arc::default(), &Views::default(), &NetworkSet::default());
     let domains = ["lab.example".to_owned(), "example".to_owned()];
     for (name, is_ours) in [
