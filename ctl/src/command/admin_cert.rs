@@ -29,35 +29,35 @@ pub(crate) const ENDPOINT_LINE: &str = "# swarm-endpoint: ";
 #[command(after_help = "Example: swarmctl admin-cert alice -o alice.pem, then on alice's machine:\n\
              swarmctl context import prod alice.pem && swarmctl context use prod\n\
              To deploy one stack only: swarmctl admin-cert ci --role operator --stack shop -o ci.pem\n\
-             Who has access, and until when: swarmctl admin-cert --ls\n\
+             To list certificates and their expiry: swarmctl admin-cert --ls\n\
              If the file has leaked: swarmctl admin-cert --revoke alice")]
 pub(crate) struct Args {
-    /// Name of the user who gets the certificate
+    /// Name of the user to issue the certificate to
     #[arg(required_unless_present_any = ["revoke", "ls"])]
     name: Option<String>,
-    /// File to write, readable only by you
+    /// Output file, readable only by you
     #[arg(short, long, value_name = "FILE", required_unless_present_any = ["revoke", "docker", "ls"])]
     output: Option<PathBuf>,
-    /// Write the certificate for Docker's clients instead, into this folder: ca.pem, cert.pem and key.pem
+    /// Write the certificate for Docker clients to this directory instead: ca.pem, cert.pem and key.pem
     #[arg(long, value_name = "DIR", conflicts_with = "output")]
     docker: Option<PathBuf>,
-    /// Revoke all certificates that were issued for NAME until now, and end the open sessions with them
+    /// Revoke all certificates issued for NAME so far, and close their open sessions
     #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "output", "docker", "ttl"])]
     revoke: Option<String>,
     /// Validity period [default: same as node certificates]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = crate::flags::duration::parse)]
     ttl: Option<Duration>,
-    /// A viewer reads lists, states and logs; an operator also deploys and runs programs in containers; an admin also
-    /// changes nodes, users, keys and backups [default: admin]
+    /// A viewer reads lists, states and logs; an operator also deploys and runs commands in containers; an admin also
+    /// manages nodes, users, keys and backups [default: admin]
     #[arg(long, value_parser = ["viewer", "operator", "admin"], conflicts_with_all = ["revoke", "ls"])]
     role: Option<String>,
-    /// Limit a viewer or operator to this stack, without access to the hosts; may be repeated
+    /// Restrict a viewer or operator to this stack, without host access; may be repeated
     #[arg(long, value_name = "STACK", requires = "role")]
     stack: Vec<String>,
-    /// Take `exec`, `cp` and `port-forward` from an operator: they show secrets
+    /// Deny an operator `exec`, `cp` and `port-forward`, which can expose secrets
     #[arg(long, requires = "role")]
     no_exec: bool,
-    /// List who has access, until when, and when it was last used
+    /// List the issued certificates, with their expiry and last use
     #[arg(long, conflicts_with_all = ["name", "output", "docker", "revoke", "ttl"])]
     ls: bool,
     /// With --ls: only certificates that match: client (swarmctl or docker) or name
@@ -72,13 +72,13 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         return ls::run(&args.filter, &args.format, &Client::connect(globals).await?).await;
     }
     if args.format.format.is_some() || args.format.quiet {
-        return Err(Failure::Usage("--format and --quiet are for the list: give --ls too".into()));
+        return Err(Failure::Usage("--format and --quiet require --ls".into()));
     }
     if let Some(name) = args.revoke {
         return revoke(name, globals).await;
     }
     let Some(name) = args.name else {
-        return Err(Failure::Usage("name who the certificate is for, and a file: -o FILE".into()));
+        return Err(Failure::Usage("a user name and an output file are required: NAME -o FILE".into()));
     };
     let role = args.role.as_deref().map_or(Ok(UserRole::Admin), str::parse);
     let rights = role.and_then(|role| Rights::new(role, args.no_exec, args.stack.into_iter().collect()));
@@ -103,7 +103,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     match (args.output, args.docker) {
         (Some(file), _) => write(&credentials, &addrs, &file, &grants),
         (None, Some(dir)) => write_for_docker(&credentials, &addrs, &dir, &grants),
-        (None, None) => Err(Failure::Usage("name a file for the certificate: -o FILE".into())),
+        (None, None) => Err(Failure::Usage("an output file is required: use -o FILE".into())),
     }
 }
 
@@ -120,12 +120,16 @@ async fn check_managers(client: &Client) -> Outcome {
 
 fn too_old(manager: &str) -> Failure {
     Failure::Refused(format!(
-        "create a certificate with a role: {manager} runs a release without roles: upgrade all managers first"
+        "create a certificate with a role: {manager} runs a release that does not support roles: upgrade all managers first"
     ))
 }
 
 fn grants(rights: &Rights) -> String {
-    if rights.is_limited() { format!("the rights `{rights}`") } else { "full control of the cluster".into() }
+    if rights.is_limited() {
+        format!("the permissions `{rights}`")
+    } else {
+        "full control of the cluster".into()
+    }
 }
 
 async fn revoke(name: String, globals: &Globals) -> Outcome {
@@ -141,9 +145,9 @@ async fn revoke(name: String, globals: &Globals) -> Outcome {
         Ok(answer) if !answer.get_ref().lists_admin_certificates => {
             ". Open sessions continue, because the leader runs an older release: restart swarmd on all managers to end them"
         }
-        Ok(_) | Err(_) => ", and open sessions end.",
+        Ok(_) | Err(_) => ", and their open sessions are closed.",
     };
-    output::line(&format!("Certificates issued for {name} until now are refused{sessions}"));
+    output::line(&format!("All certificates issued for {name} so far are revoked{sessions}"));
     if let Some(warning) = before.ok().and_then(|before| unlisted(&name, &before)) {
         output::warnings(&[warning]);
     }
@@ -156,7 +160,9 @@ fn unlisted(name: &str, answer: &GetClusterResponse) -> Option<String> {
     let cluster = answer.cluster.as_ref().filter(|_| answer.lists_admin_certificates)?;
     let is_listed = cluster.admin_certificates.values().any(|one| one.name == name);
     (!is_listed).then(|| {
-        format!("no certificate of {name} was listed: `swarmctl admin-cert --ls` shows who still has access")
+        format!(
+            "no certificate was listed for {name}: run `swarmctl admin-cert --ls` to see who still has access"
+        )
     })
 }
 
@@ -193,9 +199,9 @@ fn write_for_docker(credentials: &Credentials, addrs: &[String], dir: &Path, gra
     ] {
         endpoint::put(&dir.join(name), text.as_bytes())?;
     }
-    let dir = std::path::absolute(dir).map_err(|e| Failure::io("find the current folder", &e))?;
+    let dir = std::path::absolute(dir).map_err(|e| Failure::io("get the current directory", &e))?;
     output::line(&format!(
-        "Wrote ca.pem, cert.pem and key.pem. These files give {grants}. For Docker's clients:\n"
+        "Wrote ca.pem, cert.pem and key.pem. These files grant {grants}. For Docker clients:\n"
     ));
     output::line(&format!(
         "    export DOCKER_HOST=tcp://{}",
@@ -218,7 +224,7 @@ mod tests {
         let mut answer =
             GetClusterResponse { cluster: Some(cluster), lists_admin_certificates: true, level: None };
         assert_eq!(unlisted("alice", &answer), None);
-        assert!(unlisted("alcie", &answer).unwrap().starts_with("no certificate of alcie was listed"));
+        assert!(unlisted("alcie", &answer).unwrap().starts_with("no certificate was listed for alcie"));
         answer.lists_admin_certificates = false;
         assert_eq!(unlisted("alcie", &answer), None, "a leader of a former release has no list");
     }

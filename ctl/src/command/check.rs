@@ -24,7 +24,7 @@ pub(crate) use open_port::open_ports;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Each check is ok, failed, or unknown if it could not be measured. Failures come first, each with its remedy. \
+    after_help = "Each check reports ok, failed, or unknown (could not be measured). Failures come first, each with its remedy. \
                   The exit code is 1 unless all checks are ok.\n\
                   Example: swarmctl check --format '{{.Check}} {{.Result}}'"
 )]
@@ -32,7 +32,7 @@ pub(crate) struct Args {
     /// table, json, or a Go template of fields: Check, Result (right for ok, wrong for failed, unknown), Node, Found, Remedy
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Time within which managers and nodes must respond
+    /// Time to wait for managers and nodes to respond
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration::parse)]
     timeout: Duration,
 }
@@ -60,9 +60,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         None => output::text(&text),
     }
     if cluster.is_limited {
-        output::note(
-            "Note: your certificate is limited to stacks, so the other checks of the cluster are left out.",
-        );
+        output::note("Note: your certificate is limited to stacks, so the other cluster checks are skipped.");
     } else if !cluster.has_outage() {
         super::task::user_namespace::print_all(&client).await;
         super::volume::unchosen::print(&client).await?;

@@ -101,7 +101,9 @@ fn without_steps(status: Status) -> Outcome {
 
 fn failure(status: Status) -> Failure {
     match is_unsupported(&status) {
-        true => Failure::Refused(format!("no dry run, and nothing was changed: {}", unsupported(&status))),
+        true => {
+            Failure::Refused(format!("dry run failed, and nothing was changed: {}", unsupported(&status)))
+        }
         false => status.into(),
     }
 }
@@ -120,8 +122,8 @@ fn is_unsupported(status: &Status) -> bool {
 fn unsupported(status: &Status) -> String {
     let why = if status.message().is_empty() { status.code().description() } else { status.message() };
     format!(
-        "the daemon refuses the call ({why}): a dry run needs managers of this release (`swarmctl node ls`), and the rights of \
-         the real command in the whole cluster"
+        "the daemon rejected the request ({why}): a dry run requires managers on this release (`swarmctl node ls`), and \
+         cluster-wide permissions for the real command"
     )
 }
 

@@ -14,7 +14,7 @@ use crate::registry::{DockerConfig, plain};
 use crate::text_file;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Without a registry: Docker Hub.\n\
+#[command(after_help = "The default registry is Docker Hub.\n\
              Example: swarmctl login -u bob --password-stdin reg.example.com < password.txt")]
 pub(crate) struct Args {
     /// User name
@@ -39,17 +39,19 @@ pub(crate) struct LogoutArgs {
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let registry = plain(args.registry.as_deref().unwrap_or_default());
     if args.password_stdin && args.username.is_none() {
-        return Err(Failure::Usage("--password-stdin needs --username too".into()));
+        return Err(Failure::Usage("--password-stdin requires --username".into()));
     }
     let mut config = DockerConfig::open()?;
     let auth = credentials(args)?;
     match Client::connect(globals).await {
         Ok(client) => check(&client, &registry, &auth).await?,
-        Err(_) => output::note("No cluster answers: the login is kept without asking the registry."),
+        Err(_) => output::note(
+            "No cluster is reachable: the credentials are stored without verifying them with the registry.",
+        ),
     }
     if let Some(path) = config.store(&registry, &auth)? {
         output::note(&format!(
-            "Your password is kept unencrypted in {}; a credential helper (credsStore) keeps it better.",
+            "Your password is stored unencrypted in {}; configure a credential helper (credsStore) to protect it.",
             path.display()
         ));
     }
@@ -67,13 +69,14 @@ async fn check(client: &Client, registry: &str, auth: &RegistryAuth) -> Outcome 
 
 fn credentials(args: Args) -> Outcome<RegistryAuth> {
     if args.password.is_some() {
-        output::warnings(&["a password on the command line is seen by others: use --password-stdin".into()]);
+        output::warnings(&[
+            "a password on the command line is visible to other users: use --password-stdin".into()
+        ]);
     }
     let is_terminal = std::io::stdin().is_terminal();
     if !is_terminal && (args.username.is_none() || (args.password.is_none() && !args.password_stdin)) {
         return Err(Failure::Refused(
-            "cannot ask for a name and password: this is no terminal. Use --username and --password-stdin"
-                .into(),
+            "cannot prompt for credentials without a terminal: use --username and --password-stdin".into(),
         ));
     }
     let username = match args.username {
@@ -86,7 +89,7 @@ fn credentials(args: Args) -> Outcome<RegistryAuth> {
         None => unseen(|| ask("Password: "))?,
     };
     if username.is_empty() || password.is_empty() {
-        return Err(Failure::Refused("the user name or the password is empty".into()));
+        return Err(Failure::Refused("the user name or password is empty".into()));
     }
     Ok(RegistryAuth { username, password })
 }

@@ -6,7 +6,7 @@ use crate::error::{Failure, Outcome};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Existing folder for the pages
+    /// Existing directory to write the pages to
     folder: PathBuf,
 }
 

@@ -65,33 +65,33 @@ enum Command {
     Init(Box<swarm::init::Args>),
     /// Add this node to a cluster
     Join(swarm::join::Args),
-    /// Show the command with which a new node joins
+    /// Show the command for joining a new node
     JoinToken(swarm::join_token::Args),
     /// Remove this node from its cluster
     Leave(swarm::leave::Args),
     /// Change the cluster's settings
     Update(swarm::update::Args),
-    /// Show the certificate of the cluster's authority, or replace it
+    /// Show or rotate the cluster's CA certificate
     Ca(swarm::ca::Args),
     /// Unlock this manager after a restart; the key is read from the terminal or from standard input
     Unlock,
-    /// Show the key that unlocks managers, or replace it
+    /// Show or rotate the unlock key
     UnlockKey(swarm::unlock_key::Args),
     /// Show the state of this node and its cluster
     Info(info::Args),
     /// Check the cluster, and show a remedy for each problem
     Check(check::Args),
-    /// Show why tasks wait, are on their nodes or were replaced, and what would help
+    /// Explain why tasks are pending, were placed or were replaced, and suggest a fix
     Why(why::Args),
-    /// Show what is wrong, and choose where messages about it go
+    /// Show alerts, and configure where notifications are sent
     #[command(subcommand)]
     Alert(alert::AlertCommand),
-    /// Back up the cluster's state to a file, and read such files
+    /// Back up the cluster state, and inspect backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Restore a service, network, secret or config from a backup
     Restore(backup::restore::Args),
-    /// Upgrade the programs of all nodes, one node after the other, over ssh
+    /// Upgrade the binaries on all nodes over ssh, one node at a time
     Upgrade(upgrade::Args),
     /// Show the versions of swarmctl and swarmd
     Version(version::Args),
@@ -104,13 +104,13 @@ enum Command {
     /// Manage services: the containers that the cluster runs
     #[command(subcommand)]
     Service(service::ServiceCommand),
-    /// Show the jobs that run by the clock
+    /// Show scheduled jobs
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
     /// Manage stacks: services, networks and volumes from Compose files
     #[command(subcommand)]
     Stack(stack::StackCommand),
-    /// Show tasks: the single containers of services
+    /// Show tasks: the individual containers of services
     #[command(subcommand)]
     Task(task::TaskCommand),
     /// Manage secrets: passwords and keys that tasks get as files, in memory only
@@ -119,10 +119,10 @@ enum Command {
     /// Manage configs: settings that tasks get as files
     #[command(subcommand)]
     Config(data::DataCommand),
-    /// Show the names under which services are reached by HTTPS on every node
+    /// Show the domains that every node serves over HTTPS
     #[command(subcommand)]
     Domain(domain::DomainCommand),
-    /// Manage volumes: data that is kept when tasks end
+    /// Manage volumes: data that outlives tasks
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
     #[command(flatten)]
@@ -131,12 +131,12 @@ enum Command {
     OwnContainer(docker::ContainerShort),
     #[command(flatten)]
     OwnImage(docker::image::ImageShort),
-    /// Manage the containers of this node, with Docker's commands
+    /// Manage the containers on this node, with Docker's commands
     #[command(name = "container", subcommand)]
     ContainerGroup(docker::ContainerCommand),
-    /// Run the services of Compose files as containers of this node
+    /// Run Compose services as containers on this node
     Compose(docker::plugin::Args),
-    /// Docker's commands, also where swarmctl has another of that name
+    /// Run Docker's commands, even where swarmctl has its own with that name
     #[command(subcommand)]
     Docker(docker::DockerCommand),
     /// Manage networks between tasks
@@ -145,11 +145,11 @@ enum Command {
     /// Manage the images on the nodes
     #[command(subcommand)]
     Image(image::ImageCommand),
-    /// Log in to a registry; the login is stored in Docker's configuration
+    /// Log in to a registry; credentials are stored in Docker's configuration
     Login(login::Args),
-    /// Remove the login for a registry
+    /// Log out of a registry
     Logout(login::LogoutArgs),
-    /// Show the disk usage of the nodes, and remove what is not used
+    /// Show disk usage on the nodes, and remove unused data
     #[command(subcommand)]
     System(system::SystemCommand),
     /// Manage contexts: addresses and credentials of clusters
@@ -162,7 +162,7 @@ enum Command {
     AdminCert(admin_cert::Args),
     /// Print a completion script for a shell
     Completion(completion::Args),
-    /// Write the manual pages into a folder, for packages
+    /// Write the manual pages to a directory, for packaging
     #[command(hide = true)]
     Man(man::Args),
 }

@@ -29,8 +29,7 @@ pub(super) async fn run(filters: &[String], format: &Format, client: &Client) ->
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
     if !answer.lists_admin_certificates {
         return Err(Failure::Refused(
-            "list the certificates of admins: the leader runs a former release, which has no list. Upgrade all managers \
-             before"
+            "list admin certificates: the leader runs an older release that cannot list them: upgrade all managers first"
                 .into(),
         ));
     }

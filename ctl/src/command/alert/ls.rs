@@ -44,7 +44,7 @@ fn silences(alerts: &Alerts, now: Timestamp) -> Vec<String> {
     let lasting = alerts.silences.iter().filter(|(_, end)| **end > now);
     let line = |(name, end): (&String, &Timestamp)| {
         let left = human::duration(end.since(now)).to_lowercase();
-        format!("no messages about {name} for {left}; to end that: swarmctl alert silence {name} --for 0")
+        format!("{name} is silenced for {left}; to end the silence: swarmctl alert silence {name} --for 0")
     };
     lasting.map(line).collect()
 }
@@ -98,7 +98,7 @@ mod tests {
         .assert_eq(&listing(&alerts, Timestamp(660_000)).render(&Format::default()).unwrap());
         assert_eq!(
             silences(&alerts, Timestamp(660_000)),
-            ["no messages about web for 2 hours; to end that: swarmctl alert silence web --for 0"]
+            ["web is silenced for 2 hours; to end the silence: swarmctl alert silence web --for 0"]
         );
         assert_eq!(silences(&alerts, Timestamp(9_000_000)), [""; 0], "it is over");
     }

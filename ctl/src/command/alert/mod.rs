@@ -19,22 +19,22 @@ pub(crate) enum AlertCommand {
     /// List the active alerts
     #[command(visible_alias = "list")]
     Ls(ls::Args),
-    /// List the receivers of alerts
+    /// List the alert receivers
     Receivers(receiver::ListArgs),
-    /// Send messages about alerts to a chat, a mail address or a program
+    /// Send alert notifications to a chat, an email address or a webhook
     SendTo(receiver::Args),
-    /// Silence the alerts of a service, a node or a kind for some time
+    /// Temporarily silence alerts by service, node or kind
     Silence(SilenceArgs),
-    /// Send a test message
+    /// Send a test notification
     Test(TestArgs),
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SilenceArgs {
-    /// Length of the silence; 0 ends it
+    /// Duration of the silence; 0 ends it
     #[arg(long = "for", value_name = "TIME", default_value = "1h", value_parser = duration::parse)]
     time: Duration,
-    /// Name of a service or node, or a kind, as in `swarmctl alert ls`
+    /// Service name, node name or alert kind, as shown by `swarmctl alert ls`
     #[arg(value_name = "SERVICE|NODE|ALERT")]
     name: String,
 }

@@ -14,16 +14,17 @@ use crate::output::listing::{Column, Format, Listing, Row};
                         swarmctl alert send-to mailto:ops@example.com --smtp smtps://USER:PASSWORD@mail.example.com\n  \
                         swarmctl alert send-to --as heartbeat https://hc-ping.com/…")]
 pub(crate) struct Args {
-    /// Name of the receiver; one of the same name is replaced [default: its format]
+    /// Receiver name; replaces an existing receiver with that name [default: the format]
     #[arg(long)]
     name: Option<String>,
-    /// Format of the messages: slack, discord, ntfy, mail or json; or heartbeat, for a request every 30 s instead of alerts [default: chosen by the address]
+    /// Notification format: slack, discord, ntfy, mail or json; heartbeat sends a request every 30 s instead of alerts [default:
+    /// detected from the address]
     #[arg(long = "as", value_name = "FORMAT", value_parser = format)]
     format: Option<MessageFormat>,
-    /// Mail server, with user and password: smtps://USER:PASSWORD@HOST
+    /// SMTP server and credentials: smtps://USER:PASSWORD@HOST
     #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
     smtp: String,
-    /// Remove the receiver of this name
+    /// Remove the receiver with this name
     #[arg(long, value_name = "NAME", conflicts_with = "url")]
     rm: Option<String>,
     /// Address: https://… or mailto:…
@@ -67,7 +68,9 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
         }
         let name = name.unwrap_or_else(|| format.clone());
         if format == MessageFormat::Mail.as_str() && smtp.is_empty() {
-            return Err(Failure::Usage("mail needs a server: --smtp smtps://USER:PASSWORD@HOST".into()));
+            return Err(Failure::Usage(
+                "email requires an SMTP server: use --smtp smtps://USER:PASSWORD@HOST".into(),
+            ));
         }
         request.put_receiver = Some(AlertReceiver { name, format, url, smtp });
     }
@@ -84,7 +87,7 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
 fn added_text(what: &str, name: &str, replaced: Option<&str>) -> String {
     let place = replaced.map(|old| {
         format!(
-            ", in place of the address {old} from before. To have both, add one of them with another --name"
+            ", replacing the previous address {old}. To keep both, add one of them with a different --name"
         )
     });
     let place = place.unwrap_or_default();
@@ -130,7 +133,8 @@ mod tests {
         );
         let text = added_text("Alerts", "slack", Some("https://hooks.slack.com/…"));
         assert!(
-            text.contains("in place of the address https://hooks.slack.com/…") && text.contains("--name")
+            text.contains("replacing the previous address https://hooks.slack.com/…")
+                && text.contains("--name")
         );
     }
 

@@ -13,23 +13,25 @@ use crate::error::{Failure, Outcome};
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "The cluster keeps running. Data of volumes is not included.\n\
+#[command(after_help = "The cluster keeps running. Volume data is not included.\n\
              \n\
              Examples:\n\
              \x20 swarmctl backup create cluster.swb\n\
              \x20 swarmctl backup create - | ssh backup@host 'cat > cluster.swb'\n\
              \n\
-             The file is encrypted. `swarmctl backup key` shows the key that opens it: keep that outside of the cluster.\n\
+             The file is encrypted. `swarmctl backup key` shows the backup key: store it outside the cluster.\n\
              `swarmctl init --restore cluster.swb` restores the cluster on an empty machine.")]
 pub(crate) struct Args {
-    /// File to write; - is standard output
+    /// Output file, or - for standard output
     file: PathBuf,
 }
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let is_output = args.file.as_os_str() == "-";
     if is_output && output::is_terminal() {
-        return Err(Failure::Refused("a backup is not for a terminal: name a file, or redirect it".into()));
+        return Err(Failure::Refused(
+            "refusing to write a backup to a terminal: specify a file, or redirect the output".into(),
+        ));
     }
     must_be_local(&args.file)?;
     // The file behind a link is replaced, not the link.
@@ -37,7 +39,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     if !is_output && path.exists() && !path.is_file() {
         let name = args.file.display();
         return Err(Failure::Refused(format!(
-            "{name} is not a regular file: name another, or - for standard output"
+            "{name} is not a regular file: specify another path, or - for standard output"
         )));
     }
     let client = Client::connect(globals).await?;
@@ -59,8 +61,8 @@ fn must_be_local(file: &Path) -> Outcome {
     match file.to_string_lossy().contains("://") {
         false => Ok(()),
         true => Err(Failure::Refused(
-            "this command writes to a file, not to a URL. After `swarmctl backup target set URL` the managers store their \
-             backups there"
+            "this command writes to a file, not to a URL. To have the managers store their backups there, run `swarmctl backup \
+             target set URL`"
                 .into(),
         )),
     }

@@ -22,7 +22,7 @@ pub(crate) struct Args {
     key: KeyFlag,
     #[command(flatten)]
     format: Format,
-    /// File of `backup create`, one of `backup ls`, or a backup target, for its newest backup; - is standard input
+    /// Backup file (from `backup create` or `backup ls`), a backup target to use its newest backup, or - for standard input
     file: PathBuf,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Args {
 pub(crate) struct CheckArgs {
     #[command(flatten)]
     key: KeyFlag,
-    /// File of `backup create`, one of `backup ls`, or a backup target, for its newest backup; - is standard input
+    /// Backup file (from `backup create` or `backup ls`), a backup target to use its newest backup, or - for standard input
     file: PathBuf,
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn check(args: CheckArgs, globals: &Globals) -> Outcome {
 fn heading(about: &About, now: Timestamp) -> String {
     let made_at = Timestamp(about.made_at_ms);
     format!(
-        "Cluster {} ({})\nMade {made_at} by {} ({} ago)\nFor the key {}\n\n",
+        "Cluster {} ({})\nCreated {made_at} by {} ({} ago)\nEncrypted for key {}\n\n",
         about.cluster,
         about.cluster_id,
         about.program,

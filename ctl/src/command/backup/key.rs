@@ -12,12 +12,12 @@ use crate::output;
              \x20 swarmctl backup key\n\
              \x20 swarmctl backup key -q > backup.key       # for --key of init --restore, backup check and others\n\
              \n\
-             After --rotate, backups from before still need the key that they were made for. Up to eight keys are shown.")]
+             After --rotate, existing backups still need the key they were encrypted with. Up to eight keys are shown.")]
 pub(crate) struct Args {
-    /// Print only the keys, the newest first
+    /// Print only the keys, newest first
     #[arg(short, long)]
     quiet: bool,
-    /// Print only the password of the repository with the backups of volumes, for restic
+    /// Print only the restic password of the volume backup repository
     #[arg(long, conflicts_with = "rotate")]
     repository: bool,
     /// Generate a new key for future backups first
@@ -32,7 +32,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let (keys, password) = (answer.keys, answer.repository_password);
     if args.repository {
         if password.is_empty() {
-            let text = "there is no repository yet: set its place with `swarmctl backup target set URL`";
+            let text = "no repository exists yet: set its location with `swarmctl backup target set URL`";
             return Err(Failure::NotFound(text.into()));
         }
         output::line(&password);
@@ -46,7 +46,7 @@ fn explained(keys: &[String], password: &str) -> String {
     let (newest, older) =
         keys.split_first().map_or(("", &[][..]), |(newest, older)| (newest.as_str(), older));
     let mut text = format!(
-        "This key opens the backups of the cluster. Keep it outside of the cluster, for example in a password manager:\n\n    \
+        "This key decrypts the cluster's backups. Store it outside the cluster, for example in a password manager:\n\n    \
          {newest}\n\n"
     );
     if !older.is_empty() {
@@ -54,7 +54,7 @@ fn explained(keys: &[String], password: &str) -> String {
     }
     if !password.is_empty() {
         text += &format!(
-            "The backups of volumes are in a repository of restic. This password opens it, and belongs to the same safe place:\n\n    \
+            "Volume backups are stored in a restic repository. Keep its password in the same safe place:\n\n    \
              {password}\n\n"
         );
     }

@@ -8,13 +8,13 @@ use crate::text_file;
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LoginFlags {
-    /// Credential for the backup target, by the name of restic's variable; without a value, that of the environment
+    /// Backup target credential, named like the restic variable; without a value, it is read from the environment
     #[arg(long, value_name = "NAME[=VALUE]")]
     login: Vec<String>,
-    /// File with such values, NAME=VALUE on each line
+    /// Read credentials from a file, one NAME=VALUE per line
     #[arg(long, value_name = "FILE")]
     login_file: Option<PathBuf>,
-    /// File with a private key for sftp, without a passphrase
+    /// Private key file for sftp, without a passphrase
     #[arg(long, value_name = "FILE")]
     ssh_key: Option<PathBuf>,
 }
@@ -44,8 +44,10 @@ fn check_key(key: &str) -> Result<(), &'static str> {
     const OPEN: &str = "b3BlbnNzaC1rZXktdjEAAAAABG5vbmU";
     let is_closed = key.contains("ENCRYPTED") || (key.contains("BEGIN OPENSSH") && !key.contains(OPEN));
     match key.contains("PRIVATE KEY-----") {
-        false => Err("this is no private key of OpenSSH, whose file has no .pub at its end"),
-        true if is_closed => Err("the key has a passphrase: make one without for backups, with `ssh-keygen`"),
+        false => Err("not an OpenSSH private key: use the file without the .pub extension"),
+        true if is_closed => {
+            Err("the key has a passphrase: use `ssh-keygen` to create a key without one for backups")
+        }
         true => Ok(()),
     }
 }
@@ -99,6 +101,6 @@ mod tests {
             "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIIF\n".into(),
         ];
         assert!(closed.iter().all(|key| check_key(key).unwrap_err().contains("has a passphrase")));
-        assert!(check_key("ssh-ed25519 AAAAC3Nz me@laptop\n").unwrap_err().contains("no .pub"));
+        assert!(check_key("ssh-ed25519 AAAAC3Nz me@laptop\n").unwrap_err().contains("without the .pub"));
     }
 }

@@ -15,13 +15,15 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Each manager makes a backup every 12 hours, and keeps the last 14 and one of each of the 8 weeks \
-                        before. The\nfiles are on that machine, also when its cluster is gone. Those of the leader are copied to the backup target too."
+    after_help = "Each manager creates a backup every 12 hours and keeps the last 14, plus one for each of the 8 preceding \
+                        weeks.\n\
+                        The files stay on that machine even if the cluster is lost. The leader's are also copied to the backup \
+                        target."
 )]
 pub(crate) struct Args {
     #[command(flatten)]
     format: Format,
-    /// List the backups of volumes instead
+    /// List volume backups instead
     #[arg(long)]
     volumes: bool,
     /// List only the backups of these volumes
@@ -47,7 +49,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let mut backups = client.local().list_backups(ListBackupsRequest {}).await?.into_inner().backups;
     match copies(&client).await {
         Ok(copies) => backups.extend(copies),
-        Err(why) => output::warnings(&[format!("the copies in the backup target are not listed: {why}")]),
+        Err(why) => output::warnings(&[format!("cannot list the copies in the backup target: {why}")]),
     }
     output::text(&listing(&backups, crate::system::now()).render(&args.format)?);
     super::warn_of_unseen_key(&client).await;
@@ -60,7 +62,7 @@ pub(crate) async fn copies(client: &Client) -> Result<Vec<OwnBackup>, String> {
     if target.is_ok_and(|target| !target.into_inner().url.is_empty()) {
         let mut control = client.control();
         let list = control.list_volume_backups(ListVolumeBackupsRequest {});
-        let late = |_| format!("no answer within {} s", PATIENCE.as_secs());
+        let late = |_| format!("no response within {} s", PATIENCE.as_secs());
         let answer = tokio::time::timeout(PATIENCE, list).await.map_err(late)?;
         let found = answer.map_err(|e| e.message().to_owned())?.into_inner();
         output::warnings(&found.warnings);

@@ -31,15 +31,15 @@ const LEVEL: u32 = 2;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Read a backup completely and check that nothing is missing or changed
+    /// Read an entire backup and verify its integrity
     Check(inspect::CheckArgs),
-    /// Write a backup of the cluster: services, networks, secrets, configs, tokens, certificates
+    /// Back up the cluster: services, networks, secrets, configs, tokens, certificates
     Create(create::Args),
-    /// Show what a backup contains, without the content of secrets
+    /// Show the contents of a backup, without secret values
     Inspect(inspect::Args),
-    /// Show the key that opens the cluster's backups, or replace it
+    /// Show or rotate the backup key
     Key(key::Args),
-    /// List the automatic backups of the connected manager, or the backups of volumes
+    /// List the connected manager's automatic backups, or volume backups
     #[command(visible_alias = "list")]
     Ls(ls::Args),
     /// Name the commands that restore: the most similar one here, `create`, would replace the file
@@ -48,7 +48,7 @@ pub(crate) enum BackupCommand {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
-    /// Manage the backup target, where backups of volumes and of the cluster are stored
+    /// Manage the backup target, which stores volume and cluster backups
     #[command(subcommand)]
     Target(target::TargetCommand),
 }
@@ -69,8 +69,8 @@ pub(crate) async fn run(command: BackupCommand, globals: &Globals) -> Outcome {
 fn ways_to_restore(words: &[String]) -> String {
     let file = words.iter().find(|word| !word.starts_with('-')).map_or("FILE", String::as_str);
     format!(
-        "use `swarmctl init --restore {file}` on a machine without a cluster, or `swarmctl restore KIND NAME --from {file}` for one \
-         object of it"
+        "use `swarmctl init --restore {file}` on a machine without a cluster, or `swarmctl restore KIND NAME --from {file}` to \
+         restore a single object"
     )
 }
 

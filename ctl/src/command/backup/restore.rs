@@ -16,21 +16,21 @@ use crate::progress::{self, Wait, WaitFlags};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
              \x20 swarmctl restore service web --from cluster.swb\n\
-             \x20 swarmctl restore service web --from cluster.swb --replace     # `service rollback web` returns from it\n\
+             \x20 swarmctl restore service web --from cluster.swb --replace     # `service rollback web` undoes this\n\
              \x20 swarmctl restore secret db-password --from cluster.swb --key backup.key\n\
              \n\
-             For a cluster that is lost: swarmctl init --restore cluster.swb")]
+             To restore a lost cluster: swarmctl init --restore cluster.swb")]
 pub(crate) struct Args {
     /// service, network, secret or config
     #[arg(value_parser = ["service", "network", "secret", "config"])]
     kind: String,
     name: String,
-    /// Backup with the object: a file, or a backup target, for its newest backup; - is standard input
+    /// Backup to restore from: a file, a backup target to use its newest backup, or - for standard input
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
     #[command(flatten)]
     key: KeyFlag,
-    /// Replace the present service, secret or config of this name
+    /// Replace the existing service, secret or config with this name
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -63,7 +63,7 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
     let present = client.control().list_networks(v1::ListNetworksRequest {}).await?.into_inner().networks;
     let spec = contents.with_present_networks(spec, &present).map_err(|network| {
         Failure::Refused(format!(
-            "service {} needs network {network}, which is not there: bring it back first, with `swarmctl restore network \
+            "service {} needs network {network}, which does not exist: restore it first with `swarmctl restore network \
              {network} --from {}`",
             args.name,
             args.from.display()
@@ -135,7 +135,7 @@ fn change(kind: DataKind, present: v1::DataSpec, was: v1::DataSpec) -> Result<v1
     let annotations = was.annotations.unwrap_or_default();
     if present.template != was.template {
         return Err(format!(
-            "{} has another --template-driver than in the backup, which cannot be changed: remove it first",
+            "{} has a different --template-driver than in the backup, and the driver cannot be changed: remove it first",
             annotations.name
         ));
     }
@@ -151,13 +151,16 @@ fn change(kind: DataKind, present: v1::DataSpec, was: v1::DataSpec) -> Result<v1
 
 /// Returns the error for an object of that name that exists.
 fn there(status: &tonic::Status) -> Failure {
-    Failure::Refused(format!("{}: --replace puts the one of the backup in its place", status.message()))
+    Failure::Refused(format!(
+        "{}: use --replace to overwrite it with the version in the backup",
+        status.message()
+    ))
 }
 
 /// Returns the error for a service that needs a secret or config that does not exist.
 fn needed(args: &Args, status: &tonic::Status) -> Failure {
     Failure::Refused(format!(
-        "{}: bring it back first, as in `swarmctl restore secret NAME --from {}`",
+        "{}: restore it first, for example with `swarmctl restore secret NAME --from {}`",
         status.message(),
         args.from.display()
     ))
@@ -167,7 +170,7 @@ fn needed(args: &Args, status: &tonic::Status) -> Failure {
 fn missing(args: &Args, contents: &Contents) -> Failure {
     let names = contents.names(&format!("{}s", args.kind));
     let there = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-    Failure::NotFound(format!("the backup has no {} {}; there is {there}", args.kind, args.name))
+    Failure::NotFound(format!("the backup has no {} {}; available: {there}", args.kind, args.name))
 }
 
 fn is_called(annotations: Option<&v1::Annotations>, name: &str) -> bool {

@@ -14,8 +14,8 @@ use crate::{output, prompt, text_file};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct KeyFlag {
-    /// File with the key that opens the backup, as `backup key` shows it; - is standard input [default: the key of the
-    /// connected cluster, else a prompt]
+    /// File containing the backup key (see `backup key`), or - for standard input [default: the connected cluster's
+    /// key, otherwise prompt]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]
@@ -85,11 +85,11 @@ impl KeyFlag {
         {
             return Ok(keys);
         }
-        match prompt::hidden("Key of the backup (AGE-SECRET-KEY-1…): ") {
+        match prompt::hidden("Backup key (AGE-SECRET-KEY-1…): ") {
             Some(answer) => swarm_backup::keys(&answer?).map_err(|e| Failure::Refused(e.to_string())),
             None => Err(Failure::Refused(format!(
-                "the backup is encrypted for the key with the public part {}: name a file with the key with --key. \
-                 `swarmctl backup key` showed it in the cluster",
+                "the backup is encrypted for public key {}: specify the key file with --key. `swarmctl backup key` prints the \
+                 key in the original cluster",
                 about.key
             ))),
         }

@@ -14,13 +14,13 @@ use crate::{output, text_file};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TargetCommand {
-    /// Use no backup target: volumes are not backed up
+    /// Unset the backup target; volumes are no longer backed up
     None,
     /// Set the backup target; a node tests it first, and creates a repository if there is none
     Set(SetArgs),
     /// Show the backup target
     Show,
-    /// Remove the locks of programs that were killed
+    /// Remove stale locks left by killed processes
     Unlock(UnlockArgs),
 }
 
@@ -33,18 +33,18 @@ pub(crate) struct UnlockArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
-             \x20 swarmctl backup target set /mnt/backups                       a folder that is the same on every node\n\
+             \x20 swarmctl backup target set /mnt/backups                       a directory shared by all nodes\n\
              \x20 swarmctl backup target set --login AWS_ACCESS_KEY_ID --login AWS_SECRET_ACCESS_KEY s3://HOST/BUCKET/PREFIX\n\
              \x20 swarmctl backup target set --ssh-key id_ed25519 sftp://USER@HOST/PATH\n\
              \n\
-             `swarmctl backup key` shows the password with which restic opens the repository too.")]
+             `swarmctl backup key` also shows the restic repository password.")]
 pub(crate) struct SetArgs {
     #[command(flatten)]
     login: LoginFlags,
-    /// File with the password of a repository that exists [default: the cluster's password]
+    /// Password file for an existing repository [default: the cluster's password]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// s3://HOST/BUCKET/PREFIX, sftp://USER@HOST/PATH, or a folder
+    /// s3://HOST/BUCKET/PREFIX, sftp://USER@HOST/PATH, or a directory
     url: String,
 }
 
@@ -75,14 +75,14 @@ pub(crate) async fn run(command: TargetCommand, globals: &Globals) -> Outcome {
 }
 
 async fn unlock(args: &UnlockArgs, client: &Client) -> Outcome {
-    let question = "WARNING! This will remove the locks of all programs that use the backup target. A program that is still running may damage the repository.";
+    let question = "WARNING! This will remove the locks of all processes that use the backup target. A process that is still running may damage the repository.";
     if !args.force && !confirmed(question)? {
         return Err(Failure::Refused("backup target unlock has been cancelled".into()));
     }
     let owners =
         client.control().unlock_backup_target(UnlockBackupTargetRequest {}).await?.into_inner().owners;
     match owners.is_empty() {
-        true => output::note("There is no lock."),
+        true => output::note("No locks found."),
         false => owners.iter().for_each(|owner| output::line(owner)),
     }
     Ok(())
@@ -100,7 +100,7 @@ async fn set(args: SetArgs, client: &Client) -> Outcome {
     let (found, keys) = (answer.backups, fingerprints(&answer.host_keys));
     if !keys.is_empty() {
         output::note(&format!(
-            "The server has these keys, and nodes accept no others from now on. Compare them with those of the server:\n{}",
+            "The server presented these host keys, and nodes will accept no others. Verify them against the server's keys:\n{}",
             keys.join("\n")
         ));
     }

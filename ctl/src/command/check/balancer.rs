@@ -43,9 +43,9 @@ fn guessed(spec: &v1::ClusterSpec, domains: &[Domain], middlewares: &[v1::Middle
         .iter()
         .find(|domain| domain.rules.login.is_some() || has_option(domain, middlewares, "forward-auth="));
     let effect = match (with_sources, with_login) {
-        (Some(domain), _) => format!("domains with from=, such as {domain}, refuse its clients"),
+        (Some(domain), _) => format!("domains with from=, such as {domain}, reject its clients"),
         (None, Some(domain)) => {
-            format!("the login service of {domain} does not get the addresses of its clients")
+            format!("the authentication service of {domain} does not receive its clients' addresses")
         }
         (None, None) => return Vec::new(),
     };
@@ -53,10 +53,10 @@ fn guessed(spec: &v1::ClusterSpec, domains: &[Domain], middlewares: &[v1::Middle
         check: "balancers",
         result: Verdict::Wrong,
         node: String::new(),
-        found: format!("balancer {net} has no sends=, so {effect}"),
+        found: format!("load balancer {net} has no sends=, so {effect}"),
         remedy: format!(
             "swarmctl update --trust-proxy {net},sends=x-forwarded-for (or sends=proxy-protocol), and repeat the flag for all \
-             other balancers"
+             other load balancers"
         ),
     };
     spec.trusted_proxies
@@ -97,10 +97,12 @@ mod tests {
         assert_eq!(
             found("a.example,from=10.0.0.0/8"),
             [
-                "balancer 192.0.2.7/32 has no sends=, so domains with from=, such as a.example, refuse its clients"
+                "load balancer 192.0.2.7/32 has no sends=, so domains with from=, such as a.example, reject its clients"
             ]
         );
-        assert!(found("a.example,forward-auth=http://sso")[0].contains("login service of a.example"));
+        assert!(
+            found("a.example,forward-auth=http://sso")[0].contains("authentication service of a.example")
+        );
         assert_eq!(found("a.example,middleware=gzip"), [""; 0]);
         assert_eq!(found("a.example,middleware=local"), found("a.example,from=10.0.0.0/8"));
         assert_eq!(found("a.example,middleware=sso"), found("a.example,forward-auth=http://sso"));

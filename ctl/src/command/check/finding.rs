@@ -150,7 +150,7 @@ pub(super) fn all(cluster: &Cluster, others: Vec<Finding>) -> Vec<Finding> {
     if cluster.is_limited {
         all.retain(|finding| FOR_STACKS.contains(&finding.check));
         for finding in all.iter_mut().filter(|one| one.check != "domains" && !one.remedy.is_empty()) {
-            finding.remedy = "contact an admin of the cluster".into();
+            finding.remedy = "contact a cluster administrator".into();
         }
     }
     all
@@ -164,7 +164,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
     };
     let backups_made = match cluster.place {
         Some(_) => readable(cluster.alerts.as_ref().err(), "every 12 h on each manager"),
-        None => Err("the backup target has not responded in time".into()),
+        None => Err("the backup target did not respond in time".into()),
     };
     let version = newest(cluster).map_or_else(String::new, |version| format!("swarmd {version} everywhere"));
     let checks: [(&'static str, Vec<Finding>, Summary); 11] = [
@@ -176,10 +176,14 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
         (
             "domains",
             domains(cluster),
-            readable(cluster.closed.as_ref().err(), "no name is closed by its labels"),
+            readable(cluster.closed.as_ref().err(), "no domain is disabled by its labels"),
         ),
         ("certificates", certificate::findings(cluster), measured("renewed in time".into())),
-        ("ports", network::problems(cluster, true), network::summary(cluster, "no port is blocked or taken")),
+        (
+            "ports",
+            network::problems(cluster, true),
+            network::summary(cluster, "no port is blocked or in use"),
+        ),
         (
             "networks",
             network::networks(cluster),
@@ -189,7 +193,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
         (
             "alerts",
             alert::findings(cluster),
-            readable(cluster.alerts.as_ref().err(), "none about services, volumes and domains"),
+            readable(cluster.alerts.as_ref().err(), "none for services, volumes or domains"),
         ),
     ];
     let lines = checks.into_iter().flat_map(|(check, wrong, summary)| {
@@ -270,7 +274,7 @@ fn nodes(cluster: &Cluster) -> Vec<Finding> {
             found.push(wrong("nodes", name, why, remedy));
         } else if let Err(NoMachine::Silent(why)) = machine {
             let remedy = "if it is down, start it; otherwise see its log: journalctl -u swarmd; if it is slow: swarmctl check --timeout 30s";
-            found.push(wrong("nodes", name, format!("does not answer: {why}"), remedy));
+            found.push(wrong("nodes", name, format!("not responding: {why}"), remedy));
         }
     }
     found
@@ -338,12 +342,12 @@ fn disks(cluster: &Cluster) -> Vec<Finding> {
         let name = facts.node.display_name();
         let (free, all) = (human::size(machine.free_disk_bytes), human::size(machine.disk_bytes));
         let remedy =
-            format!("swarmctl system df --node {name} shows the use; swarmctl image prune -a frees some");
+            format!("swarmctl system df --node {name} shows disk usage; swarmctl image prune -a frees space");
         wrong("disks", name, format!("{free} of {all} free"), remedy)
     });
     let nodes = cluster.nodes.iter().map(|facts| &facts.node);
     let failing = nodes.filter(|node| !node.description.disk_error.is_empty()).map(|node| {
-        let why = format!("fails, so the node takes no new tasks: {}", node.description.disk_error);
+        let why = format!("failing, so the node accepts no new tasks: {}", node.description.disk_error);
         let remedy = format!(
             "dmesg on the node shows the errors; swarmctl node update --availability drain {} moves its tasks away",
             cluster.reference(node)
@@ -358,17 +362,17 @@ fn backups(cluster: &Cluster) -> Vec<Finding> {
     let mut found = alert::backups(cluster);
     if let Some(place) = cluster.place.as_ref().filter(|why| found.is_empty() && !why.is_empty()) {
         let why = format!("the backup target cannot be read: {place}");
-        found.push(wrong("backups", "", why, "swarmctl backup target set chooses another one"));
+        found.push(wrong("backups", "", why, "choose another target: swarmctl backup target set"));
     }
     if cluster.is_key_unseen {
-        let why = "if the cluster is lost, so is the key of its backups";
-        found.push(wrong("backups", "", why, "keep the key elsewhere: swarmctl backup key"));
+        let why = "if the cluster is lost, so is its backup key";
+        found.push(wrong("backups", "", why, "store the key outside the cluster: swarmctl backup key"));
     }
     found
 }
 
 fn domains(cluster: &Cluster) -> Vec<Finding> {
-    let remedy = "correct the labels, or set traefik.enable=false if it is not to be served";
+    let remedy = "fix the labels, or set traefik.enable=false if it should not be served";
     cluster.closed.iter().flatten().map(|line| wrong("domains", "", line.as_str(), remedy)).collect()
 }
 

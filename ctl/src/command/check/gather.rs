@@ -63,7 +63,9 @@ pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster
     let mut control = own.control();
     let first = async { tokio::try_join!(entries(&own), control.get_cluster(v1::GetClusterRequest {})) };
     let late = |_| {
-        Failure::Refused(format!("check the cluster: {LATE} from this manager: try another one with --host"))
+        Failure::Refused(format!(
+            "check the cluster: {LATE} from this manager: try another manager with --host"
+        ))
     };
     let (known, cluster) = timeout(limit.max(LONGEST / 4), first).await.map_err(late)??;
     let (known, cluster) = (read(known)?, cluster.into_inner().cluster.unwrap_or_default());

@@ -30,8 +30,8 @@ fn demote_first(name: &str) -> String {
 fn finding(needed: u32, name: &str, level: u32) -> Finding {
     let is_right = level >= needed;
     let effect = match is_right {
-        true => "newer settings are refused",
-        false => "its copy of the state may lack settings, also after its upgrade",
+        true => "newer settings are rejected",
+        false => "its copy of the state may lack settings, even after it is upgraded",
     };
     Finding {
         check: CHECK,

@@ -36,7 +36,7 @@ pub(super) fn request(
 ) -> Result<Request, String> {
     if let Some(key) = unsupported(service) {
         return Err(format!(
-            "service {name}: `{key}` is not supported: remove it, or install Docker's Compose plugin, which is used instead"
+            "service {name}: `{key}` is not supported: remove it, or install Docker's Compose plugin, which is then used instead"
         ));
     }
     let of_service = |why: String| format!("service {name}: {why}");

@@ -18,10 +18,10 @@ use crate::{output, parse};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct BuildArgs {
-    /// Value of an ARG, for all services
+    /// Set a build argument for all services
     #[arg(long = "build-arg", value_name = "NAME[=VALUE]")]
     pub(super) build_args: Vec<String>,
-    /// Accepted for compatibility with Docker: default, the builder of the node
+    /// Accepted for compatibility with Docker: only default, the node's builder
     #[arg(long, value_name = "NAME", value_parser = ["default"], hide_short_help = true)]
     builder: Option<String>,
     /// Memory limit of each step, e.g. 512m
@@ -30,13 +30,13 @@ pub(crate) struct BuildArgs {
     /// Do not use the build cache
     #[arg(long)]
     pub(super) no_cache: bool,
-    /// Do not build, but print a file for `docker buildx bake`
+    /// Print a `docker buildx bake` file instead of building
     #[arg(long)]
     print: bool,
-    /// Accepted for compatibility with Docker: false, because images get no attestations
+    /// Accepted for compatibility with Docker: only false, because attestations are not supported
     #[arg(long, value_name = "BOOL", value_parser = ["false"], hide_short_help = true)]
     provenance: Option<String>,
-    /// Accepted for compatibility with Docker: false, because images get no attestations
+    /// Accepted for compatibility with Docker: only false, because attestations are not supported
     #[arg(long, value_name = "BOOL", value_parser = ["false"], hide_short_help = true)]
     sbom: Option<String>,
     /// Pull newer versions of base images
@@ -45,10 +45,10 @@ pub(crate) struct BuildArgs {
     /// Push the images to their registries
     #[arg(long)]
     pub(super) push: bool,
-    /// Print nothing but errors
+    /// Print only errors
     #[arg(short, long)]
     quiet: bool,
-    /// Also build the services that the given ones need
+    /// Also build dependencies
     #[arg(long)]
     with_dependencies: bool,
     #[arg(value_name = "SERVICE")]
@@ -103,7 +103,7 @@ pub(super) async fn build_one(
     ];
     if let Some((key, _)) = unsupported.iter().find(|(_, is_given)| *is_given) {
         return Err(Failure::Refused(format!(
-            "service {name}: `build.{key}` is not supported: remove it, or install Docker's Compose plugin, which is used instead"
+            "service {name}: `build.{key}` is not supported: remove it, or install Docker's Compose plugin, which is then used instead"
         )));
     }
     let mut inline = None;
@@ -194,7 +194,7 @@ fn secrets(project: &Project, name: &str, build: &Build) -> Outcome<BTreeMap<Str
             }
             Some((None, Some(variable))) => {
                 let text = project.content(variable).ok_or_else(|| {
-                    refuse(format!("{source} is in the variable {variable}, which is not set: set it"))
+                    refuse(format!("{source} requires the environment variable {variable}, which is not set"))
                 })?;
                 Bytes::copy_from_slice(text.as_bytes())
             }

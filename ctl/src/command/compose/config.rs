@@ -17,61 +17,61 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose config --quiet && echo valid")]
 pub(crate) struct Args {
-    /// Print the variables that the files can refer to
+    /// Print the environment used for interpolation
     #[arg(long, group = "part")]
     environment: bool,
     /// yaml or json
     #[arg(long, value_name = "FORMAT", default_value = "yaml", value_parser = ["yaml", "json"])]
     format: String,
-    /// Print only the names of services and the hashes of their settings; `*`: of all
+    /// Print only service names and their configuration hashes; `*` for all services
     #[arg(long, value_name = "SERVICE", group = "part")]
     hash: Option<String>,
-    /// Print only the images of services
+    /// Print only image names
     #[arg(long, group = "part")]
     images: bool,
-    /// Print a file with the images of services and their digests in the registries, to merge over this one
+    /// Print an override file that pins service images to their registry digests
     #[arg(long, group = "part")]
     lock_image_digests: bool,
     /// Print only the models
     #[arg(long, group = "part")]
     models: bool,
-    /// Print only the names of networks
+    /// Print only network names
     #[arg(long, group = "part")]
     networks: bool,
-    /// Also print a project whose parts contradict each other
+    /// Do not check the project for consistency
     #[arg(long)]
     no_consistency: bool,
     /// Do not read the files in `env_file`
     #[arg(long)]
     no_env_resolution: bool,
-    /// Print the files with their variables
+    /// Do not interpolate variables
     #[arg(long, group = "part")]
     no_interpolate: bool,
-    /// Do not add defaults and full names
+    /// Do not add defaults or expand names
     #[arg(long)]
     no_normalize: bool,
-    /// Leave relative paths as they are
+    /// Do not resolve relative paths
     #[arg(long)]
     no_path_resolution: bool,
     /// Write to this file
     #[arg(short, long, value_name = "FILE")]
     output: Option<std::path::PathBuf>,
-    /// Print only the names of profiles
+    /// Print only profile names
     #[arg(long, group = "part")]
     pub(super) profiles: bool,
-    /// Only check the files
+    /// Only validate the files
     #[arg(short, long)]
     quiet: bool,
-    /// Add their digests in the registries to the names of images
+    /// Pin image tags to their registry digests
     #[arg(long)]
     resolve_image_digests: bool,
-    /// Print only the names of services
+    /// Print only service names
     #[arg(long, group = "part")]
     services: bool,
-    /// Print the variables that the files refer to, with their defaults
+    /// Print the variables used in the files, with their defaults
     #[arg(long, group = "part")]
     variables: bool,
-    /// Print only the names of volumes
+    /// Print only volume names
     #[arg(long, group = "part")]
     volumes: bool,
     #[arg(value_name = "SERVICE")]

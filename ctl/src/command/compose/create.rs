@@ -214,9 +214,7 @@ async fn refer(node: &Node<'_>, host: &mut Host) -> Outcome {
         let own = found.iter().filter(|one| one.service == service && !one.is_one_off);
         let first = own.min_by_key(|one| one.number);
         first.map(|one| one.id.clone()).ok_or_else(|| {
-            Failure::Refused(format!(
-                "service {service} has no container that another one could use: start it first"
-            ))
+            Failure::Refused(format!("service {service} has no container to share with: start it first"))
         })
     };
     for mode in modes {

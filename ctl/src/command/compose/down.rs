@@ -17,15 +17,15 @@ use crate::output;
 use crate::output::listing::Format;
 
 #[derive(Debug, Default, clap::Args)]
-#[command(after_help = "Volumes with a name stay, unless --volumes is given.")]
+#[command(after_help = "Named volumes are kept unless --volumes is given.")]
 pub(crate) struct Args {
-    /// Also remove the containers of services that are not in the files, and those of `run`
+    /// Also remove containers of services not defined in the Compose files, and those created by `run`
     #[arg(long)]
     remove_orphans: bool,
-    /// Also remove the images: all, or local: only those without a name of their own
+    /// Also remove images: all, or local for only those without a custom tag
     #[arg(long, value_name = "KIND", value_parser = ["all", "local"])]
     rmi: Option<String>,
-    /// Seconds to wait for a container to stop before it is killed [default: the container's, else 10]
+    /// Seconds to wait before killing a container [default: the container's stop timeout, or 10]
     #[arg(short, long, value_name = "SECONDS", allow_hyphen_values = true)]
     timeout: Option<i64>,
     /// Also remove the project's volumes, with their data

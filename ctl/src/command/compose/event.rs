@@ -13,7 +13,7 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose events --since 10m web")]
 pub(crate) struct Args {
-    /// Print JSON, an object in each line
+    /// Print JSON, one object per line
     #[arg(long)]
     json: bool,
     #[command(flatten)]

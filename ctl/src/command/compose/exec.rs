@@ -23,52 +23,52 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose exec db psql -U postgres")]
 pub(crate) struct Args {
-    /// Start the program in the background
+    /// Run the command in the background
     #[arg(short, long)]
     detach: bool,
-    /// Set a variable; without a value, swarmctl's own value is used
+    /// Set an environment variable; without a value, it is taken from the local environment
     #[arg(short, long, value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// Number of the container of a service with several
+    /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
-    /// Do not give the program a terminal
+    /// Do not allocate a pseudo-TTY
     #[arg(short = 'T', long = "no-tty", alias = "no-TTY")]
     no_tty: bool,
-    /// Accepted for compatibility with Docker: a program gets a terminal if there is one
+    /// Accepted for compatibility with Docker: a pseudo-TTY is allocated when run in a terminal
     #[arg(short, long, hide_short_help = true)]
     tty: bool,
-    /// Accepted for compatibility with Docker: the program gets standard input anyway
+    /// Accepted for compatibility with Docker: standard input is always attached
     #[arg(short, long, hide_short_help = true)]
     interactive: bool,
-    /// Run the program with all capabilities
+    /// Run the command with all capabilities
     #[arg(long)]
     privileged: bool,
-    /// User that runs the program
+    /// Run the command as this user
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
-    /// Working directory of the program
+    /// Working directory for the command
     #[arg(short, long, value_name = "PATH")]
     workdir: Option<String>,
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// Program and its arguments
+    /// Command and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AttachArgs {
-    /// Do not send standard input to the program
+    /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,
-    /// Pass signals on to the program
+    /// Forward signals to the process
     #[arg(long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     sig_proxy: bool,
-    /// Keys that disconnect the terminal and leave the program running [default: ctrl-p,ctrl-q]
+    /// Key sequence for detaching from the container [default: ctrl-p,ctrl-q]
     #[arg(long, value_name = "KEYS")]
     detach_keys: Option<String>,
-    /// Number of the container of a service with several
+    /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
     #[arg(value_name = "SERVICE")]
@@ -80,7 +80,7 @@ pub(crate) struct AttachArgs {
 pub(crate) struct CommitArgs {
     #[command(flatten)]
     flags: container::commit::CommitFlags,
-    /// Number of the container of a service with several
+    /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
     #[arg(value_name = "SERVICE")]
@@ -93,7 +93,7 @@ pub(crate) struct CommitArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The contents of volumes are not included.")]
 pub(crate) struct ExportArgs {
-    /// Number of the container of a service with several
+    /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
     /// Write to this file [default: standard output]
@@ -106,29 +106,29 @@ pub(crate) struct ExportArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose cp web:/var/log/app.log .")]
 pub(crate) struct CpArgs {
-    /// Also use the containers of `run`
+    /// Include containers created by `run`
     #[arg(long)]
     all: bool,
-    /// Give files that are copied into a container to its user. Without it, they keep their owners
+    /// Make the container's user the owner of files copied into it; by default, ownership is preserved
     #[arg(short, long)]
     archive: bool,
     /// Copy the target of a symbolic link instead of the link
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// Number of the container of a service with several
+    /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
-    /// SERVICE:PATH, a path of this machine, or - for a tar archive on standard input
+    /// SERVICE:PATH, a local path, or - for a tar archive on standard input
     #[arg(value_name = "FROM")]
     from: String,
-    /// SERVICE:PATH, a path of this machine, or - for a tar archive on standard output
+    /// SERVICE:PATH, a local path, or - for a tar archive on standard output
     #[arg(value_name = "TO")]
     to: String,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PortArgs {
-    /// Number of the container of a service with several
+    /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
     /// tcp, udp or sctp
@@ -151,7 +151,7 @@ pub(crate) struct StatsArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct WaitArgs {
-    /// Remove the containers and networks of the project when the services have ended
+    /// Remove the project's containers and networks after the services exit
     #[arg(long)]
     down_project: bool,
     #[arg(value_name = "SERVICE")]

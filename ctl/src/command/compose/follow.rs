@@ -28,13 +28,13 @@ const LAST_OUTPUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct FollowFlags {
-    /// Stop all containers when one ends
+    /// Stop all containers when one exits
     #[arg(long)]
     abort_on_container_exit: bool,
     /// Stop all containers when one fails
     #[arg(long, conflicts_with = "abort_on_container_exit")]
     abort_on_container_failure: bool,
-    /// End with the exit code of this service; implies --abort-on-container-exit
+    /// Return the exit code of this service; implies --abort-on-container-exit
     #[arg(long, value_name = "SERVICE")]
     exit_code_from: Option<String>,
     /// Only show the output of this service
@@ -43,16 +43,16 @@ pub(crate) struct FollowFlags {
     /// Do not show the output of this service
     #[arg(long, value_name = "SERVICE")]
     no_attach: Vec<String>,
-    /// Also show the output of services that the given ones need
+    /// Also show the output of dependencies
     #[arg(long, conflicts_with = "attach")]
     attach_dependencies: bool,
-    /// Print without colours
+    /// Disable colored output
     #[arg(long)]
     no_color: bool,
-    /// Print lines without the names of containers
+    /// Do not prefix lines with container names
     #[arg(long)]
     no_log_prefix: bool,
-    /// Show the time of each line
+    /// Show timestamps
     #[arg(long)]
     timestamps: bool,
 }

@@ -23,16 +23,16 @@ pub(crate) struct PullArgs {
     /// Continue with the other images after an error
     #[arg(long)]
     ignore_pull_failures: bool,
-    /// Leave out services that can be built
+    /// Skip services that can be built
     #[arg(long)]
     ignore_buildable: bool,
-    /// Also pull the images of services that the given ones need
+    /// Also pull the images of dependencies
     #[arg(long)]
     include_deps: bool,
-    /// always, or missing: only images that the node does not have
+    /// Pull policy: always, or missing to pull only images that the node does not have
     #[arg(long, value_name = "POLICY", value_parser = ["always", "missing"])]
     policy: Option<String>,
-    /// Print no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
     #[arg(value_name = "SERVICE")]
@@ -44,10 +44,10 @@ pub(crate) struct PushArgs {
     /// Continue with the other images after an error
     #[arg(long)]
     ignore_push_failures: bool,
-    /// Also push the images of services that the given ones need
+    /// Also push the images of dependencies
     #[arg(long)]
     include_deps: bool,
-    /// Print no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
     #[arg(value_name = "SERVICE")]
@@ -92,7 +92,9 @@ pub(super) async fn ensure(
             id = self::about(node, &image).await?.as_ref().and_then(id_of);
         }
         let id = id.ok_or_else(|| {
-            Failure::Refused(format!("service {name}: the node has no image {image}: pull or build it first"))
+            Failure::Refused(format!(
+                "service {name}: image {image} not found on the node: pull or build it first"
+            ))
         })?;
         ids.insert(name.clone(), id);
     }

@@ -13,9 +13,9 @@ pub(super) fn apply(service: &Service, host: &mut Host) -> Result<(), String> {
     host.memory_swappiness = service.mem_swappiness.map(|percent| i64::try_from(percent).unwrap_or(i64::MAX));
     host.oom_kill_disable = service.oom_kill_disable;
     let quota = service.cpu_quota.map(u64::try_from).transpose();
-    host.cpu_quota = quota.map_err(|_| "cpu_quota is negative: remove it for no limit")?;
+    host.cpu_quota = quota.map_err(|_| "cpu_quota must not be negative: remove it for no limit")?;
     let period = service.cpu_period.as_deref().map(|text| text.trim_end_matches("us").parse::<u64>());
-    host.cpu_period = period.transpose().map_err(|_| "cpu_period is a number of microseconds")?;
+    host.cpu_period = period.transpose().map_err(|_| "cpu_period must be a number of microseconds")?;
     host.cpuset_cpus = service.cpuset.clone().unwrap_or_default();
     host.device_cgroup_rules.clone_from(&service.device_cgroup_rules);
     host.storage_opt =

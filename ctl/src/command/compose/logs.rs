@@ -10,13 +10,13 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose logs -f --tail 20 web")]
 pub(crate) struct Args {
-    /// Only this container of a service with several
+    /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
-    /// Print without colours
+    /// Disable colored output
     #[arg(long)]
     no_color: bool,
-    /// Print lines without the names of containers
+    /// Do not prefix lines with container names
     #[arg(long)]
     no_log_prefix: bool,
     #[command(flatten)]

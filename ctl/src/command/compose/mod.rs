@@ -50,7 +50,7 @@ use crate::{docker_name, output, parse};
 const PLUGIN_ONLY: [&str; 4] = ["alpha", "bridge", "publish", "viz"];
 /// Advice for everything that only Docker's plugin has.
 const USE_PLUGIN: &str =
-    "install Docker's Compose plugin (docker-compose in ~/.docker/cli-plugins), which is used instead";
+    "install Docker's Compose plugin (docker-compose in ~/.docker/cli-plugins), which is then used instead";
 
 /// Runs the services of Compose files as containers of this node
 #[derive(Debug, Parser)]
@@ -58,8 +58,8 @@ const USE_PLUGIN: &str =
     name = "compose",
     bin_name = "swarmctl compose",
     max_term_width = 100,
-    after_help = "If Docker's Compose plugin is installed, it is started instead. For services that the cluster places and replaces: \
-                  swarmctl stack deploy"
+    after_help = "If Docker's Compose plugin is installed, it is run instead. For services that the cluster schedules and \
+                  replaces, use swarmctl stack deploy"
 )]
 pub(crate) struct Line {
     #[command(flatten)]
@@ -72,19 +72,19 @@ pub(crate) struct Line {
 
 #[derive(Debug, clap::Args)]
 struct ShownFlags {
-    /// Colours: auto, always or never
+    /// When to use colors: auto, always or never
     #[arg(long, value_name = "WHEN", default_value = "auto", value_parser = ["auto", "always", "never"])]
     ansi: String,
-    /// auto, tty and plain: a line for each change; quiet: none
+    /// Progress output: auto, tty and plain print one line per change; quiet prints nothing
     #[arg(long, value_name = "MODE", default_value = "auto", value_parser = ["auto", "tty", "plain", "quiet"])]
     progress: String,
-    /// Accepted for compatibility with Docker: services start together where their order allows it
+    /// Accepted for compatibility with Docker: services start in parallel where dependencies allow
     #[arg(long, value_name = "N", allow_hyphen_values = true, hide_short_help = true)]
     parallel: Option<i64>,
     /// Only show what would happen: not supported
     #[arg(long, hide_short_help = true)]
     dry_run: bool,
-    /// Names of containers as in Compose 1: not supported
+    /// Use Compose V1 container names: not supported
     #[arg(long, hide_short_help = true)]
     compatibility: bool,
 }
@@ -92,13 +92,13 @@ struct ShownFlags {
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant)] // A process has one value of it.
 pub(crate) enum ComposeCommand {
-    /// Connect to the program of a running service
+    /// Attach to a running service's container
     Attach(exec::AttachArgs),
-    /// Build the images of services
+    /// Build service images
     Build(build::BuildArgs),
     /// Create an image from a service's container
     Commit(exec::CommitArgs),
-    /// Print the merged files, or check them
+    /// Print or validate the merged Compose files
     #[command(visible_alias = "convert")]
     Config(config::Args),
     /// Copy files between a service's container and this machine
@@ -107,11 +107,11 @@ pub(crate) enum ComposeCommand {
     Create(up::CreateArgs),
     /// Stop and remove the containers and networks
     Down(down::Args),
-    /// Show the events of the containers
+    /// Show container events
     Events(event::Args),
-    /// Run a program in a running service
+    /// Run a command in a running service
     Exec(exec::Args),
-    /// Write the files of a service's container to an archive
+    /// Export a service container's file system as a tar archive
     Export(exec::ExportArgs),
     /// List the images of the containers
     Images {
@@ -122,7 +122,7 @@ pub(crate) enum ComposeCommand {
     },
     /// Send a signal to services
     Kill(state::KillArgs),
-    /// Show the output of services
+    /// Show service logs
     Logs(logs::Args),
     /// List the projects with running containers
     Ls(ps::LsArgs),
@@ -132,17 +132,17 @@ pub(crate) enum ComposeCommand {
     Port(exec::PortArgs),
     /// List the containers
     Ps(ps::Args),
-    /// Pull the images of services
+    /// Pull service images
     Pull(image::PullArgs),
-    /// Push the images of services that are built
+    /// Push built service images
     Push(image::PushArgs),
     /// Restart services
     Restart(state::RestartArgs),
     /// Remove stopped containers
     Rm(down::RmArgs),
-    /// Run another program in a new container of a service
+    /// Run a one-off command in a new container of a service
     Run(run::Args),
-    /// Set the number of containers of services
+    /// Set the number of containers per service
     Scale(up::ScaleArgs),
     /// Start existing containers
     Start(state::Names),
@@ -156,12 +156,12 @@ pub(crate) enum ComposeCommand {
     Unpause(state::Names),
     /// Create and start the containers
     Up(up::Args),
-    /// Show the version of Compose whose commands these are
+    /// Show the Compose version that these commands implement
     Version {
         /// pretty or json
         #[arg(short, long, value_name = "FORMAT", default_value = "pretty", value_parser = ["pretty", "json"])]
         format: String,
-        /// Print only the number
+        /// Print only the version number
         #[arg(long)]
         short: bool,
     },
@@ -173,7 +173,7 @@ pub(crate) enum ComposeCommand {
         #[arg(value_name = "SERVICE")]
         services: Vec<String>,
     },
-    /// Wait until services have ended, and print their exit codes
+    /// Wait for services to exit, and print their exit codes
     Wait(exec::WaitArgs),
     /// Start services, and update their containers when files change
     Watch(watch::Args),
@@ -247,7 +247,7 @@ fn print_usage(error: &clap::Error, globals: &Globals) -> Outcome {
     let text = error.render().to_string();
     let mut text = if globals.docker.is_some() { docker_name::renamed(&text) } else { text };
     if error.kind() == ErrorKind::UnknownArgument {
-        text = format!("{}\nFor other flags of Compose, {USE_PLUGIN}.\n", text.trim_end());
+        text = format!("{}\nFor other Compose flags, {USE_PLUGIN}.\n", text.trim_end());
     }
     if error.use_stderr() {
         output::error_bytes(text.as_bytes())
@@ -361,6 +361,6 @@ async fn with_name(command: ComposeCommand, project: Option<&project::Project>, 
         ComposeCommand::Unpause(args) => state::pause(args, project, node, false).await,
         ComposeCommand::Volumes { format, services } => down::volumes(format, &services, node).await,
         ComposeCommand::Wait(args) => exec::wait(args, project, node).await,
-        _ => Err(Failure::Refused("this command needs the files of the project".into())),
+        _ => Err(Failure::Refused("this command requires the project's Compose files".into())),
     }
 }

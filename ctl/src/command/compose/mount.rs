@@ -148,19 +148,21 @@ fn source(project: &Project, kind: &str, name: &str) -> Result<Source, String> {
     }
     let Some(variable) = variable else {
         return Err(format!(
-            "the {kind} {name} belongs to the cluster, and containers of one node do not get those: give it a `file`, or use \
+            "the {kind} {name} belongs to the cluster and is not available to standalone containers: give it a `file`, or use \
              `swarmctl stack deploy`"
         ));
     };
     let text = project.content(variable);
-    text.map(|text| Source::Text(text.to_owned()))
-        .ok_or_else(|| format!("the {kind} {name} is in the variable {variable}, which is not set: set it"))
+    text.map(|text| Source::Text(text.to_owned())).ok_or_else(|| {
+        format!("the {kind} {name} requires the environment variable {variable}, which is not set")
+    })
 }
 
 fn content(path: String, reference: &FileReference, text: String) -> Result<Content, String> {
     let id = |text: &Option<String>| {
         let text = text.as_deref().unwrap_or("0");
-        text.parse::<u64>().map_err(|_| format!("{}: the owner `{text}` is no number", reference.source))
+        text.parse::<u64>()
+            .map_err(|_| format!("{}: invalid owner \"{text}\": expected a number", reference.source))
     };
     let (uid, gid) = (id(&reference.uid)?, id(&reference.gid)?);
     Ok(Content { path, mode: reference.mode.map_or(0o444, |mode| mode.0), uid, gid, text })

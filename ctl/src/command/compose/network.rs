@@ -31,7 +31,8 @@ impl Ports {
 pub(super) fn ports(service: &Service) -> Result<Ports, String> {
     if service.ports.iter().any(Port::has_sources) {
         return Err(
-            "ports: `x-from` is for services of a cluster: use `stack deploy`, or `host_ip` instead".into()
+            "ports: `x-from` only applies to cluster services: use `stack deploy`, or `host_ip` instead"
+                .into(),
         );
     }
     let mut ports = Ports::default();
@@ -39,7 +40,7 @@ pub(super) fn ports(service: &Service) -> Result<Ports, String> {
         let (range, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         let number =
-            |text: &str| text.trim().parse::<u16>().map_err(|_| format!("expose: `{text}` is no port"));
+            |text: &str| text.trim().parse::<u16>().map_err(|_| format!("expose: invalid port \"{text}\""));
         for port in number(first)?..=number(last)? {
             ports.exposed.push(format!("{port}/{protocol}"));
         }

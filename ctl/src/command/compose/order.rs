@@ -23,7 +23,7 @@ pub(super) fn groups(needs: &Needs) -> Result<Vec<Vec<String>>, String> {
         let ready: Vec<&str> =
             rest.iter().filter(|(_, needed)| needed.is_empty()).map(|(name, _)| *name).collect();
         if ready.is_empty() {
-            return Err(format!("services need each other in a circle: {}", circle(&rest)));
+            return Err(format!("dependency cycle between services: {}", circle(&rest)));
         }
         rest.retain(|name, _| !ready.contains(name));
         rest.values_mut().for_each(|needed| needed.retain(|name| !ready.contains(name)));
@@ -80,8 +80,8 @@ mod tests {
         };
         assert_eq!(groups("web:db,cache db cache proxy:web").unwrap(), "cache,db web proxy");
         assert_eq!(groups("web:gone").unwrap(), "web", "a service that is not chosen");
-        assert_eq!(groups("a:a").unwrap_err(), "services need each other in a circle: a → a");
-        assert_eq!(groups("a:b b:c c:b").unwrap_err(), "services need each other in a circle: b → c → b");
+        assert_eq!(groups("a:a").unwrap_err(), "dependency cycle between services: a → a");
+        assert_eq!(groups("a:b b:c c:b").unwrap_err(), "dependency cycle between services: b → c → b");
     }
 
     #[test]

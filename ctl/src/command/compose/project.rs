@@ -23,20 +23,20 @@ const OVERRIDES: [&str; 4] = [
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct FileFlags {
-    /// Compose file, `-` for standard input; later files are merged over earlier ones (also COMPOSE_FILE) [default: compose.yaml
-    /// in this folder or one above]
+    /// Compose file, `-` for standard input; later files are merged over earlier ones (also COMPOSE_FILE) [default:
+    /// compose.yaml in this or a parent directory]
     #[arg(short, long = "file", value_name = "FILE")]
     pub(super) files: Vec<String>,
-    /// Name of the project (also COMPOSE_PROJECT_NAME) [default: that of the folder]
+    /// Project name (also COMPOSE_PROJECT_NAME) [default: the directory name]
     #[arg(short, long, value_name = "NAME")]
     pub(super) project_name: Option<String>,
     /// Include the services of this profile, `*` for all (also COMPOSE_PROFILES)
     #[arg(long, value_name = "NAME")]
     pub(super) profile: Vec<String>,
-    /// File with variables, in place of .env
+    /// Environment file to use instead of .env
     #[arg(long, value_name = "FILE")]
     pub(super) env_file: Vec<String>,
-    /// Folder to which paths in the files refer [default: that of the first file]
+    /// Base directory for relative paths [default: the directory of the first file]
     #[arg(long, alias = "workdir", value_name = "DIR")]
     pub(super) project_directory: Option<String>,
     /// In `config`, also show networks, volumes, secrets and configs that no service uses
@@ -151,7 +151,7 @@ impl FileFlags {
             return Ok(files.map(|path| path.to_string_lossy().into_owned()).collect());
         }
         Err(Failure::Refused(format!(
-            "no configuration file provided: not found: write {} in this folder, or name a file with -f",
+            "no configuration file provided: not found: create {} in this directory, or specify a file with -f",
             FILES[0]
         )))
     }
@@ -324,7 +324,7 @@ impl Project {
         for (name, scale) in &scales {
             if *scale > 1 && self.model.services[name].container_name.is_some() {
                 return Err(Failure::Refused(format!(
-                    "service {name}: `container_name` is one name, and {scale} containers are to run: remove it, or run one"
+                    "service {name}: cannot run {scale} containers with the same `container_name`: remove it, or scale to 1"
                 )));
             }
         }

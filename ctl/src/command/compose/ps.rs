@@ -15,7 +15,7 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Also list containers that do not run, and those of `run`
+    /// Also list stopped containers, and those created by `run`
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]
@@ -23,13 +23,13 @@ pub(crate) struct Args {
     /// Only containers that match: status=STATE
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// Do not shorten commands
+    /// Do not truncate commands
     #[arg(long)]
     no_trunc: bool,
-    /// Also list the containers of services that are not in the files
+    /// Also list containers of services not defined in the Compose files
     #[arg(long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     orphans: bool,
-    /// Print only the names of services
+    /// Print only service names
     #[arg(long)]
     services: bool,
     /// Only containers in this state: created, running, paused, restarting, removing, exited or dead
@@ -82,7 +82,7 @@ pub(super) async fn run(mut args: Args, project: Option<&Project>, node: &Node<'
     for filter in &args.filter {
         match filter.split_once('=') {
             Some(("status", state)) => args.status.push(state.to_owned()),
-            _ => return Err(Failure::Refused(format!("unknown filter {filter}: write status=STATE"))),
+            _ => return Err(Failure::Refused(format!("unknown filter {filter}: expected status=STATE"))),
         }
     }
     let has_all = args.all || !args.status.is_empty();
@@ -145,7 +145,7 @@ pub(super) async fn projects(args: &LsArgs, api: &DockerApi) -> Outcome {
     for filter in &args.filter {
         match filter.split_once('=') {
             Some(("name", text)) => wanted.push(text),
-            _ => return Err(Failure::Refused(format!("unknown filter {filter}: write name=TEXT"))),
+            _ => return Err(Failure::Refused(format!("unknown filter {filter}: expected name=TEXT"))),
         }
     }
     let filter = [format!("label={}", label::PROJECT)];

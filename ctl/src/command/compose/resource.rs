@@ -73,14 +73,14 @@ impl Object<'_> {
             }
             if label(label::PROJECT) != node.project {
                 output::warnings(&[format!(
-                    "the {kind} {} exists and does not belong to this project: it is used as it is. Write `external: true` if that \
-                     is meant",
+                    "the {kind} {} already exists and does not belong to this project: using it unchanged. Set `external: true` \
+                     if this is intended",
                     self.name
                 )]);
             } else if label(label::VERSION) == VERSION && label(label::HASH) != hash {
                 let advice = if kind == "volume" { "`down -v`, which removes its data," } else { "`down`" };
                 output::warnings(&[format!(
-                    "the {kind} {} was made with other settings than the file has now: they apply after {advice} and `up`",
+                    "the {kind} {} was created with different settings than the file specifies: run {advice} and then `up` to apply them",
                     self.name
                 )]);
             }

@@ -41,34 +41,34 @@ pub(crate) struct Args {
     /// Remove a Linux capability
     #[arg(long, value_name = "CAPABILITY")]
     cap_drop: Vec<String>,
-    /// Start the program in the background, and print the container's name
+    /// Run the container in the background and print its name
     #[arg(short, long)]
     detach: bool,
-    /// Program in place of the image's entrypoint
+    /// Override the image's entrypoint
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
-    /// Set a variable; without a value, swarmctl's own value is used
+    /// Set an environment variable; without a value, it is taken from the local environment
     #[arg(short, long, value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// File with variables; --env takes precedence over it
+    /// Read environment variables from a file; --env takes precedence
     #[arg(long, value_name = "FILE")]
     env_from_file: Vec<String>,
-    /// Accepted for compatibility with Docker: the program gets standard input anyway
+    /// Accepted for compatibility with Docker: standard input is always attached
     #[arg(short, long, hide_short_help = true)]
     interactive: bool,
-    /// Accepted for compatibility with Docker: a program gets a terminal if there is one
+    /// Accepted for compatibility with Docker: a pseudo-TTY is allocated when run in a terminal
     #[arg(short, long, hide_short_help = true)]
     tty: bool,
-    /// Label of the container
+    /// Set a label on the container
     #[arg(short, long, value_name = "KEY=VALUE")]
     label: Vec<String>,
     /// Name of the container
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Do not give the program a terminal
+    /// Do not allocate a pseudo-TTY
     #[arg(short = 'T', long = "no-tty", alias = "no-TTY")]
     no_tty: bool,
-    /// Do not start the services that this one needs
+    /// Do not start dependencies
     #[arg(long)]
     no_deps: bool,
     /// Publish a port: [IP:][published:]target[/tcp|udp|sctp]
@@ -77,39 +77,39 @@ pub(crate) struct Args {
     /// Pull images: always, missing or never [default: missing]
     #[arg(long, value_name = "POLICY", value_parser = ["always", "missing", "never", "build"])]
     pull: Option<String>,
-    /// Print nothing but the output of the program
+    /// Print only the command's output
     #[arg(short, long)]
     pub(super) quiet: bool,
-    /// Print no output of builds
+    /// Suppress build output
     #[arg(long)]
     quiet_build: bool,
-    /// Print no progress of pulls
+    /// Suppress pull progress
     #[arg(long)]
     quiet_pull: bool,
-    /// Remove the containers of services that are no longer in the files
+    /// Remove containers of services no longer defined in the Compose files
     #[arg(long)]
     remove_orphans: bool,
-    /// Remove the container when the program ends
+    /// Remove the container when it exits
     #[arg(long)]
     rm: bool,
     /// Publish the service's ports
     #[arg(short = 'P', long)]
     service_ports: bool,
-    /// Give the container the service's names on its networks
+    /// Use the service's network aliases for the container
     #[arg(long)]
     use_aliases: bool,
-    /// User that runs the program
+    /// Run the command as this user
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     /// Mount a volume or path: SOURCE:TARGET[:OPTIONS]
     #[arg(short, long, value_name = "MOUNT")]
     volume: Vec<String>,
-    /// Working directory of the program
+    /// Working directory for the command
     #[arg(short, long, value_name = "PATH")]
     workdir: Option<String>,
     #[arg(value_name = "SERVICE")]
     pub(super) service: String,
-    /// Program and its arguments, in place of those of the service
+    /// Command and arguments that override the service's command
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
@@ -143,7 +143,7 @@ pub(super) async fn run(mut args: Args, project: &Project, node: &Node<'_>) -> O
     image::ensure(node, project, &own, &wanted).await?;
     resource::make(node, project, &own).await?;
     let has_terminal = !args.no_tty && !args.detach && terminal::is_there() && output::is_terminal();
-    let slug = crate::system::random().map_err(|e| Failure::io("choose a name", &e))?;
+    let slug = crate::system::random().map_err(|e| Failure::io("generate a name", &e))?;
     let slug = format!("{slug:016x}")[..12].to_owned();
     let own_name = args.name.clone().unwrap_or_else(|| format!("{}-{name}-run-{slug}", project.name));
     identify(&mut request.create, node, project, name);
@@ -193,7 +193,7 @@ impl Args {
         }
         if let Some(entrypoint) = &self.entrypoint {
             let words = swarm_types::text::words::split(entrypoint);
-            let words = words.map_err(|_| Failure::Refused("--entrypoint: a quote is not closed".into()))?;
+            let words = words.map_err(|_| Failure::Refused("--entrypoint: unterminated quote".into()))?;
             create.entrypoint = Some(Words(if words.is_empty() { vec![String::new()] } else { words }));
         }
         for (field, text) in [(&mut create.user, &self.user), (&mut create.working_dir, &self.workdir)] {
@@ -232,7 +232,7 @@ impl Args {
         for text in &self.volume {
             let (source, rest) = text.split_once(':').unwrap_or_default();
             let source = match source {
-                "" => return Err(Failure::Refused(format!("--volume {text}: write SOURCE:TARGET"))),
+                "" => return Err(Failure::Refused(format!("--volume {text}: expected SOURCE:TARGET"))),
                 path if path.starts_with(['.', '/', '~']) => {
                     let path =
                         std::path::absolute(path).map_err(|e| Failure::io(format!("find {path}"), &e))?;

@@ -17,7 +17,7 @@ pub(crate) struct Names {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StopArgs {
-    /// Seconds to wait for a container to stop before it is killed [default: the container's, else 10]
+    /// Seconds to wait before killing a container [default: the container's stop timeout, or 10]
     #[arg(short, long, value_name = "SECONDS", allow_hyphen_values = true)]
     timeout: Option<i64>,
     #[arg(value_name = "SERVICE")]
@@ -26,7 +26,7 @@ pub(crate) struct StopArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestartArgs {
-    /// Do not restart services that need the given ones and have `restart: true`
+    /// Do not restart dependent services that have `restart: true`
     #[arg(long)]
     no_deps: bool,
     #[command(flatten)]
@@ -42,10 +42,10 @@ impl RestartArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct KillArgs {
-    /// Also kill the containers of services that are not in the files
+    /// Also kill containers of services not defined in the Compose files
     #[arg(long)]
     remove_orphans: bool,
-    /// Signal for the programs
+    /// Signal to send
     #[arg(short, long, value_name = "SIGNAL", default_value = "SIGKILL")]
     signal: String,
     #[arg(value_name = "SERVICE")]

@@ -15,7 +15,7 @@ use crate::output;
 /// Flags of `up` and `create` about images and containers.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct MakeFlags {
-    /// Build images before the start, also those that the node has
+    /// Build images before starting, even if the node already has them
     #[arg(long)]
     pub(super) build: bool,
     /// Do not build images
@@ -24,25 +24,25 @@ pub(crate) struct MakeFlags {
     /// Recreate all containers, even unchanged ones
     #[arg(long)]
     pub(super) force_recreate: bool,
-    /// Leave existing containers as they are
+    /// Do not recreate existing containers
     #[arg(long, conflicts_with = "force_recreate")]
     pub(super) no_recreate: bool,
     /// Pull images: always, missing or never [default: missing]
     #[arg(long, value_name = "POLICY", value_parser = ["always", "missing", "never", "build"])]
     pub(super) pull: Option<String>,
-    /// Print no output of builds
+    /// Suppress build output
     #[arg(long)]
     pub(super) quiet_build: bool,
-    /// Print no progress of pulls
+    /// Suppress pull progress
     #[arg(long)]
     pub(super) quiet_pull: bool,
-    /// Remove the containers of services that are no longer in the files
+    /// Remove containers of services no longer defined in the Compose files
     #[arg(long)]
     pub(super) remove_orphans: bool,
-    /// Number of containers of a service
+    /// Set the number of containers for a service
     #[arg(long, value_name = "SERVICE=N", value_parser = scale)]
     pub(super) scale: Vec<(String, u64)>,
-    /// Accepted for compatibility with Docker: there is no confirmation
+    /// Accepted for compatibility with Docker: there are no prompts
     #[arg(short, long)]
     pub(super) yes: bool,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Args {
     detach: bool,
     #[command(flatten)]
     make: MakeFlags,
-    /// Do not start the services that the given ones need
+    /// Do not start dependencies
     #[arg(long)]
     no_deps: bool,
     /// Also recreate unchanged containers of dependencies
@@ -67,18 +67,18 @@ pub(crate) struct Args {
     /// Recreate anonymous volumes instead of keeping their data
     #[arg(short = 'V', long)]
     renew_anon_volumes: bool,
-    /// Wait until all containers run and are healthy; implies --detach
+    /// Wait until all containers are running and healthy; implies --detach
     #[arg(long)]
     wait: bool,
-    /// Longest time for --wait in seconds
+    /// Timeout for --wait, in seconds
     #[arg(long, value_name = "SECONDS")]
     wait_timeout: Option<u64>,
-    /// Seconds to wait for a container to stop before it is killed [default: the container's, else 10]
+    /// Seconds to wait before killing a container [default: the container's stop timeout, or 10]
     #[arg(short, long, value_name = "SECONDS", allow_hyphen_values = true)]
     timeout: Option<i64>,
     #[command(flatten)]
     follow: follow::FollowFlags,
-    /// Accepted for compatibility with Docker: there are no shortcuts
+    /// Accepted for compatibility with Docker: there is no shortcut menu
     #[arg(long, hide_short_help = true)]
     menu: bool,
     /// Update the containers when files change, as `watch` does
@@ -98,7 +98,7 @@ pub(crate) struct CreateArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScaleArgs {
-    /// Do not start the services that the given ones need
+    /// Do not start dependencies
     #[arg(long)]
     no_deps: bool,
     #[arg(required = true, value_name = "SERVICE=N", value_parser = scale)]
@@ -110,7 +110,7 @@ fn scale(text: &str) -> Result<(String, u64), String> {
         text.split_once('=').and_then(|(name, number)| Some((name.to_owned(), number.parse().ok()?)));
     number
         .filter(|(name, _)| !name.is_empty())
-        .ok_or_else(|| format!("`{text}` is not SERVICE=NUMBER, e.g. worker=3"))
+        .ok_or_else(|| format!("invalid scale \"{text}\": expected SERVICE=NUMBER, e.g. worker=3"))
 }
 
 impl MakeFlags {
@@ -175,7 +175,7 @@ impl MakeFlags {
         }
         let names: Vec<&str> = orphans.iter().map(|one| one.name.as_str()).collect();
         output::warnings(&[format!(
-            "Found orphan containers ([{}]) for this project: their services are not in the files. --remove-orphans removes them",
+            "Found orphan containers ([{}]) for this project: their services are not defined in the Compose files. Use --remove-orphans to remove them",
             names.join(" ")
         )]);
         Ok(())

@@ -24,17 +24,17 @@ use crate::error::{Failure, Outcome};
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Rules are below `develop.watch` of the services. Example:\n\
+#[command(after_help = "Rules are defined in each service's `develop.watch`. Example:\n\
                   \n  develop:\n    watch:\n      - {action: sync, path: ./src, target: /app/src}\n      \
                   - {action: rebuild, path: package.json}")]
 pub(crate) struct Args {
-    /// Do not build and start the services before
+    /// Do not build and start the services before watching
     #[arg(long)]
     no_up: bool,
-    /// Remove images that a new build has replaced
+    /// Remove images replaced by a rebuild
     #[arg(long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     prune: bool,
-    /// Print no output of builds
+    /// Suppress build output
     #[arg(long)]
     quiet: bool,
     #[arg(value_name = "SERVICE")]

@@ -17,16 +17,16 @@ const LAST_LINES: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Ctrl-C leaves the task running. Its program reads no input: use `swarmctl exec -it` for a shell."
+    after_help = "Ctrl-C leaves the task running. Standard input is not attached: use `swarmctl exec -it` for a shell."
 )]
 pub(crate) struct Args {
     /// Also print earlier output
     #[arg(long)]
     logs: bool,
-    /// Accepted for compatibility with Docker: there is no input to send
+    /// Accepted for compatibility with Docker: standard input is never attached
     #[arg(long, hide = true)]
     no_stdin: bool,
-    /// Task (web.3 or an id), or a service to select one of its tasks
+    /// Task name (web.3) or ID, or a service to select one of its tasks
     #[arg(value_name = "TASK|SERVICE")]
     pub(super) reference: String,
 }

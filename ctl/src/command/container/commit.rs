@@ -9,13 +9,13 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The image is on the task's node: `swarmctl image push` or `image save` copy it elsewhere. The contents \
+    after_help = "The image is stored on the task's node: use `swarmctl image push` or `image save` to copy it. The contents \
                         of volumes are not included."
 )]
 pub(crate) struct Args {
     #[command(flatten)]
     flags: CommitFlags,
-    /// Task (web.3 or an id), or a service to select one of its tasks
+    /// Task name (web.3) or ID, or a service to select one of its tasks
     #[arg(value_name = "TASK|SERVICE")]
     pub(super) reference: String,
     /// Name for the image

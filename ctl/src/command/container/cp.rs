@@ -14,16 +14,16 @@ pub(crate) struct Args {
     /// Copy the target of a symbolic link instead of the link
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// Accepted for compatibility with Docker: owners are always kept, as far as your permissions allow
+    /// Accepted for compatibility with Docker: ownership is always preserved where permissions allow
     #[arg(short, long, hide = true)]
     archive: bool,
-    /// Accepted for compatibility with Docker: the command prints nothing anyway
+    /// Accepted for compatibility with Docker: the command is always quiet
     #[arg(short, long, hide = true)]
     quiet: bool,
-    /// TASK:PATH, a path of this machine, or - for a tar archive on standard input
+    /// TASK:PATH, a local path, or - for a tar archive on standard input
     #[arg(value_name = "FROM")]
     from: String,
-    /// TASK:PATH, a path of this machine, or - for a tar archive on standard output
+    /// TASK:PATH, a local path, or - for a tar archive on standard output
     #[arg(value_name = "TO")]
     to: String,
 }

@@ -9,20 +9,20 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The tools see the task's processes and networks, and its files below /proc/1/root.\n\n\
+    after_help = "The tools see the task's processes and networks, and its files under /proc/1/root.\n\n\
                         Example: swarmctl debug web.3 --image nicolaka/netshoot -- ss -tlnp"
 )]
 pub(crate) struct Args {
     /// Image that contains the tools
     #[arg(long, default_value = "busybox")]
     image: String,
-    /// Run the program with all capabilities
+    /// Run the command with all capabilities
     #[arg(long)]
     privileged: bool,
-    /// Task (web.3 or an id), or a service to select one of its tasks
+    /// Task name (web.3) or ID, or a service to select one of its tasks
     #[arg(value_name = "TASK|SERVICE")]
     reference: String,
-    /// Program and its arguments [default: the image's own command]
+    /// Command and its arguments [default: the image's command]
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
 }

@@ -8,7 +8,7 @@ use crate::error::Outcome;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "A: added, C: changed, D: deleted. Changes in volumes are not listed.")]
 pub(crate) struct Args {
-    /// Task (web.3 or an id), or a service to select one of its tasks
+    /// Task name (web.3) or ID, or a service to select one of its tasks
     #[arg(value_name = "TASK|SERVICE")]
     pub(super) reference: String,
 }

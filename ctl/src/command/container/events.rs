@@ -19,10 +19,10 @@ use crate::retry::{Follower, Next};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl events --since 10m --filter type=task --filter event=failed")]
 pub(crate) struct Args {
-    /// Print the recorded changes with user, machine and differences, and do not wait for new ones
+    /// Print the audit log (user, machine and changes) instead of waiting for new events
     #[arg(long)]
     audit: bool,
-    /// Also print events since this time: 10m (ago), 2026-01-02T15:04:05Z or seconds since 1970
+    /// Also print events since this time: 10m (ago), 2026-01-02T15:04:05Z or a Unix timestamp
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
     /// Only print events until this time; if it is in the past, do not wait for new ones
@@ -95,7 +95,7 @@ impl Reader<'_> {
             match next {
                 Next::Message(message) => self.take(message.message, &mut request)?,
                 Next::End if !request.follow => return Ok(()),
-                Next::End => follower.ended_early("the manager has ended the events").await?,
+                Next::End => follower.ended_early("the manager closed the event stream").await?,
                 Next::Broken => {}
             }
         }

@@ -9,31 +9,31 @@ use crate::error::Outcome;
 /// Flags of `exec`, for tasks and containers.
 #[derive(Debug, clap::Args)]
 pub(in crate::command) struct ExecFlags {
-    /// Send standard input to the program
+    /// Attach standard input
     #[arg(short, long)]
     interactive: bool,
-    /// Give the program a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
-    /// Start the program in the background
+    /// Run the command in the background
     #[arg(short, long)]
     detach: bool,
-    /// Set a variable; without a value, swarmctl's own value is used
+    /// Set an environment variable; without a value, it is taken from the local environment
     #[arg(short, long, value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// Read variables from a file
+    /// Read environment variables from a file
     #[arg(long, value_name = "FILE")]
     env_file: Vec<String>,
-    /// User that runs the program: name or number, optionally with a group
+    /// Run the command as this user: name or UID, optionally with a group
     #[arg(short, long, value_name = "USER[:GROUP]", default_value = "", hide_default_value = true)]
     user: String,
-    /// Working directory of the program
+    /// Working directory for the command
     #[arg(short, long, value_name = "PATH", default_value = "", hide_default_value = true)]
     workdir: String,
-    /// Run the program with all capabilities
+    /// Run the command with all capabilities
     #[arg(long)]
     privileged: bool,
-    /// Keys that disconnect the terminal and leave the program running
+    /// Key sequence for detaching from the container
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q", value_parser = DetachKeys::parse)]
     detach_keys: DetachKeys,
 }
@@ -61,10 +61,10 @@ impl ExecFlags {
 pub(crate) struct Args {
     #[command(flatten)]
     flags: ExecFlags,
-    /// Task (web.3 or an id), or a service to select one of its tasks
+    /// Task name (web.3) or ID, or a service to select one of its tasks
     #[arg(value_name = "TASK|SERVICE")]
     pub(super) reference: String,
-    /// Program and its arguments
+    /// Command and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
 }

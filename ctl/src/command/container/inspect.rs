@@ -26,7 +26,7 @@ pub(crate) struct Args {
     /// Only objects of this kind
     #[arg(long = "type", value_name = "KIND", value_enum)]
     kind: Option<Kind>,
-    /// Names or ids
+    /// Names or IDs
     #[arg(required = true, value_name = "NAME|ID")]
     pub(super) references: Vec<String>,
 }

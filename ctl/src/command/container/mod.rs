@@ -23,33 +23,33 @@ use crate::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContainerCommand {
-    /// Show the output of a task from now on, until it ends
+    /// Stream a task's output until it exits
     Attach(attach::Args),
     /// Create an image from a task's container, with its changes
     Commit(commit::Args),
     /// Copy files between a task and this machine
     Cp(cp::Args),
-    /// Run tools of another image in a task that has no shell of its own
+    /// Debug a task with tools from another image, even if it has no shell
     Debug(debug::Args),
     /// List the files that a task has changed in its container
     Diff(diff::Args),
-    /// Show events of the cluster
+    /// Show cluster events
     Events(events::Args),
-    /// Run a program in a task on any node
+    /// Run a command in a task on any node
     Exec(exec::Args),
-    /// Show details of objects of any kind, by name or id
+    /// Show details of objects of any kind, by name or ID
     Inspect(inspect::Args),
     /// Show the logs of a service or task
     Logs(service::logs::Args),
-    /// Forward ports of this machine to a task
+    /// Forward local ports to a task
     PortForward(port_forward::Args),
-    /// List the tasks that run in the cluster
+    /// List the running tasks in the cluster
     Ps(ps::Args),
     /// Show the resource usage of tasks: CPU, memory, network, disk
     Stats(stats::Args),
     /// List the processes of a task
     Top(top::Args),
-    /// Wait until tasks have ended, and print their exit codes
+    /// Wait for tasks to exit, and print their exit codes
     Wait(wait::Args),
 }
 

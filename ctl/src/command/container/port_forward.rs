@@ -25,13 +25,13 @@ use crate::output;
     after_help = "Examples:\n  swarmctl port-forward web.3 8080:80\n  swarmctl port-forward db :5432 1053:53/udp"
 )]
 pub(crate) struct Args {
-    /// Address of this machine to listen on
+    /// Local address to listen on
     #[arg(long, value_name = "IP", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     address: IpAddr,
-    /// Task (web.3 or an id), or a service to select one of its tasks
+    /// Task name (web.3) or ID, or a service to select one of its tasks
     #[arg(value_name = "TASK|SERVICE")]
     reference: String,
-    /// Local port and port of the task; without the local one, a free port is used
+    /// Local port and task port; if the local port is omitted, a free one is used
     #[arg(required = true, value_name = "[LOCAL]:PORT[/udp]", value_parser = parse)]
     ports: Vec<Port>,
 }
@@ -49,11 +49,11 @@ fn parse(text: &str) -> Result<Port, String> {
     let (ports, is_udp) = match text.split_once('/') {
         None | Some((_, "tcp")) => (text.trim_end_matches("/tcp"), false),
         Some((ports, "udp")) => (ports, true),
-        Some((_, other)) => return Err(format!("`{other}` is neither tcp nor udp")),
+        Some((_, other)) => return Err(format!("invalid protocol \"{other}\": expected tcp or udp")),
     };
     let number = |text: &str| match text.parse::<u16>() {
         Ok(port) if port > 0 => Ok(port),
-        _ => Err(format!("`{text}` is no port: expected a number from 1 to 65535")),
+        _ => Err(format!("invalid port \"{text}\": expected a number from 1 to 65535")),
     };
     let (local, remote) = match ports.split_once(':') {
         Some(("", remote)) => (0, number(remote)?),
@@ -89,7 +89,7 @@ impl Forward {
         match task::running(&self.client, &self.reference).await {
             Ok(next) if next.id != subject.id => {
                 output::note(&format!(
-                    "{} has ended: going on with {} on {}",
+                    "{} has exited: switching to {} on {}",
                     subject.id, next.name, next.node_name
                 ));
                 *subject = next;
@@ -146,7 +146,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             local
         };
         let kind = if port.is_udp { "/udp" } else { "" };
-        output::line(&format!("{local}{kind} leads to port {} of {to}", port.remote));
+        output::line(&format!("{local}{kind} forwards to port {} of {to}", port.remote));
     }
     tokio::select! {
         Some(ended) = listeners.join_next() => ended.map_err(|e| Failure::Refused(e.to_string()))?,

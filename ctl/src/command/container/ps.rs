@@ -22,7 +22,7 @@ use known::Known;
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
-    /// Also list tasks that have ended
+    /// Also list exited tasks
     #[arg(short, long)]
     all: bool,
     /// Only tasks that match: name, id, service, node, ancestor (image), label, status, exited (code), health, network,
@@ -31,10 +31,10 @@ pub(crate) struct Args {
     filter: Vec<String>,
     #[command(flatten)]
     format: Format,
-    /// Only the N newest tasks, ended ones included
+    /// Only the N newest tasks, including exited ones
     #[arg(short = 'n', long, value_name = "N")]
     last: Option<usize>,
-    /// Do not shorten ids and commands
+    /// Do not truncate IDs and commands
     #[arg(long)]
     no_trunc: bool,
 }

@@ -23,7 +23,7 @@ pub(crate) struct Args {
     /// Print one table and exit
     #[arg(long)]
     no_stream: bool,
-    /// Show what was used since then, in the last day: 6h (ago) or 2026-01-02T15:04:05Z. Without names: services and nodes
+    /// Show usage since this time, within the last day: 6h (ago) or 2026-01-02T15:04:05Z. Without names, shows services and nodes
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
     /// Sort by the highest cpu, memory, network or disk usage, or by name
@@ -83,7 +83,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             output::text(&text)
         }
         for (node, why) in &now.silent {
-            output::note(&format!("warning: node {node} is left out: {why}"));
+            output::note(&format!("warning: skipping node {node}: {why}"));
         }
         if args.no_stream {
             return Ok(());
@@ -162,7 +162,7 @@ async fn ask(client: &Client, node: &str) -> Result<GetUsageResponse, String> {
     match tokio::time::timeout(PATIENCE, api.get_usage(GetUsageRequest {})).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err("it does not answer".into()),
+        Err(_) => Err("not responding".into()),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::output::{self, human};
 pub(crate) struct Args {
     #[command(flatten)]
     format: Format,
-    /// Task (web.3 or an id), or a service to select one of its tasks
+    /// Task name (web.3) or ID, or a service to select one of its tasks
     #[arg(value_name = "TASK|SERVICE")]
     pub(super) reference: String,
 }

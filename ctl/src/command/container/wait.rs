@@ -18,7 +18,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Tasks: names (web.3) or ids
+    /// Task names (web.3) or IDs
     #[arg(required = true, value_name = "TASK")]
     pub(super) tasks: Vec<String>,
 }
@@ -70,15 +70,14 @@ fn code(task: &Task) -> Outcome<i32> {
     match task.status.container.as_ref().filter(|container| !container.container_id.is_empty()) {
         Some(container) => Ok(container.exit_code),
         None => {
-            let why =
-                if task.status.err.is_empty() { "its exit code is not known" } else { &task.status.err };
+            let why = if task.status.err.is_empty() { "its exit code is unknown" } else { &task.status.err };
             Err(Failure::Refused(format!("{} is {}: {why}", task.name(), task.status.state)))
         }
     }
 }
 
 fn forgotten(task: &Task) -> Failure {
-    Failure::Refused(format!("{} is gone, and its exit code is not known", task.name()))
+    Failure::Refused(format!("{} no longer exists, and its exit code is unknown", task.name()))
 }
 
 /// Reads one watch stream. Returns `None` if the task has ended, or the error that ended the stream.

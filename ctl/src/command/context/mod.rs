@@ -23,7 +23,7 @@ use docker::Endpoint;
 pub(crate) enum ContextCommand {
     /// Create a context
     Create(CreateArgs),
-    /// Write a context to an archive, for another machine
+    /// Export a context to an archive, for use on another machine
     Export {
         name: String,
         /// Archive file, or - for standard output [default: NAME.dockercontext]
@@ -60,7 +60,7 @@ pub(crate) enum ContextCommand {
     },
     /// Print the name of the current context
     Show,
-    /// Change the address or the description of a context
+    /// Change the address or description of a context
     Update {
         name: String,
         #[command(flatten)]
@@ -74,8 +74,8 @@ pub(crate) enum ContextCommand {
 )]
 pub(crate) struct CreateArgs {
     name: String,
-    /// unix:///PATH or tcp://HOST:PORT; several addresses, separated by commas, are tried in turn [default: as in the
-    /// current context]
+    /// unix:///PATH or tcp://HOST:PORT; comma-separated addresses are tried in order [default: as in the current
+    /// context]
     #[arg(long, value_name = "URL", conflicts_with_all = ["docker", "from"])]
     endpoint: Option<String>,
     /// Certificate file written by `swarmctl admin-cert`, for tcp://
@@ -123,7 +123,8 @@ const DOCKERS: &[Column] = &[
 pub(crate) fn run(command: ContextCommand, globals: &Globals) -> Outcome {
     let contexts = Contexts::open()?;
     if matches!(command, ContextCommand::Use { .. } | ContextCommand::Show | ContextCommand::Ls(_)) {
-        let wins = Globals::variable().map(|name| format!("{name} is set, and wins over the chosen context"));
+        let wins =
+            Globals::variable().map(|name| format!("{name} is set and overrides the selected context"));
         output::warnings(&Vec::from_iter(wins));
     }
     match command {
@@ -133,7 +134,8 @@ pub(crate) fn run(command: ContextCommand, globals: &Globals) -> Outcome {
             let bytes = read(&file)?;
             let (context, found) = docker::unpack(&file.display().to_string(), bytes)?;
             let url = endpoint.or(Some(found.url)).filter(|url| !url.is_empty());
-            let unknown = || Failure::Usage(format!("{} names no manager: give --endpoint", file.display()));
+            let unknown =
+                || Failure::Usage(format!("{} contains no manager address: use --endpoint", file.display()));
             let endpoint = Endpoint { url: url.ok_or_else(unknown)?, pem: found.pem };
             make(&contexts, name, context.description, endpoint)
         }
@@ -200,17 +202,19 @@ fn write(contexts: &Contexts, mut context: Context, endpoint: Endpoint) -> Outco
     for url in urls.split(',') {
         if url.starts_with("tcp://") && pem.is_none() {
             return Err(Failure::Usage(format!(
-                "{url} needs --credentials, or ca, cert and key in --docker: `swarmctl admin-cert` makes them"
+                "{url} needs --credentials, or ca, cert and key in --docker: `swarmctl admin-cert` creates them"
             )));
         }
         if let Some(host) = url.strip_prefix("ssh://") {
             return Err(Failure::Usage(format!(
-                "{url}: contexts do not use ssh. Forward the socket, `ssh -fNL /tmp/swarmd.sock:/run/swarmd.sock {host}`, and use \
+                "{url}: contexts do not support ssh. Forward the socket, `ssh -fNL /tmp/swarmd.sock:/run/swarmd.sock {host}`, and use \
                  unix:///tmp/swarmd.sock"
             )));
         }
         if !url.starts_with("tcp://") && !url.starts_with("unix://") {
-            return Err(Failure::Usage(format!("`{url}` is neither unix:///PATH nor tcp://HOST:PORT")));
+            return Err(Failure::Usage(format!(
+                "invalid endpoint \"{url}\": expected unix:///PATH or tcp://HOST:PORT"
+            )));
         }
     }
     let pem = pem.as_deref().map(Credentials::from_pem).transpose();
@@ -240,7 +244,7 @@ fn export(contexts: &Contexts, name: &str, file: Option<PathBuf>) -> Outcome {
     if file == Path::new("-") {
         if output::is_terminal() {
             return Err(Failure::Refused(
-                "an archive is not for a terminal: name a file, or redirect it".into(),
+                "refusing to write an archive to a terminal: specify a file, or redirect the output".into(),
             ));
         }
         output::bytes(&archive);
@@ -248,7 +252,7 @@ fn export(contexts: &Contexts, name: &str, file: Option<PathBuf>) -> Outcome {
     }
     if file.exists() {
         return Err(Failure::Refused(format!(
-            "{} exists already: remove it, or name another file",
+            "{} already exists: remove it, or specify another file",
             file.display()
         )));
     }
@@ -339,9 +343,9 @@ fn remove(contexts: &Contexts, force: bool, names: &[String]) -> Outcome {
     for name in names {
         let in_use = contexts.current().as_deref() == Some(name);
         let removed = match in_use && !force {
-            true => {
-                Err(Failure::Refused(format!("context {name} is in use: choose another first, or --force")))
-            }
+            true => Err(Failure::Refused(format!(
+                "context {name} is in use: switch to another context first, or use --force"
+            ))),
             false => contexts.remove(name),
         };
         if several.note(removed).is_some() {

@@ -15,17 +15,17 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: printf %s \"$PASSWORD\" | swarmctl secret create db-password -")]
 pub(crate) struct Args {
-    /// Label
+    /// Set a label
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
-    /// golang: the content is a template, with {{.Task.Slot}}, {{secret "NAME"}} and others, filled in for each task
+    /// golang: render the content for each task as a template, with {{.Task.Slot}}, {{secret "NAME"}} and others
     #[arg(long, value_name = "DRIVER", value_parser = ["golang"])]
     template_driver: Option<String>,
-    /// Driver that has the content: not supported
+    /// External secret driver: not supported
     #[arg(short, long, value_name = "DRIVER", hide_short_help = true)]
     driver: Option<String>,
     name: String,
-    /// File with the content; - is standard input
+    /// File to read the content from, or - for standard input
     #[arg(required_unless_present = "driver")]
     file: Option<PathBuf>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome {
     if args.driver.is_some() {
         return Err(Failure::Refused(
-            "drivers are not supported: the managers keep the content, encrypted, and give it to tasks only"
+            "drivers are not supported: the managers store the content encrypted and send it only to tasks"
                 .into(),
         ));
     }

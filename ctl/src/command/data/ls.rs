@@ -15,7 +15,7 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only entries that match: id, name (or its beginning), names (whole) or label
+    /// Only entries that match: id, name (prefix), names (exact) or label
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]

@@ -14,7 +14,7 @@ pub(super) fn read(kind: DataKind, path: &Path) -> Outcome<Content> {
     if path.as_os_str() == "-" {
         let mut input = std::io::stdin().lock();
         if input.is_terminal() {
-            output::note(&format!("Type the {}; end it with Ctrl-D on a line of its own.", kind.as_str()));
+            output::note(&format!("Enter the {}, then press Ctrl-D on an empty line.", kind.as_str()));
         }
         return all(kind, "standard input", &mut input);
     }
@@ -31,10 +31,12 @@ fn all(kind: DataKind, name: &str, input: &mut impl Read) -> Outcome<Content> {
     input.take(limit).read_to_end(&mut bytes).map_err(|e| Failure::io(format!("read {name}"), &e))?;
     if bytes.len() > most {
         let word = kind.as_str();
-        return Err(Failure::Refused(format!("{name} is too large: a {word} has at most {most} bytes")));
+        return Err(Failure::Refused(format!(
+            "{name} is too large: the maximum size of a {word} is {most} bytes"
+        )));
     }
     if bytes.is_empty() && kind == DataKind::Secret {
-        return Err(Failure::Refused(format!("{name} is empty: a secret has at least 1 byte")));
+        return Err(Failure::Refused(format!("{name} is empty: a secret must contain at least 1 byte")));
     }
     Ok(bytes.into())
 }
@@ -51,10 +53,10 @@ mod tests {
         assert_eq!(read(DataKind::Config, b"").unwrap(), b"");
         assert_eq!(
             read(DataKind::Secret, b"").unwrap_err().to_string(),
-            "f is empty: a secret has at least 1 byte"
+            "f is empty: a secret must contain at least 1 byte"
         );
         assert!(read(DataKind::Secret, &vec![1; 511_999]).is_ok());
         let large = read(DataKind::Secret, &vec![1; 512_000]).unwrap_err().to_string();
-        assert_eq!(large, "f is too large: a secret has at most 511999 bytes");
+        assert_eq!(large, "f is too large: the maximum size of a secret is 511999 bytes");
     }
 }

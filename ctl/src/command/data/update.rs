@@ -14,8 +14,8 @@ use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Services that use it are updated, each by its own --update-* settings. Older versions stay while a service\n\
-             uses them; `service rollback` returns to the one before.\n\
+    after_help = "Services that use it are updated, each with its own --update-* settings. Older versions are kept while a service\n\
+             uses them; `service rollback` returns to the previous one.\n\
              \n\
              Example: swarmctl secret update db-password new-password.txt"
 )]
@@ -29,7 +29,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     wait: WaitFlags,
     name: String,
-    /// File with the next version; - is standard input. Without a file, only the labels change
+    /// File with the new version, or - for standard input. Without a file, only the labels change
     #[arg(required_unless_present_any = ["label_add", "label_rm"])]
     file: Option<PathBuf>,
 }

@@ -26,23 +26,23 @@ pub(crate) enum DevCommand {
     /// List the hosts of a cluster and their states
     Ls(LsArgs),
     /// Remove a cluster with all its processes and files
-    #[command(mut_arg("name", |name| name.help("Name of the cluster [default: the one whose context is selected]")))]
+    #[command(mut_arg("name", |name| name.help("Name of the cluster [default: that of the current context]")))]
     Down(ClusterArgs),
-    /// Run a command in the network of a host
+    /// Run a command in a host's network namespace
     Exec(ExecArgs),
-    /// Open the domains of a cluster in browsers of this machine, until Ctrl-C
+    /// Make a cluster's domains reachable from local browsers, until Ctrl-C
     Forward(ForwardArgs),
-    /// Simulate a power loss: kill the daemon of a host and its containers at once
+    /// Simulate a power failure: immediately kill a host's daemon and containers
     Kill(HostArgs),
-    /// Boot a host again, with its disk
+    /// Boot a host again from its existing disk
     Start(HostArgs),
-    /// Stop the daemon of a host without ending it (SIGSTOP)
+    /// Pause a host's daemon (SIGSTOP)
     Pause(HostArgs),
-    /// Continue a paused daemon (SIGCONT)
+    /// Resume a paused daemon (SIGCONT)
     Resume(HostArgs),
     /// Disconnect a host from the network
     Cut(HostArgs),
-    /// Connect a host to the network again
+    /// Reconnect a host to the network
     Heal(HostArgs),
     /// Write the demo image to a file for `image load`
     Image(ImageArgs),
@@ -59,7 +59,7 @@ pub(crate) struct UpArgs {
     /// Name of the cluster, up to eight characters of a-z and 0-9 [default: the first free number]
     #[arg(long)]
     name: Option<String>,
-    /// Additional argument for every swarmd, e.g. --daemon-arg=--allow-host-access; may be given several times
+    /// Additional argument for every swarmd, e.g. --daemon-arg=--allow-host-access; may be repeated
     #[arg(long = "daemon-arg", value_name = "ARGUMENT", allow_hyphen_values = true)]
     daemon_args: Vec<String>,
     /// Keep an incomplete cluster after a failure
@@ -69,7 +69,7 @@ pub(crate) struct UpArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
-    /// Name of the cluster [default: the one of the current context, else the only one]
+    /// Name of the cluster [default: that of the current context, or the only cluster]
     #[arg(long)]
     name: Option<String>,
 }
@@ -107,10 +107,10 @@ pub(crate) struct ExecArgs {
 pub(crate) struct ForwardArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Port of this machine, on its loopback address only
+    /// Local port, bound to the loopback address only
     #[arg(long, default_value_t = FORWARDED)]
     port: u16,
-    /// Port of the host
+    /// Port on the host
     #[arg(long, default_value_t = HTTPS)]
     to: u16,
     /// m1, w1, ...
@@ -122,20 +122,20 @@ pub(crate) struct ForwardArgs {
 pub(crate) struct HostArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// m1, w1, ..., or client; several hosts are handled one after the other
+    /// m1, w1, ..., or client; multiple hosts are handled in order
     #[arg(value_name = "HOST", required = true)]
     hosts: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ImageArgs {
-    /// File to write
+    /// Output file
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Name of the image
     #[arg(long, default_value = "demo:1")]
     name: String,
-    /// Path of a static busybox
+    /// Path to a static busybox binary
     #[arg(long, default_value = "/bin/busybox")]
     busybox: PathBuf,
 }
@@ -158,11 +158,11 @@ pub(crate) enum DevError {
     Image(#[from] ImageError),
     #[error(transparent)]
     Context(#[from] Failure),
-    #[error("find {0}: it is neither in SWARM_BIN_DIR, nor beside swarmctl, nor in PATH")]
+    #[error("find {0}: not found in SWARM_BIN_DIR, next to swarmctl, or in PATH")]
     Program(&'static str),
-    #[error("list the hosts: only root sees local clusters; try it with sudo")]
+    #[error("list the hosts: only root can see local clusters; try sudo")]
     Hidden,
-    #[error("write the answer")]
+    #[error("write the output")]
     Write(#[from] io::Error),
     #[error("wait for the cluster")]
     Panicked(#[source] tokio::task::JoinError),
@@ -203,8 +203,8 @@ impl DevCommand {
                 let (host, port) = (&args.host, args.port);
                 let ready = || {
                     crate::output::note(&format!(
-                        "https://NAME.localhost:{port} leads to {host} until Ctrl-C, for services with `--domain \
-                         NAME.localhost`. The browser warns of the certificate unless it trusts `swarmctl domain ca`"
+                        "https://NAME.localhost:{port} forwards to {host} until Ctrl-C, for services with `--domain \
+                         NAME.localhost`. The browser warns about the certificate unless it trusts `swarmctl domain ca`"
                     ));
                 };
                 args.cluster.open(&places)?.forward(host, port, args.to, ready)?;
@@ -338,7 +338,7 @@ fn down(args: &ClusterArgs, places: &Places, out: &mut dyn Write) -> Result<(), 
     })?;
     forget_contexts(&name)?;
     written?;
-    let said = if was_there { "is gone" } else { "was not there" };
+    let said = if was_there { "was removed" } else { "does not exist" };
     writeln!(out, "cluster {name} {said}")?;
     Ok(())
 }

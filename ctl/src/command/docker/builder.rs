@@ -22,16 +22,16 @@ pub(crate) enum BuilderCommand {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PruneArgs {
-    /// Accepted for compatibility with Docker: all that is not in use is removed anyway
+    /// Accepted for compatibility with Docker: all unused cache is always removed
     #[arg(short, long)]
     all: bool,
-    /// Only parts that match: until (not used since; 24h: ago)
+    /// Only cache entries that match: until (not used since; 24h: ago)
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Size of the cache to keep, e.g. 10GB: the parts that builds used last
+    /// Amount of most recently used cache to keep, e.g. 10GB
     #[arg(long, value_name = "BYTES", value_parser = size::parse)]
     keep_storage: Option<u64>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct PruneArgs {
 /// Commands about plugins of the engine, of which there are none.
 #[derive(Debug, Subcommand)]
 pub(crate) enum EngineCommand {
-    /// List the plugins of the engine: there are none
+    /// List engine plugins (there are none)
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -47,7 +47,7 @@ pub(crate) enum EngineCommand {
         /// Only plugins that match
         #[arg(short, long, value_name = "KEY=VALUE")]
         filter: Vec<String>,
-        /// Do not shorten ids
+        /// Do not truncate IDs
         #[arg(long)]
         no_trunc: bool,
     },

@@ -46,12 +46,12 @@ enum BuildxCommand {
     Build(Box<BuildArgs>),
     /// Show the disk usage of the build cache
     Du,
-    /// Show images of registries
+    /// Inspect images in registries
     #[command(subcommand)]
     Imagetools(ImagetoolsCommand),
     /// Show the builder
     Inspect(NameArgs),
-    /// List the builders: the one of this node
+    /// List builders (this node has one)
     Ls {
         /// table, json, a Go template of fields ({{.Name}}), or `table TEMPLATE`
         #[arg(long, value_name = "FORMAT")]
@@ -59,7 +59,7 @@ enum BuildxCommand {
     },
     /// Remove the build cache
     Prune(PruneArgs),
-    /// Select the builder: there is one
+    /// Select a builder (this node has only one)
     Use(NameArgs),
     /// Show the version
     Version,
@@ -94,7 +94,7 @@ enum ImagetoolsCommand {
 
 #[derive(Debug, clap::Args)]
 struct NameArgs {
-    /// No effect: the builder runs with the node
+    /// No effect: the builder is part of the node
     #[arg(long, hide_short_help = true)]
     bootstrap: bool,
     #[arg(value_name = "NAME", default_value = NAME, hide_default_value = true)]
@@ -134,7 +134,7 @@ fn check_name(name: &str) -> Outcome {
     match name {
         NAME => Ok(()),
         name => Err(refused::failure(&format!(
-            "there is no builder `{name}`: this node has the one named {NAME}"
+            "no such builder \"{name}\": this node's only builder is named {NAME}"
         ))),
     }
 }
@@ -143,7 +143,7 @@ async fn build(args: BuildArgs, api: &DockerApi) -> Outcome {
     args.plugin.check()?;
     let tags = args.common.tags().to_vec();
     if args.push && tags.is_empty() {
-        return Err(Failure::Usage("--push needs the image's name: --tag REGISTRY/NAME:TAG".into()));
+        return Err(Failure::Usage("--push requires an image name: use --tag REGISTRY/NAME:TAG".into()));
     }
     build::run_here(args.common, api.target()).await?;
     for name in tags.iter().filter(|_| args.push) {

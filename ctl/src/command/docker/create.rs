@@ -16,29 +16,29 @@ use crate::text_file;
 /// Flags and arguments that `create` and `run` share.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateFlags {
-    /// Name of the container [default: a generated one]
+    /// Name of the container [default: generated]
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     name: String,
-    /// Pull the image before: always, missing (only if the node lacks it) or never
+    /// When to pull the image: always, missing (only if the node lacks it) or never
     #[arg(long, value_enum, value_name = "WHEN", default_value_t = Pull::Missing)]
     pull: Pull,
-    /// Platform of the image, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     /// Do not print the progress of a pull
     #[arg(short, long)]
     quiet: bool,
-    /// Write the container's id to this file, which must not exist
+    /// Write the container ID to this file, which must not exist
     #[arg(long, value_name = "FILE")]
     cidfile: Option<PathBuf>,
-    /// Connect to stdin, stdout or stderr of the program [default: those that are needed]
+    /// Attach to stdin, stdout or stderr [default: as needed]
     #[arg(short, long, value_name = "STREAM", value_parser = ["stdin", "stdout", "stderr", "STDIN", "STDOUT", "STDERR"])]
     pub(super) attach: Vec<String>,
     #[command(flatten)]
     trust: TrustFlag,
     #[command(flatten)]
     pub(super) settings: StandaloneFlags,
-    /// Image to run, and arguments that replace the image's. Everything after the image belongs to its program
+    /// Image to run, and arguments that override the image's command. Everything after the image is passed to the container
     // A single list, because with two of them clap would still parse flags in between.
     #[arg(required = true, num_args = 1.., trailing_var_arg = true, value_name = "IMAGE")]
     program: Vec<String>,
@@ -126,6 +126,6 @@ fn id_file(path: &Path) -> Outcome<std::fs::File> {
             "container ID file found, make sure the other container isn't running or delete {}",
             path.display()
         )),
-        _ => Failure::io(format!("make the file {}", path.display()), &e),
+        _ => Failure::io(format!("create the file {}", path.display()), &e),
     })
 }

@@ -13,7 +13,7 @@ pub(crate) struct Args {
     flags: ExecFlags,
     #[arg(value_name = "CONTAINER")]
     container: String,
-    /// Program and its arguments
+    /// Command and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
 }

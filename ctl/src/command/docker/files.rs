@@ -18,16 +18,16 @@ pub(crate) struct CpArgs {
     /// Copy the target of a symbolic link instead of the link
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// Give files that are copied into a container to its user. Without it, they keep their owners
+    /// Make the container's user the owner of files copied into it; by default, ownership is preserved
     #[arg(short, long)]
     archive: bool,
     /// Do not print how much was copied [default: false on a terminal]
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     quiet: Option<bool>,
-    /// CONTAINER:PATH, a path of this machine, or - for a tar archive on standard input
+    /// CONTAINER:PATH, a local path, or - for a tar archive on standard input
     #[arg(value_name = "FROM")]
     from: String,
-    /// CONTAINER:PATH, a path of this machine, or - for a tar archive on standard output
+    /// CONTAINER:PATH, a local path, or - for a tar archive on standard output
     #[arg(value_name = "TO")]
     to: String,
 }

@@ -29,25 +29,25 @@ use crate::output::{self, human};
 pub(crate) enum ImageShort {
     /// Build an image from a Dockerfile on this node
     Build(Box<build::Args>),
-    /// Show the build steps of an image of this node
+    /// Show the build history of an image on this node
     History(HistoryArgs),
-    /// List the images of this node
+    /// List the images on this node
     Images(ls::Args),
-    /// Create an image from the archive of a file system
+    /// Create an image from a file system archive
     Import(ImportArgs),
     /// Load images from an archive onto this node
     Load(transfer::LoadArgs),
     /// Pull an image from its registry onto this node
     Pull(pull::Args),
-    /// Push an image of this node to its registry
+    /// Push an image from this node to its registry
     Push(transfer::PushArgs),
     /// Remove images from this node
     Rmi(RmArgs),
-    /// Write images of this node to an archive
+    /// Save images on this node to an archive
     Save(transfer::SaveArgs),
     /// Search for images on Docker Hub
     Search(SearchArgs),
-    /// Add a name to an image of this node
+    /// Tag an image on this node
     Tag(TagArgs),
 }
 
@@ -56,9 +56,9 @@ pub(crate) enum ImageShort {
 pub(crate) enum ImageCommand {
     /// Build an image from a Dockerfile on this node
     Build(Box<build::Args>),
-    /// Show the build steps of an image
+    /// Show the build history of an image
     History(HistoryArgs),
-    /// Create an image from the archive of a file system
+    /// Create an image from a file system archive
     Import(ImportArgs),
     /// Show the details of images
     Inspect(inspect::ImageArgs),
@@ -67,7 +67,7 @@ pub(crate) enum ImageCommand {
     /// List images
     #[command(visible_alias = "list")]
     Ls(ls::Args),
-    /// Remove images that no container needs
+    /// Remove unused images
     Prune(PruneArgs),
     /// Pull an image from its registry
     Pull(pull::Args),
@@ -76,9 +76,9 @@ pub(crate) enum ImageCommand {
     /// Remove images
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
-    /// Write images to an archive
+    /// Save images to an archive
     Save(transfer::SaveArgs),
-    /// Add a name to an image
+    /// Tag an image
     Tag(TagArgs),
 }
 
@@ -120,16 +120,16 @@ pub(crate) async fn run_short(command: ImageShort, api: &DockerApi) -> Outcome {
 pub(crate) struct HistoryArgs {
     #[command(flatten)]
     format: Format,
-    /// Address of the daemon. Takes the place of the global flag, whose short form is that of --human here, as in Docker
+    /// Daemon address. Replaces the global flag, because its short form means --human here, as in Docker
     #[arg(id = "host", long = "host", value_name = "URL", hide = true)]
     _host: Option<String>,
-    /// Print human-readable sizes and times; =false: as numbers
+    /// Print human-readable sizes and times; use =false for raw numbers
     #[arg(short = 'H', long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     human: bool,
-    /// Do not shorten ids and instructions
+    /// Do not truncate IDs and instructions
     #[arg(long)]
     no_trunc: bool,
-    /// Platform of the image, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     #[arg(value_name = "IMAGE")]
@@ -138,13 +138,13 @@ pub(crate) struct HistoryArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RmArgs {
-    /// Also remove images with several names, or of stopped containers
+    /// Also remove images that have multiple tags or are used by stopped containers
     #[arg(short, long)]
     force: bool,
-    /// Keep images without a name from which these were built
+    /// Do not remove untagged parent images
     #[arg(long)]
     no_prune: bool,
-    /// Platform of the images, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     #[arg(required = true, value_name = "IMAGE")]
@@ -171,21 +171,21 @@ pub(crate) struct SearchArgs {
     /// Maximum number of results, up to 100 [default: 25]
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-    /// Do not shorten descriptions
+    /// Do not truncate descriptions
     #[arg(long)]
     no_trunc: bool,
-    /// Words to search for, after HOST/ for another registry
+    /// Search term; prefix it with HOST/ to search another registry
     #[arg(value_name = "TERM")]
     term: String,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PruneArgs {
-    /// Remove all images that no container needs, not only those without a name
+    /// Remove all unused images, not just dangling ones
     #[arg(short, long)]
     all: bool,
-    /// Only images that match: dangling (true: without a name), label, label! (without this label), until (created
-    /// before; 24h: ago)
+    /// Only images that match: dangling (true: untagged), label, label! (without this label), until (created before;
+    /// 24h: ago)
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Do not prompt for confirmation

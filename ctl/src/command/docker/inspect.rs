@@ -15,7 +15,7 @@ use crate::output::table;
 pub(crate) struct Args {
     #[command(flatten)]
     flags: InspectFlags,
-    /// Show the size of the container's own files
+    /// Show the size of the container's writable layer
     #[arg(short, long)]
     size: bool,
     #[arg(required = true, value_name = "CONTAINER")]
@@ -26,7 +26,7 @@ pub(crate) struct Args {
 pub(crate) struct ImageArgs {
     #[command(flatten)]
     flags: InspectFlags,
-    /// Platform of the image, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     #[arg(required = true, value_name = "IMAGE")]
@@ -37,7 +37,7 @@ pub(crate) struct ImageArgs {
 pub(crate) struct AnyArgs {
     #[command(flatten)]
     flags: InspectFlags,
-    /// Show the sizes of containers' own files
+    /// Show the size of each container's writable layer
     #[arg(short, long)]
     size: bool,
     /// Only objects of this kind
@@ -87,7 +87,7 @@ pub(crate) struct PortArgs {
 pub(crate) struct TopArgs {
     #[arg(value_name = "CONTAINER")]
     container: String,
-    /// Options of ps(1), such as -o pid,comm; the column PID has to be among them
+    /// Options for ps(1), such as -o pid,comm; the output must include the PID column
     #[arg(value_name = "OPTIONS", trailing_var_arg = true, allow_hyphen_values = true)]
     options: Vec<String>,
 }

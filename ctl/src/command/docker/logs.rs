@@ -13,10 +13,10 @@ use crate::output;
 /// Flags for the lines to show.
 #[derive(Debug, clap::Args)]
 pub(in crate::command) struct LineFlags {
-    /// Keep printing new lines
+    /// Follow the log output
     #[arg(short, long)]
     follow: bool,
-    /// Only lines after this time: 10m (ago), 2026-01-02T13:23:37Z, or seconds since 1970
+    /// Only lines after this time: 10m (ago), 2026-01-02T13:23:37Z, or a Unix timestamp
     #[arg(long, value_name = "TIME", default_value = "", hide_default_value = true)]
     since: String,
     /// Only lines before this time
@@ -25,7 +25,7 @@ pub(in crate::command) struct LineFlags {
     /// Only the last N lines, or `all`
     #[arg(short = 'n', long, value_name = "N", default_value = "all")]
     tail: String,
-    /// Show the time of each line
+    /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
 }
@@ -52,7 +52,7 @@ pub(in crate::command) fn route(container: &str, follows: bool, tail: &str) -> R
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container logs -f --since 10m cache")]
 pub(crate) struct Args {
-    /// Show the ids of node, service and task before each line
+    /// Prefix each line with the node, service and task IDs
     #[arg(long)]
     details: bool,
     #[command(flatten)]

@@ -35,9 +35,9 @@ use swarm_types::data::DataKind;
 pub(crate) enum ContainerShort {
     /// Create a container on this node without starting it
     Create(Box<create::Args>),
-    /// Write the files of a container to an archive
+    /// Export a container's file system as a tar archive
     Export(files::ExportArgs),
-    /// Send a signal to containers of this node
+    /// Send a signal to containers on this node
     Kill(state::KillArgs),
     /// Pause all processes of containers
     Pause(state::NamesArgs),
@@ -45,15 +45,15 @@ pub(crate) enum ContainerShort {
     Port(inspect::PortArgs),
     /// Rename a container
     Rename(state::RenameArgs),
-    /// Restart containers of this node
+    /// Restart containers on this node
     Restart(state::StopArgs),
-    /// Remove containers of this node
+    /// Remove containers on this node
     Rm(state::RmArgs),
     /// Create a container on this node and start it
     Run(Box<run::Args>),
-    /// Start containers that were created or have ended
+    /// Start created or stopped containers
     Start(start::Args),
-    /// Stop containers of this node
+    /// Stop containers on this node
     Stop(state::StopArgs),
     /// Resume paused containers
     Unpause(state::NamesArgs),
@@ -62,7 +62,7 @@ pub(crate) enum ContainerShort {
 /// Commands about containers whose names mean tasks in `swarmctl`, unless they name a container of this node.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContainerLong {
-    /// Connect to the program of a running container
+    /// Attach to a running container
     Attach(start::AttachArgs),
     /// Create an image from a container, with its changes
     Commit(files::CommitArgs),
@@ -70,17 +70,17 @@ pub(crate) enum ContainerLong {
     Cp(files::CpArgs),
     /// List the files that a container has changed
     Diff(files::DiffArgs),
-    /// Run a program in a running container
+    /// Run a command in a running container
     Exec(exec::Args),
-    /// Show the output of a container
+    /// Show the logs of a container
     Logs(logs::Args),
     /// Show the resource usage of containers
     Stats(stats::Args),
     /// List the processes of a container
     Top(inspect::TopArgs),
-    /// Change the limits of containers
+    /// Update the resource limits of containers
     Update(state::UpdateArgs),
-    /// Wait until containers have ended, and print their exit codes
+    /// Wait for containers to exit, and print their exit codes
     Wait(state::NamesArgs),
 }
 
@@ -97,7 +97,7 @@ pub(crate) enum ContainerCommand {
     /// List containers
     #[command(visible_aliases = ["list", "ps"])]
     Ls(ps::Args),
-    /// Remove all containers that have ended
+    /// Remove all stopped containers
     Prune(state::PruneArgs),
 }
 
@@ -112,17 +112,17 @@ pub(crate) enum DockerCommand {
     Images(image::ImageShort),
     /// List containers
     Ps(ps::Args),
-    /// Show details of objects of any kind, by name or id
+    /// Show details of objects of any kind, by name or ID
     Inspect(inspect::AnyArgs),
-    /// Show events of the node and its cluster
+    /// Show node and cluster events
     Events(system::EventsArgs),
     /// Show the state of the node
     Info(system::InfoArgs),
-    /// Show the versions of client and daemon
+    /// Show the client and daemon versions
     Version(system::InfoArgs),
     /// Log in to a registry
     Login(login::Args),
-    /// Remove the login for a registry
+    /// Log out of a registry
     Logout(login::LogoutArgs),
     /// Manage containers
     #[command(subcommand)]
@@ -136,7 +136,7 @@ pub(crate) enum DockerCommand {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
-    /// Disk usage, events and the removal of what is not used
+    /// Show disk usage and events, and remove unused data
     #[command(subcommand)]
     System(system::SystemCommand),
     /// Manage contexts
@@ -160,17 +160,17 @@ pub(crate) enum DockerCommand {
     /// Manage configs
     #[command(subcommand)]
     Config(data::DataCommand),
-    /// Build images with the flags of Docker's plugin
+    /// Build images with the flags of Docker's buildx plugin
     Buildx(plugin::Args),
     /// Build images, and remove the build cache
     #[command(subcommand)]
     Builder(builder::BuilderCommand),
-    /// Show the plugins of the engine: there are none
+    /// Show engine plugins (there are none)
     #[command(name = "plugin", subcommand)]
     Engine(builder::EngineCommand),
-    /// Run the services of Compose files as containers of this node
+    /// Run Compose services as containers on this node
     Compose(plugin::Args),
-    /// A plugin of Docker's command line, such as buildx
+    /// A Docker CLI plugin, such as buildx
     #[command(external_subcommand)]
     Plugin(Vec<OsString>),
 }

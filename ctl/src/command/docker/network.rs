@@ -19,11 +19,11 @@ use crate::output::{self, human};
 pub(crate) enum NetworkCommand {
     /// Connect a container to a network
     Connect(ConnectArgs),
-    /// Create a network: of this node, or with `-d overlay` of the cluster
+    /// Create a network on this node, or across the cluster with `-d overlay`
     Create(Box<CreateArgs>),
     /// Disconnect a container from a network
     Disconnect {
-        /// Also from a network that no longer exists
+        /// Disconnect even if the network no longer exists
         #[arg(short, long)]
         force: bool,
         network: String,
@@ -42,7 +42,7 @@ pub(crate) enum NetworkCommand {
     /// List networks
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Remove networks that no container uses
+    /// Remove unused networks
     Prune {
         /// Only networks that match: label, label! (without this label), until (created before; 24h: ago)
         #[arg(long, value_name = "KEY=VALUE")]
@@ -64,13 +64,13 @@ pub(crate) enum NetworkCommand {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConnectArgs {
-    /// Additional name of the container on this network
+    /// Add a network alias for the container
     #[arg(long, value_name = "NAME")]
     alias: Vec<String>,
-    /// Option of the network's driver
+    /// Set a network driver option
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     driver_opt: Vec<(String, String)>,
-    /// The network with the highest number leads to the outside
+    /// Gateway priority: the network with the highest value provides the default gateway
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     gw_priority: Option<i64>,
     /// IPv4 address of the container
@@ -79,7 +79,7 @@ pub(crate) struct ConnectArgs {
     /// IPv6 address of the container
     #[arg(long, value_name = "IP", default_value = "", hide_default_value = true)]
     ip6: String,
-    /// Name under which the container finds another one: CONTAINER[:NAME]
+    /// Add a link to another container: CONTAINER[:NAME]
     #[arg(long, value_name = "CONTAINER")]
     link: Vec<String>,
     /// Link-local address of the container
@@ -94,55 +94,55 @@ pub(crate) struct ConnectArgs {
     after_help = "Examples:\n  docker network create shop\n  docker network create -d overlay --attachable front"
 )]
 pub(crate) struct CreateArgs {
-    /// bridge: a network of this node; overlay: of the cluster
+    /// Network driver: bridge (this node) or overlay (the cluster)
     #[arg(short, long, value_name = "DRIVER", default_value = "bridge")]
     driver: String,
-    /// Let containers that are no tasks join a network of the cluster
+    /// Allow standalone containers to attach to a cluster network
     #[arg(long)]
     attachable: bool,
-    /// Make it the network of published ports
+    /// Create the ingress network, which carries published ports
     #[arg(long)]
     ingress: bool,
-    /// No way out of the network
+    /// Block outbound access from the network
     #[arg(long)]
     internal: bool,
-    /// IPv4 addresses; =false: none
+    /// Enable IPv4; use =false to disable it
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     ipv4: Option<bool>,
-    /// IPv6 addresses too
+    /// Enable IPv6
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     ipv6: Option<bool>,
     /// Subnet, e.g. 10.1.0.0/24
     #[arg(long, value_name = "SUBNET")]
     subnet: Vec<IpNet>,
-    /// Address of the gateway in a subnet
+    /// Gateway address for a subnet
     #[arg(long, value_name = "IP")]
     gateway: Vec<IpAddr>,
-    /// Part of a subnet from which containers get their addresses
+    /// Allocate container addresses from this range of a subnet
     #[arg(long, value_name = "SUBNET")]
     ip_range: Vec<IpNet>,
-    /// Address that no container gets: NAME=IP
+    /// Reserve an address so that no container gets it: NAME=IP
     #[arg(long, value_name = "NAME=IP", value_parser = label::parse)]
     aux_address: Vec<(String, String)>,
-    /// Driver for addresses: default
+    /// IPAM driver: default
     #[arg(long, value_name = "DRIVER", default_value = "default")]
     ipam_driver: String,
-    /// Option of the driver for addresses
+    /// Set an IPAM driver option
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     ipam_opt: Vec<(String, String)>,
-    /// Label of the network
+    /// Set a label on the network
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
-    /// Option of the network's driver
+    /// Set a network driver option
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label::parse)]
     opt: Vec<(String, String)>,
-    /// local or swarm [default: that of the driver]
+    /// local or swarm [default: the driver's scope]
     #[arg(long, value_name = "SCOPE", default_value = "", hide_default_value = true)]
     scope: String,
-    /// Take the settings of this network of settings
+    /// Copy the configuration from this config-only network
     #[arg(long, value_name = "NETWORK", default_value = "", hide_default_value = true)]
     config_from: String,
-    /// Only keep the settings, for --config-from
+    /// Create a config-only network, for --config-from
     #[arg(long)]
     config_only: bool,
     #[arg(value_name = "NETWORK")]
@@ -156,7 +156,7 @@ pub(crate) struct LsArgs {
     filter: Vec<String>,
     #[command(flatten)]
     format: Format,
-    /// Do not shorten ids
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
 }

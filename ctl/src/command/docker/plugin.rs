@@ -49,7 +49,7 @@ pub(in crate::command) fn run(words: &[OsString], api: &DockerApi) -> Outcome {
             return Err(Failure::Refused(why));
         }
         return Err(Failure::Refused(format!(
-            "docker: '{name}' is not a docker command, and no plugin of this name is in {}",
+            "docker: '{name}' is not a docker command, and no such plugin was found in {}",
             FOLDERS.join(", ")
         )));
     };
@@ -93,8 +93,8 @@ fn socket(target: &Target) -> Outcome<&str> {
     };
     all.find(is_there).ok_or_else(|| {
         Failure::Refused(format!(
-            "no socket of {} answers. To use a plugin with a manager on another machine, set DOCKER_HOST, DOCKER_TLS_VERIFY \
-             and DOCKER_CERT_PATH in place of --host and --context: see `swarmctl admin-cert --docker`",
+            "no socket of {} is responding. To use a plugin with a manager on another machine, set DOCKER_HOST, DOCKER_TLS_VERIFY \
+             and DOCKER_CERT_PATH instead of --host and --context: see `swarmctl admin-cert --docker`",
             target.url
         ))
     })
@@ -160,8 +160,8 @@ fn installed_in(folders: impl Iterator<Item = PathBuf>) -> BTreeMap<String, Stri
 const MISSING: &[(&[&str], &str, &str)] = &[
     (
         &["scan", "scout", "sbom"],
-        "looks for known vulnerabilities in images",
-        "write the image to a file with `docker save -o image.tar IMAGE`, which scanners such as Trivy and Grype read",
+        "scans images for known vulnerabilities",
+        "save the image with `docker save -o image.tar IMAGE` and scan the file with a tool such as Trivy or Grype",
     ),
     (
         &["init"],
@@ -171,7 +171,7 @@ const MISSING: &[(&[&str], &str, &str)] = &[
     (&["debug"], "opens a shell with tools in a container", "use `swarmctl debug` for tasks"),
     (
         &["ai", "cloud", "desktop", "extension", "mcp", "model", "offload", "sandbox"],
-        "belongs to Docker Desktop",
+        "is part of Docker Desktop",
         "run a container with the program that you need",
     ),
 ];
@@ -180,7 +180,7 @@ const MISSING: &[(&[&str], &str, &str)] = &[
 fn missing(name: &str) -> Option<String> {
     let (_, about, instead) = MISSING.iter().find(|(names, ..)| names.contains(&name))?;
     Some(format!(
-        "`docker {name}` {about}. It is a plugin of Docker that is not installed: docker-{name} is not in ~/.docker/cli-plugins, \
+        "`docker {name}` {about}. It is a Docker plugin that is not installed: docker-{name} is not in ~/.docker/cli-plugins, \
          {}. Install it, or {instead}",
         FOLDERS.join(", ")
     ))
@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn a_missing_plugin_has_an_explanation() {
         let why = missing("scout").unwrap();
-        for part in ["vulnerabilities", "plugin of Docker", "/usr/lib/docker/cli-plugins", "docker save"] {
+        for part in ["vulnerabilities", "a Docker plugin", "/usr/lib/docker/cli-plugins", "docker save"] {
             assert!(why.contains(part), "{part}: {why}");
         }
         assert_eq!(missing("frobnicate"), None);

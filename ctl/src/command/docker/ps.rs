@@ -10,9 +10,9 @@ use crate::output::listing::{Column, Format, Listing, Row};
 use crate::output::{self, human};
 
 #[derive(Debug, Default, clap::Args)]
-#[command(after_help = "On a manager also the containers of tasks, of all nodes.")]
+#[command(after_help = "On a manager, this includes task containers on all nodes.")]
 pub(crate) struct Args {
-    /// Also list containers that do not run
+    /// Also list stopped containers
     #[arg(short, long)]
     pub(crate) all: bool,
     /// Only containers that match: name, id, ancestor (image), label, status, exited (code), health, network, publish or
@@ -21,16 +21,16 @@ pub(crate) struct Args {
     pub(crate) filter: Vec<String>,
     #[command(flatten)]
     format: Format,
-    /// Only the N newest containers, stopped ones included
+    /// Only the N newest containers, including stopped ones
     #[arg(short = 'n', long, value_name = "N", allow_hyphen_values = true)]
     pub(crate) last: Option<i64>,
     /// Only the newest container
     #[arg(short, long)]
     latest: bool,
-    /// Do not shorten ids and commands
+    /// Do not truncate IDs and commands
     #[arg(long)]
     pub(crate) no_trunc: bool,
-    /// Show the sizes of the containers' own files
+    /// Show the size of each container's writable layer
     #[arg(short, long)]
     size: bool,
 }

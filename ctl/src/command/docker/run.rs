@@ -13,23 +13,23 @@ use crate::output;
 #[command(
     disable_help_flag = true,
     override_usage = "swarmctl run [OPTIONS] IMAGE [ARG]...",
-    after_help = "The container belongs to the called node. For containers that the cluster places and replaces: swarmctl service create\n\
+    after_help = "The container runs on the connected node. For containers that the cluster schedules and replaces: swarmctl service create\n\
              \n\
-             Ends with the program's exit code; 125: the container could not be created, 126: its program could not be run,\n\
-             127: there is no such program.\n\
+             Exits with the command's exit code; 125: the container could not be created, 126: the command could not be run,\n\
+             127: the command was not found.\n\
              \n\
              Examples:\n\
              \x20 swarmctl run -it --rm busybox sh\n\
              \x20 swarmctl run -d --name cache --restart unless-stopped -p 6379:6379 redis:7"
 )]
 pub(crate) struct Args {
-    /// Start the program in the background, and print the container's id
+    /// Run the container in the background and print its ID
     #[arg(short, long)]
     detach: bool,
-    /// Keys that disconnect the terminal and leave the program running
+    /// Key sequence for detaching from the container
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q", value_parser = DetachKeys::parse)]
     detach_keys: DetachKeys,
-    /// Pass signals on to the program
+    /// Forward signals to the process
     #[arg(long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     sig_proxy: bool,
     #[command(flatten)]

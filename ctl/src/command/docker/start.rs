@@ -9,19 +9,19 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl start -ai tool")]
 pub(crate) struct Args {
-    /// Connect to the program's output, pass signals on, and end with its exit code
+    /// Attach to the output, forward signals, and exit with the container's exit code
     #[arg(short, long)]
     attach: bool,
-    /// Send standard input to the program
+    /// Attach standard input
     #[arg(short, long)]
     interactive: bool,
-    /// Keys that disconnect the terminal and leave the program running
+    /// Key sequence for detaching from the container
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q", value_parser = DetachKeys::parse)]
     detach_keys: DetachKeys,
     /// Restore the processes from a checkpoint: not supported
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     checkpoint: Option<String>,
-    /// Folder with the checkpoint: not supported
+    /// Checkpoint directory: not supported
     #[arg(long, value_name = "DIR", hide_short_help = true)]
     checkpoint_dir: Option<String>,
     #[arg(required = true, value_name = "CONTAINER")]
@@ -31,13 +31,13 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container attach tool")]
 pub(crate) struct AttachArgs {
-    /// Do not send standard input to the program
+    /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,
-    /// Pass signals on to the program
+    /// Forward signals to the process
     #[arg(long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     sig_proxy: bool,
-    /// Keys that disconnect the terminal and leave the program running
+    /// Key sequence for detaching from the container
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q", value_parser = DetachKeys::parse)]
     detach_keys: DetachKeys,
     #[arg(value_name = "CONTAINER")]
@@ -47,8 +47,7 @@ pub(crate) struct AttachArgs {
 pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
     if args.checkpoint.is_some() || args.checkpoint_dir.is_some() {
         return Err(Failure::Refused(
-            "checkpoints are not supported: containers start from their files, without the memory of their processes"
-                .into(),
+            "checkpoints are not supported: a container's process memory cannot be restored".into(),
         ));
     }
     if args.attach || args.interactive {

@@ -12,10 +12,10 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StopArgs {
-    /// Signal for the program [default: the container's, else SIGTERM]
+    /// Signal to send [default: the container's stop signal, or SIGTERM]
     #[arg(short, long, value_name = "SIGNAL", default_value = "", hide_default_value = true)]
     signal: String,
-    /// Seconds until the program is killed; -1: no limit [default: the container's, else 10]
+    /// Seconds to wait before killing the container, -1 for no limit [default: the container's stop timeout, or 10]
     #[arg(short, long, alias = "time", value_name = "SECONDS", allow_hyphen_values = true)]
     timeout: Option<i64>,
     #[arg(required = true, value_name = "CONTAINER")]
@@ -24,7 +24,7 @@ pub(crate) struct StopArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct KillArgs {
-    /// Signal for the program
+    /// Signal to send
     #[arg(short, long, value_name = "SIGNAL", default_value = "KILL")]
     signal: String,
     #[arg(required = true, value_name = "CONTAINER")]
@@ -53,7 +53,7 @@ pub(crate) struct RmArgs {
     /// Also remove their anonymous volumes
     #[arg(short, long)]
     volumes: bool,
-    /// Remove links of containers, each as CONTAINER/NAME, instead of the containers
+    /// Remove the given links (CONTAINER/NAME) instead of containers
     #[arg(short, long)]
     link: bool,
     #[arg(required = true, value_name = "CONTAINER")]
@@ -63,7 +63,7 @@ pub(crate) struct RmArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container update --memory 512m --restart always cache")]
 pub(crate) struct UpdateArgs {
-    /// Restart the containers when they end: no, on-failure[:N], always or unless-stopped
+    /// Restart policy: no, on-failure[:N], always or unless-stopped
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     restart: Option<swarm_gateway_model::request::create::Restart>,
     #[command(flatten)]
@@ -120,7 +120,7 @@ pub(crate) async fn rename(args: RenameArgs, api: &DockerApi) -> Outcome {
 pub(crate) async fn rm(args: RmArgs, api: &DockerApi) -> Outcome {
     let is_link = |name: &String| name.trim_start_matches('/').contains('/');
     if let Some(name) = args.containers.iter().find(|name| args.link && !is_link(name)) {
-        return Err(Failure::Usage(format!("--link {name}: write the link as CONTAINER/NAME")));
+        return Err(Failure::Usage(format!("--link {name}: expected CONTAINER/NAME")));
     }
     let mut several = Several::new();
     for name in &args.containers {

@@ -12,7 +12,7 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::command) struct Flags {
-    /// Also show containers that do not run
+    /// Also show stopped containers
     #[arg(short, long)]
     pub(in crate::command) all: bool,
     /// table, json, a Go template of fields ({{.Name}}), or `table TEMPLATE`
@@ -21,7 +21,7 @@ pub(in crate::command) struct Flags {
     /// Print one table and exit
     #[arg(long)]
     no_stream: bool,
-    /// Do not shorten ids
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
 }
@@ -30,7 +30,7 @@ pub(in crate::command) struct Flags {
 pub(crate) struct Args {
     #[command(flatten)]
     pub(in crate::command) flags: Flags,
-    /// Containers [default: all that run]
+    /// Containers [default: all running]
     #[arg(value_name = "CONTAINER")]
     pub(in crate::command) containers: Vec<String>,
 }

@@ -19,11 +19,11 @@ use crate::output::{self, human};
 pub(crate) enum SystemCommand {
     /// Show the disk usage of images, containers, volumes and the build cache
     Df(DfArgs),
-    /// Show events of the node and its cluster
+    /// Show node and cluster events
     Events(EventsArgs),
     /// Show the state of the node
     Info(InfoArgs),
-    /// Remove containers that have ended, and networks, images and the build cache that nothing uses
+    /// Remove stopped containers, and unused networks, images and build cache
     Prune(PruneArgs),
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct EventsArgs {
 
 #[derive(Debug, clap::Args)]
 pub(in crate::command) struct EventTimes {
-    /// Also print events since this time: 10m (ago), 2026-01-02T15:04:05Z or seconds since 1970
+    /// Also print events since this time: 10m (ago), 2026-01-02T15:04:05Z or a Unix timestamp
     #[arg(long, value_name = "TIME", default_value = "", hide_default_value = true)]
     since: String,
     /// Only print events until this time
@@ -70,7 +70,7 @@ pub(in crate::command) struct EventTimes {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PruneArgs {
-    /// Remove all images that no container needs, not only those without a name
+    /// Remove all unused images, not just dangling ones
     #[arg(short, long)]
     all: bool,
     /// Only objects that match: label, label! (without this label), until (created before; 24h: ago)

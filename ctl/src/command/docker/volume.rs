@@ -27,9 +27,9 @@ pub(crate) enum VolumeCommand {
     /// List volumes
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Remove volumes that no container uses
+    /// Remove unused volumes
     Prune(PruneArgs),
-    /// Change a volume of a storage plugin: there are none
+    /// Update a storage plugin volume (there are none)
     Update {
         /// active, pause or drain
         #[arg(id = "availability", long = "availability", value_name = "WORD", default_value = "active")]
@@ -53,10 +53,10 @@ pub(crate) struct CreateArgs {
     /// Driver: local
     #[arg(short, long, value_name = "DRIVER", default_value = "local")]
     driver: String,
-    /// Label of the volume
+    /// Set a label on the volume
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
-    /// Option of the driver: type, o or device
+    /// Driver option: type, o or device
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label::parse)]
     opt: Vec<(String, String)>,
     #[command(flatten)]
@@ -67,18 +67,18 @@ pub(crate) struct CreateArgs {
 
 /// Flags for volumes of storage plugins (CSI), which the daemon refuses.
 #[derive(Debug, Default, PartialEq, clap::Args)]
-#[command(next_help_heading = "Volumes of storage plugins (CSI), which are not supported")]
+#[command(next_help_heading = "Storage plugin (CSI) volumes, not supported")]
 pub(crate) struct ClusterFlags {
     /// active, pause or drain
     #[arg(long, value_name = "WORD", hide_short_help = true)]
     availability: Option<String>,
-    /// Group of the volume
+    /// Volume group
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     group: Option<String>,
-    /// Largest size
+    /// Maximum size
     #[arg(long, value_name = "BYTES", hide_short_help = true)]
     limit_bytes: Option<String>,
-    /// Smallest size
+    /// Minimum size
     #[arg(long, value_name = "BYTES", hide_short_help = true)]
     required_bytes: Option<String>,
     /// single or multi
@@ -90,10 +90,10 @@ pub(crate) struct ClusterFlags {
     /// none, readonly, onewriter or all
     #[arg(long, value_name = "WORD", hide_short_help = true)]
     sharing: Option<String>,
-    /// Place that the plugin prefers
+    /// Preferred topology
     #[arg(long, value_name = "KEY=VALUE", hide_short_help = true)]
     topology_preferred: Vec<String>,
-    /// Place that the plugin must use
+    /// Required topology
     #[arg(long, value_name = "KEY=VALUE", hide_short_help = true)]
     topology_required: Vec<String>,
     /// mount or block
@@ -103,7 +103,7 @@ pub(crate) struct ClusterFlags {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LsArgs {
-    /// Only volumes of storage plugins (CSI): there are none
+    /// Only storage plugin (CSI) volumes (there are none)
     #[arg(long, hide_short_help = true)]
     cluster: bool,
     /// Only volumes that match: name, driver, label, dangling (true: not in use), node
@@ -115,10 +115,10 @@ pub(crate) struct LsArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PruneArgs {
-    /// Also remove volumes with a name
+    /// Also remove named volumes
     #[arg(short, long)]
     all: bool,
-    /// Only volumes that match: label, label! (without this label), all (true: with a name too)
+    /// Only volumes that match: label, label! (without this label), all (true: named ones too)
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Do not prompt for confirmation
@@ -176,7 +176,7 @@ pub(crate) async fn run(command: VolumeCommand, api: &DockerApi) -> Outcome {
 async fn create(args: CreateArgs, api: &DockerApi) -> Outcome {
     if args.cluster != ClusterFlags::default() {
         return Err(Failure::Refused(
-            "volumes of storage plugins (CSI) are not supported: for a file server, use -o type=nfs".into(),
+            "volumes from storage plugins (CSI) are not supported: for a file server, use -o type=nfs".into(),
         ));
     }
     let mut body = json!({"Driver": args.driver});

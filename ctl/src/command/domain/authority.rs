@@ -22,7 +22,7 @@ const KNOWN: [(&str, &str); 4] = [
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The cluster registers one account, and requests certificates for the domains of all services. \
-             Nodes use those of the cluster's own authority until then.\n\
+             Until they are issued, nodes use certificates from the cluster CA.\n\
              \n\
              Examples:\n\
              \x20 swarmctl domain authority letsencrypt --email ops@example.com --accept-terms\n\
@@ -32,27 +32,27 @@ const KNOWN: [(&str, &str); 4] = [
              \x20 swarmctl domain authority cluster"
 )]
 pub(crate) struct Args {
-    /// letsencrypt, letsencrypt-staging (for tests), zerossl, google, the URL of another authority's ACME directory, or
-    /// cluster (the cluster's own). Without it, the present one is printed
+    /// letsencrypt, letsencrypt-staging (for tests), zerossl, google, the ACME directory URL of another CA, or cluster
+    /// (the cluster's own CA). If omitted, the current CA is printed
     #[arg(value_name = "AUTHORITY")]
     authority: Option<String>,
-    /// Mail address to which the authority may write
+    /// Contact email address for the CA
     #[arg(long, value_name = "ADDRESS", requires = "authority")]
     email: Option<String>,
-    /// Accept the authority's terms of service
+    /// Accept the CA's terms of service
     #[arg(long, requires = "authority")]
     accept_terms: bool,
-    /// PEM file with the certificate by which the authority's own server is verified, if systems do not trust it
+    /// PEM certificate for verifying the CA's server, if the system does not trust it
     #[arg(long, value_name = "FILE", requires = "authority")]
     ca: Option<PathBuf>,
-    /// Let the authority verify names by DNS, also wildcards: program on the managers, or URL, that sets TXT entries. It is
-    /// called as by the providers exec and httpreq of lego
+    /// Use DNS validation, which also allows wildcards: a program on the managers, or a URL, that sets TXT records. It
+    /// is called like lego's exec and httpreq providers
     #[arg(long, value_name = "PROGRAM|URL", requires = "authority", value_parser = acme::dns_hook)]
     dns_hook: Option<String>,
-    /// Id of the key of your account at an authority that needs one (external account binding)
+    /// Key ID for a CA that requires external account binding (EAB)
     #[arg(long, value_name = "ID", requires = "eab_hmac_key")]
     eab_kid: Option<String>,
-    /// File with that key
+    /// File containing the EAB key
     #[arg(long, value_name = "FILE", requires = "eab_kid", requires = "authority")]
     eab_hmac_key: Option<PathBuf>,
 }
@@ -89,8 +89,7 @@ fn directory(authority: &str) -> Result<String, String> {
         Some((_, url)) => Ok((*url).to_owned()),
         None if authority.to_ascii_lowercase().starts_with("https://") => Ok(authority.to_owned()),
         None => Err(format!(
-            "`{authority}` is no authority: use letsencrypt, letsencrypt-staging, zerossl, google, cluster, or a URL that \
-             begins with https://"
+            "unknown CA \"{authority}\": use letsencrypt, letsencrypt-staging, zerossl, google, cluster, or an https:// URL"
         )),
     }
 }
@@ -104,6 +103,6 @@ mod tests {
         assert_eq!(directory(" LetsEncrypt ").unwrap(), KNOWN[0].1);
         assert_eq!(directory("cluster").unwrap(), "");
         assert_eq!(directory("https://ca.lab/dir").unwrap(), "https://ca.lab/dir");
-        assert!(directory("http://ca.lab/dir").unwrap_err().contains("begins with https://"));
+        assert!(directory("http://ca.lab/dir").unwrap_err().contains("an https:// URL"));
     }
 }

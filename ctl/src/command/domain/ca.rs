@@ -8,7 +8,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A machine that trusts this certificate accepts all certificates of this cluster: import it only on\n\
+    after_help = "A machine that trusts this certificate accepts all certificates issued by this cluster: import it only on\n\
              your own machines.\n\
              \n\
              Example:\n\

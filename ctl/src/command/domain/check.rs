@@ -8,11 +8,11 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A manager looks the name up and calls its addresses on ports 80 and 443, as browsers and authorities do. \
-                  No certificate is requested. The exit code is 1 if a check failed."
+    after_help = "A manager resolves the name and connects to its addresses on ports 80 and 443, as browsers and CAs do. No \
+                  certificate is requested. The exit code is 1 if a check failed."
 )]
 pub(crate) struct Args {
-    /// Name of the domain, such as app.example.com
+    /// Domain name, such as app.example.com
     #[arg(value_name = "NAME")]
     name: String,
 }

@@ -61,7 +61,7 @@ fn of_service(spec: &ServiceSpec, domains: &[DomainEntry]) -> Vec<String> {
         let lower = rule.to_ascii_lowercase().replace('\\', "");
         served.iter().any(|name| lower.contains(name.trim_start_matches('*'))).then(|| {
             format!(
-                "Note: once all managers are upgraded, {rule} of service {service} is no longer served, because entry point \
+                "Note: once all managers are upgraded, {rule} of service {service} will no longer be served, because entry point \
                  {entry_points} may be private. If it is public, run before the upgrade: swarmctl service update {flag} \
                  {key}=websecure {service}"
             )

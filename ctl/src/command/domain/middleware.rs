@@ -24,7 +24,7 @@ const TRANSPORT: &str = "serverstransport";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MiddlewareCommand {
-    /// Read the middlewares of Traefik's dynamic configuration, and keep them in the cluster
+    /// Import middlewares from a Traefik dynamic configuration into the cluster
     Add(AddArgs),
     /// List the middlewares of the cluster
     #[command(visible_alias = "list")]
@@ -38,7 +38,7 @@ pub(crate) enum MiddlewareCommand {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A middleware replaces the one of its name, at once for all sites. The file is not read again.\n\
+    after_help = "A middleware immediately replaces any with the same name, for all sites. The file is not read again.\n\
              \n\
              Examples:\n\
              \x20 swarmctl domain middleware add --dry-run dynamic.yml\n\
@@ -50,7 +50,7 @@ pub(crate) struct AddArgs {
     /// table, json, a Go template of fields ({{.Name}}), or `table TEMPLATE`
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// File in YAML or TOML; - is standard input
+    /// YAML or TOML file, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 }
@@ -80,10 +80,10 @@ pub(crate) struct RmArgs {
 
 #[derive(Debug, clap::Args)]
 struct ChangeFlags {
-    /// Show the result, and change nothing
+    /// Show the result without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Make the change although sites are no longer served then
+    /// Apply the change even if sites would no longer be served
     #[arg(short, long)]
     force: bool,
 }
@@ -141,7 +141,7 @@ async fn add(args: AddArgs, client: &Client) -> Outcome {
     if parts.labels.is_empty() {
         print(left_out, &format)?;
         return Err(Failure::Refused(
-            "nothing to add: give the file of Traefik's provider `file` that has http.middlewares or http.serversTransports".into(),
+            "nothing to add: specify a file for Traefik's `file` provider that contains http.middlewares or http.serversTransports".into(),
         ));
     }
     let answer = change(parts.labels.clone(), Vec::new(), &args.flags, client).await?;
@@ -202,19 +202,22 @@ fn print(rows: Vec<Row>, format: &Format) -> Outcome {
 
 fn print_sites(answer: &ChangeMiddlewaresResponse, flags: &ChangeFlags) {
     let verb = if flags.dry_run { "would be" } else { "is" };
-    let needs = if flags.dry_run && !flags.force { ": that needs --force" } else { "" };
+    let needs = if flags.dry_run && !flags.force { ": requires --force" } else { "" };
     answer.opened.iter().for_each(|site| output::note(&format!("{site} {verb} opened")));
-    answer.changed.iter().for_each(|site| output::note(&format!("{site} {verb} served with other rules")));
+    answer
+        .changed
+        .iter()
+        .for_each(|site| output::note(&format!("{site} {verb} served with different rules")));
     answer.closed.iter().for_each(|site| output::note(&format!("{site} {verb} closed{needs}")));
     output::warnings(&answer.access_warnings);
 }
 
 fn row(one: &Middleware) -> Row {
     let effect = match (one.problem.as_str(), one.rules.as_str()) {
-        ("", "") if one.remarks.is_empty() => "nothing is needed here".to_owned(),
+        ("", "") if one.remarks.is_empty() => "not needed".to_owned(),
         ("", "") => "none: sites are served without it".to_owned(),
         ("", rules) => rules.to_owned(),
-        (problem, _) => format!("sites with it are not served: {problem}"),
+        (problem, _) => format!("sites that use it are not served: {problem}"),
     };
     let name = format!("{}{PROVIDER}", one.name);
     let values = vec![
@@ -230,7 +233,7 @@ fn row(one: &Middleware) -> Row {
 }
 
 fn left_out_row(path: &str, why: &str) -> Row {
-    let effect = format!("left out: {why}");
+    let effect = format!("skipped: {why}");
     let values = vec![json!(path), json!(""), json!(effect), json!(""), json!(why), json!([]), json!({})];
     Row { values, shown: None }
 }
@@ -251,7 +254,7 @@ mod tests {
         let format = Format { format: Some("{{.Name}} {{.Effect}}".into()), quiet: false };
         assert_eq!(
             Listing { columns: COLUMNS, rows }.render(&format).unwrap(),
-            "a@file compress\nb@file sites with it are not served: why\ntls left out: no\n"
+            "a@file compress\nb@file sites that use it are not served: why\ntls skipped: no\n"
         );
     }
 }

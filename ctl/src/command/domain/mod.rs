@@ -26,11 +26,11 @@ pub(crate) enum DomainCommand {
     Ls(ls::Args),
     /// Diagnose a domain: its DNS records and ports 80 and 443
     Check(check::Args),
-    /// Show or change the authority that issues the certificates
+    /// Show or change the CA that issues the certificates
     Authority(authority::Args),
-    /// Print the certificate of the authority that browsers and programs must trust
+    /// Print the CA certificate that browsers and other clients must trust
     Ca(ca::Args),
-    /// Manage the middlewares that labels and domains name as NAME@file
+    /// Manage the middlewares that labels and domains reference as NAME@file
     #[command(subcommand)]
     Middleware(middleware::MiddlewareCommand),
 }
@@ -68,7 +68,7 @@ fn ambiguous(service: &str, domains: &[Domain], exposed: &[u16]) -> Vec<String> 
         // The command replaces the whole domain.
         let options = if domain.rules.access().is_empty() { "" } else { ",OPTIONS_AS_BEFORE" };
         format!(
-            "{domain} is not served yet: the image exposes the ports {}. Choose one: swarmctl service update --domain-add \
+            "{domain} is not served yet: the image exposes ports {}. Choose one: swarmctl service update --domain-add \
              {domain}:{}{options} {service}",
             human::list(&ports),
             ports[0]
@@ -88,7 +88,7 @@ mod tests {
         assert_eq!(
             ambiguous("web", &domains, &[8080, 9090]),
             [
-                "a.example is not served yet: the image exposes the ports 8080 and 9090. Choose one: swarmctl service update \
+                "a.example is not served yet: the image exposes ports 8080 and 9090. Choose one: swarmctl service update \
               --domain-add a.example:8080 web"
             ]
         );

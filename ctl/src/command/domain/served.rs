@@ -57,7 +57,7 @@ pub(crate) async fn wait(client: &Client, names: &BTreeSet<String>, old: &[Domai
         count => format!("all {count} nodes"),
     };
     for domain in known.iter().filter(|domain| !missing.contains_key(&place(domain))) {
-        output::note(&format!("https://{} answers on {nodes_named}", place(domain)));
+        output::note(&format!("https://{} is served on {nodes_named}", place(domain)));
     }
     let unknown: BTreeSet<String> = unknown.iter().map(|domain| domain.name.clone()).collect();
     let addrs: BTreeSet<IpAddr> = nodes.iter().filter_map(|node| node.status.addr.parse().ok()).collect();
@@ -95,7 +95,7 @@ async fn served(client: &Client, node: &Node) -> Vec<Domain> {
 
 fn not_served(domain: &str, nodes: &[String]) -> String {
     format!(
-        "{domain} is not served yet on {}: `swarmctl node inspect --pretty {}` names problems of the node",
+        "{domain} is not served yet on {}: `swarmctl node inspect --pretty {}` shows the node's problems",
         human::list(nodes),
         nodes[0]
     )
@@ -121,8 +121,11 @@ async fn has_entry(host: &str) -> bool {
 /// Returns the DNS entries that lead names to the nodes.
 fn entries(names: &[String], nodes: &BTreeSet<IpAddr>) -> String {
     let mut text = match names {
-        [name] => format!("{name} has no DNS entry yet. It is served as soon as there is one:"),
-        _ => format!("{} have no DNS entry yet. Each is served as soon as it has one:", human::list(names)),
+        [name] => format!("{name} has no DNS record yet. It will be served as soon as it has one:"),
+        _ => format!(
+            "{} have no DNS record yet. Each will be served as soon as it has one:",
+            human::list(names)
+        ),
     };
     for name in names {
         for addr in nodes.iter().take(MOST_ENTRIES) {
@@ -135,7 +138,7 @@ fn entries(names: &[String], nodes: &BTreeSet<IpAddr>) -> String {
         IpAddr::V6(addr) => addr.is_unique_local(),
     };
     if nodes.iter().all(is_private) {
-        text += "\nFor clients outside of this network, use the public address that leads to these nodes.";
+        text += "\nFor clients outside this network, use the public address that routes to these nodes.";
     }
     text
 }
@@ -153,16 +156,16 @@ mod tests {
         let addrs = ["2001:db8::7", "192.0.2.10", "192.0.2.7"].map(|addr| addr.parse().unwrap()).into();
         assert_eq!(
             entries(&["app.example.com".into()], &addrs),
-            "app.example.com has no DNS entry yet. It is served as soon as there is one:\n  \
+            "app.example.com has no DNS record yet. It will be served as soon as it has one:\n  \
              app.example.com.  A  192.0.2.7\n  app.example.com.  A  192.0.2.10\n  \
              app.example.com.  AAAA  2001:db8::7"
         );
         let two = ["a.example", "b.example"].map(str::to_owned);
         assert_eq!(
             entries(&two, &["10.0.0.1".parse().unwrap()].into()),
-            "a.example and b.example have no DNS entry yet. Each is served as soon as it has one:\n  \
+            "a.example and b.example have no DNS record yet. Each will be served as soon as it has one:\n  \
              a.example.  A  10.0.0.1\n  b.example.  A  10.0.0.1\n\
-             For clients outside of this network, use the public address that leads to these nodes."
+             For clients outside this network, use the public address that routes to these nodes."
         );
     }
 

@@ -6,7 +6,7 @@ pub(super) const START: usize = 512;
 /// Returns the reason why a file with this beginning cannot be an image archive. The nodes check the content of
 /// compressed files.
 pub(super) fn refuse(name: &str, start: &[u8]) -> Option<String> {
-    let packed = |with, undo| Some(format!("{name} is packed with {with}: unpack it first ({undo})"));
+    let packed = |with, undo| Some(format!("{name} is compressed with {with}: decompress it first ({undo})"));
     match start {
         [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => None,
         [0xfd, b'7', b'z', b'X', b'Z', ..] => packed("xz", "unxz"),

@@ -29,7 +29,7 @@ use crate::registry::DockerConfig;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The first manager by name builds, or the node of --node. It keeps the image, and the other nodes get it from\n\
+    after_help = "The build runs on the first manager by name, or on --node. That node keeps the image, and others fetch it from\n\
              there when a task needs it.\n\
              \n\
              Examples:\n\
@@ -38,16 +38,16 @@ use crate::registry::DockerConfig;
              \x20 swarmctl image build -t tiny:1 - < Dockerfile"
 )]
 pub(crate) struct Args {
-    /// Name for the image; may be given several times
+    /// Name for the image; may be repeated
     #[arg(short, long = "tag", value_name = "NAME[:TAG]")]
     tags: Vec<String>,
-    /// The Dockerfile [default: CONTEXT/Dockerfile]; `-` is standard input
+    /// Path to the Dockerfile, or `-` for standard input [default: CONTEXT/Dockerfile]
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Value of an ARG; without =VALUE, the value of your environment variable is used
+    /// Set a build argument; without =VALUE, it is taken from the local environment
     #[arg(long = "build-arg", value_name = "NAME[=VALUE]")]
     build_args: Vec<String>,
-    /// Last stage to build [default: the last one in the Dockerfile]
+    /// Target stage to build [default: the last one in the Dockerfile]
     #[arg(long, value_name = "STAGE", default_value = "", hide_default_value = true)]
     target: String,
     /// Do not use the build cache
@@ -56,13 +56,13 @@ pub(crate) struct Args {
     /// Pull newer versions of base images from their registries
     #[arg(long)]
     pull: bool,
-    /// Fail if the node builds for another platform than this one, e.g. linux/amd64
+    /// Fail unless the node builds for this platform, e.g. linux/amd64
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     /// Network of the build steps: default, host (the node's own) or none
     #[arg(long, value_name = "NETWORK", default_value = "", hide_default_value = true)]
     network: String,
-    /// host: the steps get no user namespace of their own, as for programs that create device files
+    /// host: run steps without their own user namespace, e.g. for programs that create device files
     #[arg(long, value_name = "MODE", value_parser = ["host"])]
     userns: Option<String>,
     /// Label for the image
@@ -71,10 +71,10 @@ pub(crate) struct Args {
     /// File for RUN --mount=type=secret: id=NAME,src=FILE or id=NAME,env=VARIABLE
     #[arg(long = "secret", value_name = "id=NAME,src=FILE")]
     secrets: Vec<String>,
-    /// Line for /etc/hosts of the steps: NAME:IP
+    /// Add an /etc/hosts entry for the build steps: NAME:IP
     #[arg(long, value_name = "NAME:IP", value_parser = host::parse)]
     add_host: Vec<HostName>,
-    /// Image with the results of steps of a build elsewhere
+    /// Image to use as a cache source
     #[arg(long, value_name = "IMAGE")]
     cache_from: Vec<String>,
     #[command(flatten)]
@@ -83,18 +83,18 @@ pub(crate) struct Args {
     trust: TrustFlag,
     #[command(flatten)]
     ignored: ignored::IgnoredFlags,
-    /// Write the image's id to this file
+    /// Write the image ID to this file
     #[arg(long, value_name = "FILE")]
     iidfile: Option<PathBuf>,
     /// Progress output: auto, plain or quiet
     #[arg(long, value_name = "MODE", default_value = "auto", value_parser = Mode::parse)]
     progress: Mode,
-    /// Print only the image's id
+    /// Print only the image ID
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
     nodes: Nodes,
-    /// Folder with the files for COPY; `-` reads a Dockerfile or a tar archive from standard input
+    /// Build context directory; `-` reads a Dockerfile or a tar archive from standard input
     // Not `context`, which is the id of the global flag.
     #[arg(id = "build_context", value_name = "CONTEXT")]
     context: String,
@@ -116,7 +116,7 @@ impl Args {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let context = Context::open(&args.context, args.file.as_deref())?;
     let node = builder(client, &args.nodes).await?;
-    let node = node.ok_or_else(|| Failure::Refused("no node is up that could build".into()))?;
+    let node = node.ok_or_else(|| Failure::Refused("no node is available to run the build".into()))?;
     build(args, context, client.node_api(&node.id), &node.name).await
 }
 
@@ -158,7 +158,7 @@ async fn build(args: Args, context: Context, mut api: NodeApi, node: &str) -> Ou
     if let Some(failure) = trouble.take() {
         return Err(failure);
     }
-    let id = id.ok_or_else(|| Failure::Refused(format!("{node} stopped before the image was done")))?;
+    let id = id.ok_or_else(|| Failure::Refused(format!("{node} stopped before the build finished")))?;
     if let Some(path) = &args.iidfile {
         std::fs::write(path, &id).map_err(|e| Failure::io(format!("write {}", path.display()), &e))?;
     }
@@ -168,7 +168,7 @@ async fn build(args: Args, context: Context, mut api: NodeApi, node: &str) -> Ou
     if args.quiet || args.progress == Mode::Quiet {
         output::line(&id);
     } else if let Some(tag) = args.tags.first() {
-        let note = format!("{node} has {tag}; `swarmctl service create {tag}` runs it");
+        let note = format!("{node} has {tag}; run it with `swarmctl service create {tag}`");
         let is_docker = docker_name::is_docker(&Vec::from_iter(std::env::args_os()));
         output::note(&if is_docker { docker_name::renamed(&note) } else { note });
     }
@@ -212,7 +212,7 @@ fn header(args: &Args, context: &Context) -> Outcome<BuildHeader> {
 
 fn address(host: &HostName) -> Outcome<(String, String)> {
     match host.ip {
-        HOST_GATEWAY => Err(Failure::Usage(format!("--add-host {}: give an address", host.name))),
+        HOST_GATEWAY => Err(Failure::Usage(format!("--add-host {}: an IP address is required", host.name))),
         ip => Ok((host.name.clone(), ip.to_string())),
     }
 }
@@ -228,7 +228,7 @@ fn secret(text: &str) -> Outcome<(String, bytes::Bytes)> {
             Some(("type", "file" | "env")) => {}
             _ => {
                 return Err(Failure::Usage(format!(
-                    "--secret {text}: it is like id=NAME,src=FILE or id=NAME,env=VARIABLE"
+                    "--secret {text}: expected id=NAME,src=FILE or id=NAME,env=VARIABLE"
                 )));
             }
         }

@@ -19,7 +19,7 @@ const STEP: usize = 45;
 pub(crate) struct Args {
     #[command(flatten)]
     format: Format,
-    /// Do not shorten steps and ids
+    /// Do not truncate steps and IDs
     #[arg(long)]
     no_trunc: bool,
     #[command(flatten)]

@@ -19,18 +19,18 @@ use crate::output::listing::{Column, Format, Listing, Row};
 use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "On a worker, or in no swarm: the images of this machine.")]
+#[command(after_help = "On a worker, or outside a swarm, this lists the local images.")]
 pub(crate) struct Args {
-    /// Only images that match: reference (name[:tag], with * and ?), dangling (true: without a name), label, label!
-    /// (without this label), before or since (an image), until (created before; 24h: ago)
+    /// Only images that match: reference (name[:tag], with * and ?), dangling (true: untagged), label, label! (without
+    /// this label), before or since (an image), until (created before; 24h: ago)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
     format: Format,
-    /// Show the digests of the images in their registries
+    /// Show registry digests
     #[arg(long)]
     digests: bool,
-    /// Do not shorten ids
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
     #[command(flatten)]
@@ -83,7 +83,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let (down, there): (Vec<_>, Vec<_>) = answer.nodes.iter().partition(|n| n.error == NODE_DOWN);
     if !there.is_empty() && !down.is_empty() {
         let names: Vec<&str> = down.iter().map(|node| node.node_name.as_str()).collect();
-        output::note(&format!("Left out, because they are down: {}", names.join(", ")));
+        output::note(&format!("Skipped nodes that are down: {}", names.join(", ")));
     }
     let asked = if there.is_empty() { down } else { there };
     let failed: Vec<_> = asked.into_iter().filter(|n| !n.error.is_empty()).collect();

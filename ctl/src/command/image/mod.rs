@@ -27,9 +27,9 @@ use crate::error::Outcome;
 pub(crate) enum ImageCommand {
     /// Build an image from a Dockerfile on a node
     Build(Box<build::Args>),
-    /// Show the build steps of an image
+    /// Show the build history of an image
     History(history::Args),
-    /// Create an image from the archive of a file system, on this node
+    /// Create an image on this node from a file system archive
     Import(ImportArgs),
     /// Show the details of images
     Inspect(inspect::Args),
@@ -47,9 +47,9 @@ pub(crate) enum ImageCommand {
     /// Remove images from all nodes
     #[command(visible_alias = "remove")]
     Rm(rm::Args),
-    /// Write images to an archive
+    /// Save images to an archive
     Save(save::Args),
-    /// Add a name to an image on all nodes that have it
+    /// Tag an image on all nodes that have it
     Tag(tag::Args),
 }
 

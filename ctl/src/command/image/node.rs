@@ -12,7 +12,7 @@ use crate::error::{Failure, Outcome};
 /// Selects the nodes for a command.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Nodes {
-    /// Only this node; `self` is the connected one [default: all that are ready]
+    /// Only this node; `self` is the connected node [default: all ready nodes]
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<String>,
 }
@@ -68,7 +68,7 @@ pub(crate) async fn chosen(client: &Client, nodes: &Nodes) -> Outcome<Vec<Ready>
     let find = |wanted: &String| {
         let named = all.iter().find(|(_, ready)| ready.name == *wanted || ready.id == *wanted);
         let found = named.or_else(|| all.iter().find(|(_, ready)| ready.id.starts_with(wanted)));
-        let missing = || Failure::Refused(format!("node {wanted} is not in the swarm, or not up"));
+        let missing = || Failure::Refused(format!("node {wanted} is not in the swarm, or is not ready"));
         found.map(|(_, ready)| ready.clone()).ok_or_else(missing)
     };
     wanted.iter().map(find).collect()

@@ -16,10 +16,10 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Images that containers use stay, and those of services: also the one that a rollback would need."
+    after_help = "Images used by containers or services are kept, including those needed for a rollback."
 )]
 pub(crate) struct Args {
-    /// Also remove unused images with a name
+    /// Also remove unused tagged images
     #[arg(short, long)]
     all: bool,
     /// Also remove the build cache

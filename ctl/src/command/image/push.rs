@@ -9,7 +9,9 @@ use crate::output;
 use crate::registry;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "A node that has the image sends it, with your login (`swarmctl login`).")]
+#[command(
+    after_help = "The image is pushed from a node that has it, using your registry credentials (`swarmctl login`)."
+)]
 pub(crate) struct Args {
     /// Print only the digest
     #[arg(short, long)]

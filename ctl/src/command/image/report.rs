@@ -30,7 +30,7 @@ impl Report {
         let name = &message.node_name;
         match () {
             () if self.is_missing(&message) => None,
-            () if message.error == NODE_DOWN => Some(format!("{name}: left out, {NODE_DOWN}")),
+            () if message.error == NODE_DOWN => Some(format!("{name}: skipped, {NODE_DOWN}")),
             // Printed at the end, because several nodes may have the same error.
             () if !message.error.is_empty() => None,
             () if message.done => Some(format!("{name}: done")),
@@ -96,7 +96,7 @@ pub(crate) async fn follow(mut stream: Streaming<ImageProgress>, verb: &str, qui
         output::error(&node.error);
     }
     for node in report.nodes.values().filter(|n| !n.done && n.error.is_empty()) {
-        output::error(&format!("{}: ended before it was done", node.node_name));
+        output::error(&format!("{}: ended unexpectedly", node.node_name));
     }
     if report.failed() { Err(Failure::Exit(1)) } else { Ok(()) }
 }
@@ -123,7 +123,7 @@ mod tests {
         report.take(news("m1", "", true, ""));
         assert_eq!(report.summary("Loaded image"), ["Loaded image: demo:1 (m1, m2)"]);
         assert!(!report.failed());
-        assert_eq!(report.take(news("w2", "", true, NODE_DOWN)).unwrap(), "w2: left out, the node is down");
+        assert_eq!(report.take(news("w2", "", true, NODE_DOWN)).unwrap(), "w2: skipped, the node is down");
         assert!(!report.failed(), "the others have it");
         assert_eq!(report.take(news("w1", "", true, "disk full")), None);
         report.take(news("w3", "", true, "disk full"));

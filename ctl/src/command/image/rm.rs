@@ -9,7 +9,7 @@ use crate::error::{Failure, Outcome, Several};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Also remove images of stopped containers
+    /// Also remove images used by stopped containers
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]

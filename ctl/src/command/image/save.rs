@@ -25,7 +25,9 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if args.output.is_none() && output::is_terminal() {
-        return Err(Failure::Refused("an archive is not for a terminal: use -o FILE, or redirect it".into()));
+        return Err(Failure::Refused(
+            "refusing to write an archive to a terminal: use -o FILE, or redirect the output".into(),
+        ));
     }
     let (node, _) = with_image(client, &args.nodes, &args.images[0]).await?;
     let request = SaveImagesRequest { images: args.images };

@@ -12,10 +12,10 @@ use crate::output;
 pub(crate) struct Args {
     #[command(flatten)]
     nodes: Nodes,
-    /// Name or id of the image
+    /// Image name or ID
     #[arg(value_name = "IMAGE")]
     image: String,
-    /// Additional name
+    /// New tag
     #[arg(value_name = "NAME[:TAG]")]
     name: String,
 }

@@ -24,9 +24,9 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             | AlertKind::UpdateFailed => tasks(name),
             AlertKind::ServerErrors => format!("swarmctl service logs --http {name} shows the requests"),
             AlertKind::DiskFull | AlertKind::DiskFullSoon | AlertKind::FewFilesLeft => {
-                format!("swarmctl system df --node {name} shows the use")
+                format!("swarmctl system df --node {name} shows disk usage")
             }
-            AlertKind::MemoryLow => "swarmctl stats shows the use".to_owned(),
+            AlertKind::MemoryLow => "swarmctl stats shows resource usage".to_owned(),
             AlertKind::ClockDiffers => "timedatectl set-ntp true".to_owned(),
             AlertKind::BackupLate => format!("swarmctl volume inspect {name} shows its backups"),
             AlertKind::RunFailed | AlertKind::RunLate | AlertKind::RunsSkipped => {
@@ -65,14 +65,14 @@ fn text(alert: &Alert) -> String {
 pub(crate) fn of_trouble(name: &str, trouble: &Trouble) -> String {
     let text = &trouble.text;
     match trouble.refused {
-        0 => format!("receiver {name} does not take messages, which are sent again: {text}"),
-        1 => format!("receiver {name} has refused a message: {text}"),
-        count => format!("receiver {name} has refused {count} messages, the last one: {text}"),
+        0 => format!("receiver {name} is not accepting notifications; delivery is being retried: {text}"),
+        1 => format!("receiver {name} rejected a notification: {text}"),
+        count => format!("receiver {name} rejected {count} notifications, most recently: {text}"),
     }
 }
 
 fn of_receiver(name: &str, trouble: &Trouble) -> Finding {
-    let remedy = format!("swarmctl alert test {name}, which ends this line when it succeeds");
+    let remedy = format!("swarmctl alert test {name}; a successful test clears this finding");
     wrong("alerts", "", of_trouble(name, trouble), remedy)
 }
 
@@ -93,6 +93,7 @@ pub(super) fn certificates(cluster: &Cluster) -> Vec<Finding> {
 pub(super) fn backups(cluster: &Cluster) -> Vec<Finding> {
     let alerts = cluster.alerts.iter().flat_map(|alerts| &alerts.all);
     let found = alerts.filter(|(key, _)| key.kind == AlertKind::ClusterBackup);
-    let remedy = "swarmctl backup ls shows what is there; swarmctl backup target set chooses another target";
+    let remedy =
+        "swarmctl backup ls lists the existing backups; swarmctl backup target set changes the target";
     found.map(|(_, alert)| wrong("backups", "", text(alert), remedy)).collect()
 }

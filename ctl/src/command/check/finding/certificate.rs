@@ -11,12 +11,12 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             let why = match machine.cert_ends <= machine.now {
                 true => format!("expired {} ago", human::duration(machine.now.since(machine.cert_ends))),
                 false if left < cluster.cert_life / 10 => {
-                    format!("not renewed; ends in {}", human::duration(left))
+                    format!("not renewed; expires in {}", human::duration(left))
                 }
                 false => return None,
             };
             let remedy =
-                "on the node, `swarmctl info` names the reason: its clock, or its connection to the managers";
+                "run `swarmctl info` on the node for the cause: its clock, or its connection to the managers";
             Some(wrong("certificates", facts.node.display_name(), why, remedy))
         },
     );
@@ -33,7 +33,7 @@ fn domains(cluster: &Cluster) -> Vec<Finding> {
             let remedy = format!("swarmctl domain check {name}");
             if !known.contains(&remedy) {
                 let ago = human::duration(machine.now.since(*end)).to_lowercase();
-                let why = format!("serves {name} with a certificate that ended {ago} ago");
+                let why = format!("serves {name} with a certificate that expired {ago} ago");
                 found.push(wrong("certificates", facts.node.display_name(), why, remedy));
             }
         }

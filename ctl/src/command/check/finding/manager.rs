@@ -22,8 +22,8 @@ fn quorum(cluster: &Cluster) -> (usize, usize, usize) {
 pub(super) fn spare(cluster: &Cluster) -> String {
     let (all, reachable, least) = quorum(cluster);
     match reachable.saturating_sub(least) {
-        0 => format!("{}, which must not be lost", count(all, "manager")),
-        spare => format!("{}, of which {spare} may be lost", count(all, "manager")),
+        0 => format!("{}, no failure tolerated", count(all, "manager")),
+        spare => format!("{}, of which {spare} can fail", count(all, "manager")),
     }
 }
 
@@ -84,19 +84,14 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             }
             // The node itself works, so its manager does not start.
             true => format!(
-                "its log has the reason: journalctl -u swarmd; if its files are damaged: swarmctl node demote {reference}, \
+                "check its log: journalctl -u swarmd; if its files are damaged: swarmctl node demote {reference}, \
                  then swarmctl node promote {reference}{unlock}; otherwise open TCP port 2377"
             ),
             false => format!(
                 "start it{unlock}, and open TCP port 2377; if it is lost: swarmctl node demote {reference}"
             ),
         };
-        Some(wrong(
-            "managers",
-            facts.node.display_name(),
-            format!("not reachable at {}", status.addr),
-            remedy,
-        ))
+        Some(wrong("managers", facts.node.display_name(), format!("unreachable at {}", status.addr), remedy))
     };
     let mut found: Vec<Finding> = cluster.nodes.iter().filter_map(unreachable).collect();
     let workers = cluster
@@ -116,21 +111,11 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
         }
         (2, _) => {
             let remedy = if is_enough { promote } else { "add a third, or demote one".to_owned() };
-            found.push(wrong(
-                "managers",
-                "",
-                "2 managers: without either of them there is no leader",
-                remedy,
-            ));
+            found.push(wrong("managers", "", "2 managers: losing either one loses quorum", remedy));
         }
         (3.., 0) => {
-            let why = "no further manager may be lost";
-            found.push(wrong(
-                "managers",
-                "",
-                why,
-                "bring back those that are not reachable, or replace them",
-            ));
+            let why = "one more manager failure loses quorum";
+            found.push(wrong("managers", "", why, "recover or replace the unreachable managers"));
         }
         _ => {}
     }

@@ -33,7 +33,7 @@ pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
             }
             let (is_port, text) = match problem.way_to() {
                 Some(peer) => match ready(peer.as_str()) {
-                    Some(peer) => (true, format!("way to {peer}: {}", problem.text)),
+                    Some(peer) => (true, format!("path to {peer}: {}", problem.text)),
                     // The other node is known to be down.
                     None => continue,
                 },
@@ -67,7 +67,8 @@ pub(super) fn networks(cluster: &Cluster) -> Vec<Finding> {
         if let Some(first) = check.differences.first() {
             let number = count(check.differences.len(), "difference");
             let why = format!("{number}, such as {}: {} {}", first.place, first.what, first.how);
-            let remedy = "swarmctl network check shows all; another program may change the node's networks";
+            let remedy =
+                "swarmctl network check lists them all; another program may be changing the node's networks";
             found.push(wrong("networks", name, why, remedy));
         }
     }

@@ -88,16 +88,16 @@ fn a_line_for_each_check_when_all_is_right() {
     let text: Vec<String> = findings(&five()).iter().map(|f| format!("{}: {}", f.check, f.found)).collect();
     let expected = [
         "nodes: 5 nodes ready",
-        "managers: 3 managers, of which 1 may be lost",
+        "managers: 3 managers, of which 1 can fail",
         "versions: swarmd 0.2.0 everywhere",
         "clocks: less than 5 s apart",
         "disks: at least 53.7GB free",
-        "domains: no name is closed by its labels",
+        "domains: no domain is disabled by its labels",
         "certificates: renewed in time",
-        "ports: no port is blocked or taken",
+        "ports: no port is blocked or in use",
         "networks: all nodes are in the desired state",
         "backups: every 12 h on each manager",
-        "alerts: none about services, volumes and domains",
+        "alerts: none for services, volumes or domains",
     ];
     assert_eq!(text, expected);
     assert_eq!(complaints(&five()), [""; 0]);
@@ -106,14 +106,14 @@ fn a_line_for_each_check_when_all_is_right() {
 #[test]
 fn a_backup_key_that_no_user_has_seen() {
     let lost = Cluster { is_key_unseen: true, ..five() };
-    assert!(only_complaint(&lost).ends_with("(keep the key elsewhere: swarmctl backup key)"));
+    assert!(only_complaint(&lost).ends_with("(store the key outside the cluster: swarmctl backup key)"));
 }
 
 #[test]
 fn a_site_that_its_labels_have_closed() {
     let line = "a.example of service web is not served: no label describes the middleware auth";
     let closed = Cluster { closed: Ok(vec![line.into()]), ..five() };
-    assert!(only_complaint(&closed).starts_with(&format!("domains : {line} (correct the labels")));
+    assert!(only_complaint(&closed).starts_with(&format!("domains : {line} (fix the labels")));
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_node_that_is_down_or_silent() {
     assert!(complaints[0].ends_with("swarmctl node rm --force w2)"), "{complaints:?}");
     let mut silent = five();
     silent.nodes[3].machine = Err(NoMachine::Silent("no answer in time".into()));
-    assert!(only_complaint(&silent).starts_with("nodes w1: does not answer: no answer in time"));
+    assert!(only_complaint(&silent).starts_with("nodes w1: not responding: no answer in time"));
 }
 
 #[test]
@@ -153,8 +153,8 @@ fn managers_that_could_be_lost() {
         shown[0].ends_with("lost: swarmctl node demote m2, then swarmctl node rm --force m2)"),
         "{shown:?}"
     );
-    assert!(shown[1].starts_with("managers m2: not reachable at m2:2377 (start it, and"), "{shown:?}");
-    assert!(shown[2].starts_with("managers : no further manager may be lost"), "{shown:?}");
+    assert!(shown[1].starts_with("managers m2: unreachable at m2:2377 (start it, and"), "{shown:?}");
+    assert!(shown[2].starts_with("managers : one more manager failure loses quorum"), "{shown:?}");
     lost.has_autolock = true;
     let shown = complaints(&lost);
     assert!(shown[1].contains("(start it, run swarmctl unlock there, and open TCP port"), "{shown:?}");
@@ -206,7 +206,7 @@ fn disks_that_are_full() {
 fn certificates_that_were_not_renewed() {
     let mut old = five();
     machine(&mut old, "w1").cert_ends = NOW.plus(DAY * 8);
-    assert!(only_complaint(&old).starts_with("certificates w1: not renewed; ends in 8 days"));
+    assert!(only_complaint(&old).starts_with("certificates w1: not renewed; expires in 8 days"));
     machine(&mut old, "w1").cert_ends = NOW.minus(DAY * 3);
     assert!(only_complaint(&old).starts_with("certificates w1: expired 3 days ago"));
     machine(&mut old, "w1").cert_ends = Timestamp::ZERO;
@@ -227,7 +227,7 @@ fn ports_and_networks() {
     let found = complaints(&troubled);
     let begins = [
         "ports w1: port 80/tcp: held by nginx (pid 12)",
-        "ports w1: way to w2: 10.0.0.5:4790/udp does not answer",
+        "ports w1: path to w2: 10.0.0.5:4790/udp does not answer",
         "networks w1: network front: no room",
         "networks m1: 1 difference, such as host: route x missing",
     ];
@@ -275,11 +275,11 @@ fn receivers_that_do_not_get_their_messages() {
     let troubles = [("ops".into(), trouble(0)), ("team".into(), trouble(2))].into();
     cluster.alerts = Ok(Alerts { troubles, ..Alerts::default() });
     let found = complaints(&cluster);
+    assert!(found[0].contains(
+        "receiver ops is not accepting notifications; delivery is being retried: node-down w1: 400"
+    ));
     assert!(
-        found[0].contains("receiver ops does not take messages, which are sent again: node-down w1: 400")
-    );
-    assert!(
-        found[1].contains("receiver team has refused 2 messages") && found[1].contains("alert test team")
+        found[1].contains("receiver team rejected 2 notifications") && found[1].contains("alert test team")
     );
 }
 
@@ -289,7 +289,7 @@ fn certificates_that_clients_get() {
     let served = |name: &str, end| (name.to_owned(), end);
     machine(&mut cluster, "w1").served =
         [served("a.example", NOW.minus(DAY * 3)), served("b.example", Timestamp::ZERO)].into();
-    let text = "certificates w1: serves a.example with a certificate that ended 3 days ago (swarmctl domain check a.example)";
+    let text = "certificates w1: serves a.example with a certificate that expired 3 days ago (swarmctl domain check a.example)";
     assert_eq!(only_complaint(&cluster), text);
     let ends = alert(AlertKind::CertificateEnds, "a.example", "a.example", "it has ended");
     cluster.alerts = Ok(Alerts { all: [ends].into(), ..Alerts::default() });
@@ -427,7 +427,7 @@ fn a_user_of_stacks_sees_no_failure_for_what_it_may_not_read() {
         let lines = all(&limit(cluster), Vec::new());
         assert_eq!(lines[0].result, Verdict::Wrong);
         assert!(
-            lines.iter().all(|line| ["", "contact an admin of the cluster"].contains(&&*line.remedy)),
+            lines.iter().all(|line| ["", "contact a cluster administrator"].contains(&&*line.remedy)),
             "{lines:?}"
         );
     }
@@ -453,7 +453,8 @@ fn a_failing_disk_and_a_failed_control_loop() {
     let mut failing = five();
     failing.nodes[3].node.description.disk_error = "I/O error".into();
     assert!(
-        only_complaint(&failing).starts_with("disks w1: fails, so the node takes no new tasks: I/O error")
+        only_complaint(&failing)
+            .starts_with("disks w1: failing, so the node accepts no new tasks: I/O error")
     );
     let all = [alert(AlertKind::ControlLoopFailed, "n", "m1", "a control loop has panicked")].into();
     let panicked = Cluster { alerts: Ok(Alerts { all, ..Alerts::default() }), ..five() };

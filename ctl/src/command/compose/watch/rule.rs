@@ -148,7 +148,7 @@ impl<'a> Rule<'a> {
 fn checked<'a>(service: &Service, watch: &'a Watch) -> Result<(Action, &'a Path), String> {
     let name = watch.action.as_deref().ok_or("`action` is missing")?;
     let action = Action::named(name).ok_or_else(|| {
-        format!("`{name}` is no action: write rebuild, restart, sync, sync+restart or sync+exec")
+        format!("unknown action \"{name}\": use rebuild, restart, sync, sync+restart or sync+exec")
     })?;
     let path = watch.path.as_ref().ok_or("`path` is missing")?;
     if action.copies() && watch.target.as_ref().is_none_or(String::is_empty) {
@@ -266,7 +266,7 @@ mod tests {
             assert!(why.starts_with("service web: develop.watch: ") && why.contains(part), "{why}");
         };
         refused("{action: sync, path: .}", "`target`");
-        refused("{action: copy, path: .}", "`copy` is no action");
+        refused("{action: copy, path: .}", "unknown action \"copy\"");
         refused("{action: sync+exec, path: ., target: /x}", "exec.command");
         refused("{action: rebuild}", "`path`");
     }

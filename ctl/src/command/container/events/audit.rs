@@ -21,7 +21,7 @@ pub(super) async fn run(reader: &Reader<'_>, since: Timestamp) -> Outcome {
     while let Some(message) = messages.message().await? {
         let Some(mut record) = message.record else {
             let at = Timestamp(message.complete_since_ms);
-            output::warnings(&[format!("the audit log may lack changes before {at}")]);
+            output::warnings(&[format!("the audit log may be missing changes before {at}")]);
             continue;
         };
         let event = record.event.take().unwrap_or_default();

@@ -56,13 +56,13 @@ pub(super) async fn run(
             Err(why) => left_out.push((node.display_name(), why)),
         }
     }
-    left_out.extend(away.iter().map(|node| (node.display_name(), "it is not ready".to_owned())));
+    left_out.extend(away.iter().map(|node| (node.display_name(), "not ready".to_owned())));
     if all.is_empty() && !references.is_empty() && left_out.is_empty() {
-        return Err(Failure::NotFound(format!("no usage is known of {} since then", references.join(", "))));
+        return Err(Failure::NotFound(format!("no usage data for {} in that period", references.join(", "))));
     }
     output::text(&listing(&span, all, !references.is_empty()).render(format)?);
     for (node, why) in left_out {
-        output::note(&format!("warning: node {node} is left out: {why}"));
+        output::note(&format!("warning: skipping node {node}: {why}"));
     }
     Ok(())
 }
@@ -80,10 +80,10 @@ async fn request(
         Ok(Ok(answer)) => Ok(answer.into_inner().series),
         // Managers refuse a call that they do not know.
         Ok(Err(status)) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            Err("its version keeps no history".into())
+            Err("its version does not record usage history".into())
         }
         Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err("it does not answer".into()),
+        Err(_) => Err("not responding".into()),
     }
 }
 

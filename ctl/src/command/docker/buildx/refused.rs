@@ -7,21 +7,21 @@ use crate::error::{Failure, Outcome};
 /// Commands of the plugin, with their alternatives.
 const COMMANDS: &[(&str, &str)] = &[
     ("bake", "`docker buildx build` builds one image at a time"),
-    ("create", "this node has one builder, which needs no start"),
+    ("create", "this node has one builder, which is always available"),
     ("dap", "`docker buildx build --progress plain` shows the output of each step"),
     ("dial-stdio", "this node has one builder"),
-    ("history", "the output of a build is not kept"),
-    ("imagetools create", "`docker tag` and `docker push` give an image another name in a registry"),
-    ("install", "`docker build` uses the node's builder anyway"),
-    ("policy", "a build may do what its Dockerfile contains"),
+    ("history", "build output is not stored"),
+    ("imagetools create", "use `docker tag` and `docker push` to add a tag in a registry"),
+    ("install", "`docker build` always uses the node's builder"),
+    ("policy", "builds are not restricted by policies"),
     ("rm", "the builder belongs to the node; `docker buildx prune` removes its cache"),
     ("stop", "the builder belongs to the node, and runs only during builds"),
-    ("uninstall", "`docker build` uses the node's builder anyway"),
+    ("uninstall", "`docker build` always uses the node's builder"),
 ];
 
 /// Flags of `buildx build` that need the plugin.
 #[derive(Debug, Default, clap::Args)]
-#[command(next_help_heading = "Only with Docker's plugin")]
+#[command(next_help_heading = "Requires Docker's plugin")]
 pub(super) struct PluginFlags {
     #[arg(long, value_name = "WORD", hide = true)]
     allow: Vec<String>,
@@ -73,7 +73,7 @@ impl PluginFlags {
             ("ssh", !self.ssh.is_empty()),
         ];
         match given.iter().find(|(_, is_given)| *is_given) {
-            Some((name, _)) => Err(failure(&format!("`docker buildx build --{name}` is not possible here"))),
+            Some((name, _)) => Err(failure(&format!("`docker buildx build --{name}` is not supported"))),
             None => Ok(()),
         }
     }
@@ -82,8 +82,8 @@ impl PluginFlags {
 /// Returns the error for something that needs the plugin.
 pub(super) fn failure(what: &str) -> Failure {
     Failure::Refused(format!(
-        "{what}. More is possible with Docker's plugin buildx: install the package docker-buildx-plugin or docker-buildx, or \
-         put the program docker-buildx into ~/.docker/cli-plugins"
+        "{what}. For more features, use Docker's buildx plugin: install the package docker-buildx-plugin or docker-buildx, or \
+         put the docker-buildx binary in ~/.docker/cli-plugins"
     ))
 }
 
@@ -92,8 +92,8 @@ pub(super) fn command(group: &str, words: &[OsString]) -> Failure {
     let name = words.first().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let name = format!("{group}{name}");
     match COMMANDS.iter().find(|(known, _)| *known == name) {
-        Some((_, instead)) => failure(&format!("`docker buildx {name}` is not possible here: {instead}")),
-        None => failure(&format!("`docker buildx {name}` is not known here")),
+        Some((_, instead)) => failure(&format!("`docker buildx {name}` is not supported: {instead}")),
+        None => failure(&format!("unknown command `docker buildx {name}`")),
     }
 }
 
@@ -117,7 +117,7 @@ mod tests {
         for (group, word, part) in [
             ("", "bake", "one image at a time"),
             ("imagetools ", "create", "docker tag"),
-            ("", "frobnicate", "not known"),
+            ("", "frobnicate", "unknown command"),
         ] {
             let why = command(group, &[word.into()]).to_string();
             assert!(why.contains(part) && why.contains("docker-buildx-plugin"), "{why}");

@@ -16,19 +16,19 @@ pub(crate) struct Args {
     /// Accepted for compatibility with Docker: intermediate images are not kept as images
     #[arg(short, long, hide_short_help = true)]
     all: bool,
-    /// Show the digests of the images in their registries
+    /// Show registry digests
     #[arg(long)]
     digests: bool,
-    /// Only images that match: reference (name[:tag], with * and ?), dangling (true: without a name), label, label!
-    /// (without this label), before or since (an image), until (created before; 24h: ago)
+    /// Only images that match: reference (name[:tag], with * and ?), dangling (true: untagged), label, label! (without
+    /// this label), before or since (an image), until (created before; 24h: ago)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
     format: Format,
-    /// Do not shorten ids
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
-    /// List each image once with all its names, and whether a container uses it
+    /// List each image once, with all its tags and whether a container uses it
     #[arg(long, conflicts_with_all = ["digests", "format", "quiet"])]
     tree: bool,
     /// Only images with this name

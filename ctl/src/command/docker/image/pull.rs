@@ -19,12 +19,12 @@ use crate::registry;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "`swarmctl image pull` pulls it on all nodes.")]
 pub(crate) struct Args {
-    /// Pull all tags that the registry has of the repository
+    /// Pull all tags of the repository
     #[arg(short, long)]
     all_tags: bool,
     #[command(flatten)]
     trust: TrustFlag,
-    /// Platform of the image, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     /// Print only the image's name

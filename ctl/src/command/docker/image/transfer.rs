@@ -26,7 +26,7 @@ pub(crate) struct LoadArgs {
     /// Archive file [default: standard input]
     #[arg(short, long, value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Platform of the images, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     /// Print only the result
@@ -40,7 +40,7 @@ pub(crate) struct SaveArgs {
     /// Write to this file [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Platform of the images, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     #[arg(required = true, value_name = "IMAGE")]
@@ -50,16 +50,16 @@ pub(crate) struct SaveArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl export tool | swarmctl import --change 'CMD [\"sh\"]' - tool:1")]
 pub(crate) struct ImportArgs {
-    /// Dockerfile instruction that changes a setting, e.g. 'CMD ["nginx"]'; may be given several times
+    /// Apply a Dockerfile instruction to the image, e.g. 'CMD ["nginx"]'; may be repeated
     #[arg(short, long = "change", value_name = "INSTRUCTION")]
     changes: Vec<String>,
     /// Message for the image's history
     #[arg(short, long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     message: String,
-    /// Platform of the image, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
-    /// Archive, as `export` writes it; - for standard input
+    /// Archive written by `export`, or - for standard input
     #[arg(value_name = "FILE|-")]
     file: String,
     /// Name for the image
@@ -74,7 +74,7 @@ pub(crate) struct PushArgs {
     all_tags: bool,
     #[command(flatten)]
     trust: TrustFlag,
-    /// Platform of the image, e.g. linux/amd64: the node's
+    /// Image platform, e.g. linux/amd64; must match the node's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
     /// Print only the image's name
@@ -120,7 +120,7 @@ pub(crate) async fn load(args: LoadArgs, api: &DockerApi) -> Outcome {
         let arch = node["Arch"].as_str().unwrap_or_default();
         if !fits(&args.platform, "linux", arch, "") {
             return Err(Failure::Refused(format!(
-                "platform {}: nodes load images of their own platform only, which is linux/{arch} here",
+                "platform {}: a node can only load images for its own platform, linux/{arch}",
                 args.platform
             )));
         }

@@ -39,9 +39,7 @@ impl Parts {
 
     fn add(&mut self, tree: &Tree) -> Result<(), String> {
         if longest_path(tree) > LONGEST_PATH {
-            return Err(format!(
-                "the keys of an option have more than {LONGEST_PATH} characters: shorten them"
-            ));
+            return Err(format!("an option's key path is longer than {LONGEST_PATH} characters: shorten it"));
         }
         for (key, value) in entries("the file", tree)? {
             match key.to_ascii_lowercase().as_str() {
@@ -49,10 +47,9 @@ impl Parts {
                     entries(key, value)?.iter().try_for_each(|(section, all)| self.section(section, all))?
                 }
                 "tcp" | "udp" => self.leave_out(key, "publish the port instead, with --publish"),
-                "tls" => {
-                    self.leave_out(key, "give certificates with --domain-cert; TLS options are not supported")
-                }
-                _ => self.leave_out(key, "it is no part of Traefik's dynamic configuration"),
+                "tls" => self
+                    .leave_out(key, "specify certificates with --domain-cert; TLS options are not supported"),
+                _ => self.leave_out(key, "it is not part of Traefik's dynamic configuration"),
             }
         }
         Ok(())
@@ -64,8 +61,8 @@ impl Parts {
             match section.to_ascii_lowercase().as_str() {
                 "middlewares" => self.part(&path, MIDDLEWARES, name, options)?,
                 "serverstransports" => self.part(&path, TRANSPORTS, name, options)?,
-                "routers" => self.leave_out(&path, "give its service the name, with --domain or labels"),
-                "services" => self.leave_out(&path, "requests go to tasks of the cluster only"),
+                "routers" => self.leave_out(&path, "set the domain on its service, with --domain or labels"),
+                "services" => self.leave_out(&path, "requests can only be routed to tasks in the cluster"),
                 _ => self.leave_out(&path, "this kind of object is not supported"),
             }
         }
@@ -84,21 +81,17 @@ impl Parts {
             }
         }
         if pairs.iter().any(|(key, value)| key.contains(TEMPLATE) || value.contains(TEMPLATE)) {
-            self.leave_out(path, "it has a Go template: write the value in its place");
+            self.leave_out(path, "it contains a Go template: replace it with the value");
         } else if !middleware::is_name(name) {
-            self.leave_out(path, "a name may have letters, digits, `-` and `_`");
+            self.leave_out(path, "a name may only contain letters, digits, `-` and `_`");
         } else if pairs.is_empty() {
             self.leave_out(path, "it is empty");
         } else if !self.starts.insert(start) {
-            return Err(format!(
-                "{path} is there a second time (letter case does not count): keep one of them"
-            ));
+            return Err(format!("{path} is defined twice (keys are case-insensitive): remove one"));
         } else {
             for (key, value) in pairs {
                 if self.labels.insert(key.clone(), value).is_some() {
-                    return Err(format!(
-                        "{key} is there a second time (letter case does not count): keep one of them"
-                    ));
+                    return Err(format!("{key} is defined twice (keys are case-insensitive): remove one"));
                 }
             }
         }
@@ -183,8 +176,8 @@ fn without_templates(file: &str, text: &str) -> Result<String, String> {
     for (index, line) in text.lines().enumerate() {
         let refused = || {
             format!(
-                "{file}:{}: a Go template decides which lines the file has, and templates are not run: write its result in its \
-                 place",
+                "{file}:{}: a Go template generates lines of this file, but templates are not evaluated: replace it with its \
+                 output",
                 index + 1
             )
         };
@@ -217,7 +210,7 @@ fn parse_toml(file: &str, text: &str) -> Result<Tree, String> {
         Err(error) => {
             let at = error.span().map_or(0, |span| span.start);
             let line = text.get(..at).unwrap_or(text).matches('\n').count() + 1;
-            Err(format!("{file}:{line}: the file is no valid TOML: {}", error.message()))
+            Err(format!("{file}:{line}: invalid TOML: {}", error.message()))
         }
     }
 }

@@ -50,7 +50,7 @@ impl Context {
     pub(super) fn open(place: &str, file: Option<&Path>) -> Outcome<Context> {
         if place.contains("://") || place.starts_with("git@") {
             return Err(Failure::Refused(format!(
-                "{place} is no folder: fetch it first, and build from there"
+                "{place} is not a directory: download it first, and build from the local copy"
             )));
         }
         if place == "-" {
@@ -61,7 +61,7 @@ impl Context {
             Ok(about) if about.is_dir() => {}
             Ok(_) => {
                 return Err(Failure::Refused(format!(
-                    "{place} is no folder: name its folder, and the file with -f"
+                    "{place} is not a directory: specify its directory as the context, and the file with -f"
                 )));
             }
             Err(e) => return Err(Failure::io(format!("open the build context {place}"), &e)),
@@ -93,7 +93,7 @@ impl Context {
     fn of_input(file: Option<&Path>) -> Outcome<Context> {
         if io::stdin().is_terminal() {
             return Err(Failure::Refused(
-                "standard input is a terminal: send a Dockerfile or a tar archive".into(),
+                "standard input is a terminal: pipe in a Dockerfile or a tar archive".into(),
             ));
         }
         let mut start = vec![0; 512];
@@ -114,7 +114,7 @@ impl Context {
         start.extend(read_input()?);
         let start = decode("the Dockerfile", start).map_err(Failure::Refused)?;
         if start.trim_ascii().is_empty() {
-            return Err(Failure::Refused("standard input is empty: there is no Dockerfile in it".into()));
+            return Err(Failure::Refused("standard input is empty: expected a Dockerfile".into()));
         }
         Ok(Context { files: Files::None, dockerfile: start.into(), file: String::new() })
     }
@@ -165,7 +165,7 @@ fn read_whole(from: impl Read) -> io::Result<Vec<u8>> {
 fn read(path: &Path) -> Outcome<Vec<u8>> {
     File::open(path).and_then(read_whole).map_err(|e| match e.kind() {
         io::ErrorKind::NotFound => {
-            Failure::Refused(format!("there is no {}: name the Dockerfile with -f", path.display()))
+            Failure::Refused(format!("{} not found: specify the Dockerfile with -f", path.display()))
         }
         _ => Failure::io(format!("read {}", path.display()), &e),
     })
@@ -269,7 +269,7 @@ impl Read for Exactly {
         let most = usize::try_from(self.left).unwrap_or(usize::MAX).min(buf.len());
         let n = self.file.read(&mut buf[..most])?;
         if n == 0 && most > 0 {
-            return Err(io::Error::other("it became shorter while it was read"));
+            return Err(io::Error::other("the file shrank while it was being read"));
         }
         self.left -= n as u64;
         Ok(n)

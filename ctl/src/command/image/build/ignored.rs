@@ -3,13 +3,13 @@
 /// Accepted, so that older scripts work.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(super) struct IgnoredFlags {
-    /// No effect: containers of steps are always removed
+    /// No effect: intermediate containers are always removed
     #[arg(long, hide_short_help = true)]
     rm: bool,
-    /// No effect: containers of steps are always removed
+    /// No effect: intermediate containers are always removed
     #[arg(long, hide_short_help = true)]
     force_rm: bool,
-    /// No effect: files are sent as they are
+    /// No effect: files are sent uncompressed
     #[arg(long, hide_short_help = true)]
     compress: bool,
     /// No effect: steps run as containers

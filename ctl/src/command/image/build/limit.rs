@@ -8,9 +8,9 @@ use crate::flags::standalone::limit::swap;
 use crate::flags::{size, ulimit};
 
 #[derive(Debug, Clone, Default, clap::Args)]
-#[command(next_help_heading = "Limits of each step")]
+#[command(next_help_heading = "Limits for each build step")]
 pub(super) struct LimitFlags {
-    /// Resource limit of the processes, e.g. nofile=1024:4096
+    /// Process resource limit, e.g. nofile=1024:4096
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = ulimit::parse)]
     ulimit: Vec<Ulimit>,
     /// Size of /dev/shm [default: 64m]
@@ -19,25 +19,25 @@ pub(super) struct LimitFlags {
     /// Memory limit, e.g. 512m
     #[arg(short, long, value_name = "BYTES", value_parser = size::parse)]
     memory: Option<u64>,
-    /// Limit of memory and swap together; -1: no limit of swap
+    /// Limit on memory plus swap; -1 for unlimited swap
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true, value_parser = swap)]
     memory_swap: Option<i64>,
-    /// Share of the processors when they are busy, relative to containers [default: 1024]
+    /// CPU shares: weight relative to containers under load [default: 1024]
     #[arg(short, long, value_name = "N")]
     cpu_shares: Option<u64>,
     /// Period of --cpu-quota in microseconds [default: 100000]
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_period: Option<u64>,
-    /// Time on the processors in each period, in microseconds
+    /// CPU time per period, in microseconds
     #[arg(long, value_name = "MICROSECONDS", allow_hyphen_values = true)]
     cpu_quota: Option<i64>,
-    /// Processors to use, e.g. 0-3 or 0,1
+    /// CPUs to use, e.g. 0-3 or 0,1
     #[arg(long, value_name = "LIST", default_value = "", hide_default_value = true)]
     cpuset_cpus: String,
     /// Memory nodes to use, e.g. 0-1
     #[arg(long, value_name = "LIST", default_value = "", hide_default_value = true)]
     cpuset_mems: String,
-    /// Control group below which those of the steps are created [default: that of builds]
+    /// Parent cgroup for the build steps [default: the cgroup for builds]
     #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
     cgroup_parent: String,
 }

@@ -97,14 +97,14 @@ fn a_list_that_admits_no_client_does_not_vanish() {
 #[test]
 fn unclear_files_are_refused() {
     for (text, why) in [
-        ("http:\n  {{ range $i := until 3 }}\n", "f:2: a Go template decides"),
-        ("http:\n  {{ env \"ALL\" }}\n", "f:2: a Go template decides"),
+        ("http:\n  {{ range $i := until 3 }}\n", "f:2: a Go template generates"),
+        ("http:\n  {{ env \"ALL\" }}\n", "f:2: a Go template generates"),
         ("http: {}\n---\ntls: {}\n", "starts here, and a file may have only one"),
         ("http: !env A\n", "only `!reset` and `!override` are supported"),
-        ("[http]\na = \n", "f:2: the file is no valid TOML"),
+        ("[http]\na = \n", "f:2: invalid TOML"),
         ("http:\n  middlewares:\n    - a\n", "f: http.middlewares must be a mapping"),
-        ("[http.middlewares.a.compress]\n[http.middlewares.A.retry]\n", "is there a second time"),
-        ("[http.middlewares.a.addPrefix]\nprefix = '/a'\nPrefix = '/b'\n", "is there a second time"),
+        ("[http.middlewares.a.compress]\n[http.middlewares.A.retry]\n", "is defined twice"),
+        ("[http.middlewares.a.addPrefix]\nprefix = '/a'\nPrefix = '/b'\n", "is defined twice"),
     ] {
         let error = read(text.as_bytes()).unwrap_err();
         assert!(error.contains(why), "{text}: {error}");
@@ -176,5 +176,5 @@ fn a_long_key_is_refused_before_each_label_repeats_it() {
     let key = "k".repeat(LONGEST_PATH);
     let why = read(format!("http: {{middlewares: {{a: {{headers: {{{key}: {{x: 1}}}}}}}}}}").as_bytes())
         .unwrap_err();
-    assert!(why.ends_with("more than 512 characters: shorten them"), "{why}");
+    assert!(why.ends_with("longer than 512 characters: shorten it"), "{why}");
 }
