@@ -26,20 +26,20 @@ use crate::output::{self, human};
 pub(crate) enum SystemCommand {
     /// Show the disk usage of images, containers, volumes and the build cache
     Df(Args),
-    /// Connect standard input and output with the daemon, for clients that come over ssh
+    /// Proxy standard input and output to the daemon, for clients that connect over SSH
     #[command(hide = true)]
     DialStdio,
     /// The same as `swarmctl events`
     Events(events::Args),
     /// The same as `swarmctl info`
     Info(info::Args),
-    /// Remove containers of this node that have ended, and networks, images and the build cache that nothing uses
+    /// Remove this node's stopped containers, and unused networks, images and build cache
     Prune(docker::PruneArgs),
 }
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All nodes together; `--node NODE` shows one. `swarmctl image prune -a --build-cache` frees disk space."
+    after_help = "Shows totals for all nodes; `--node NODE` shows one. `swarmctl image prune -a --build-cache` frees disk space."
 )]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -93,7 +93,7 @@ pub(crate) async fn run(command: SystemCommand, globals: &Globals) -> Outcome {
 fn dial_stdio(globals: &Globals) -> Outcome {
     let target = globals.target()?;
     let Some(path) = target.url.strip_prefix("unix://") else {
-        return Err(Failure::Usage("only a daemon of this machine can be connected: -H unix:///PATH".into()));
+        return Err(Failure::Usage("only a local daemon is supported: -H unix:///PATH".into()));
     };
     let failed = |e: std::io::Error| Failure::io(format!("connect to {path}"), &e);
     let socket = UnixStream::connect(path).map_err(failed)?;

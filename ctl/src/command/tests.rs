@@ -357,7 +357,7 @@ async fn create_says_why_it_does_not_converge() {
     let fake = Fake { failing: true, ..Fake::default() };
     let (outcomes, _) = run_all(fake, &["service create --name web -q image:1"]).await;
     let failure = outcomes[0].as_ref().unwrap_err();
-    let why = "web.2 failed and will not be tried again: code 3: \"SECRET_KEY missing\". \
+    let why = "web.2 failed and will not be retried: code 3: \"SECRET_KEY missing\". \
                More: swarmctl service logs web. Undo: swarmctl service rm web";
     assert_eq!(failure.to_string(), why);
     assert_eq!(failure.exit_code(), 1);
@@ -404,7 +404,7 @@ async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
     let (outcomes, fake) = run_all(Fake::default(), &lines).await;
     let texts: Vec<_> = outcomes.iter().map(|o| o.as_ref().unwrap_err().to_string()).collect();
     assert!(texts[0].starts_with("no dry run, and nothing was changed: "), "{texts:?}");
-    assert!(texts[1].contains("it has the versions 7 to 7"), "{texts:?}");
+    assert!(texts[1].contains("available versions are 7 to 7"), "{texts:?}");
     let spec = Some((&testing::service("web").image("image:0").build()).into());
     let update = v1::UpdateServiceRequest { service_id: "s1".into(), version: 0, spec, rollback: false };
     let command = Some(dry_run::apply(vec![v1::cluster_change::Change::UpdateService(update)]));

@@ -31,31 +31,31 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Workers come first and the leader last. The next node follows when the last one is ready and all services \
+    after_help = "Workers are upgraded first and the leader last. Each node is upgraded once the previous one is ready and all services \
                         run; containers keep running. Stops at the first error; run it again to resume.\n\
-                        Nodes that were added with `join --ssh` are known. For others: --ssh NODE=USER@HOST\n\
+                        Nodes that were added with `join --ssh` have a known SSH address. For others: --ssh NODE=USER@HOST\n\
                         Example: swarmctl upgrade --dry-run dist/swarmd_0.2.0_amd64.deb"
 )]
 pub(crate) struct Args {
     /// Only show the order, the versions, what would be installed, and the tasks that would start or stop
     #[arg(long)]
     dry_run: bool,
-    /// Also install a version that is older than that of a node. It may not read newer data
+    /// Allow installing a version older than the node's. It may be unable to read newer data
     #[arg(long)]
     downgrade: bool,
-    /// Leave out this node; may be given several times
+    /// Skip this node; may be repeated
     #[arg(long, value_name = "NODE")]
     skip: Vec<String>,
-    /// SSH address of a node: NODE=[USER@]HOST[:PORT]; kept in the context
+    /// SSH address of a node: NODE=[USER@]HOST[:PORT]; saved in the context
     #[arg(long, value_name = "NODE=HOST")]
     ssh: Vec<String>,
-    /// Setting for ssh as in ssh_config, for the nodes of --ssh; may be given several times
+    /// SSH option in ssh_config format, for the nodes of --ssh; may be repeated
     #[arg(long = "ssh-option", value_name = "NAME=VALUE", requires = "ssh", allow_hyphen_values = true)]
     ssh_options: Vec<String>,
     /// Format of --dry-run: table, json, or a Go template of fields: Node, Role, From, To, Package
     #[arg(long, value_name = "FORMAT", requires = "dry_run")]
     format: Option<String>,
-    /// A package of `cargo xtask dist`, their folder, or the address of either; each node gets the kind that it has
+    /// A package from `cargo xtask dist`, a directory of packages, or the URL of either; each node gets the package type that it already uses
     #[arg(value_name = "FILE|URL")]
     file: String,
 }
@@ -126,7 +126,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
             dry_run::note(&Client::connect(globals).await?, commands).await?;
         }
         return match next(&upgrade, &now) {
-            Step::Stop(trouble) => Err(Failure::Refused(format!("the upgrade would not begin: {trouble}"))),
+            Step::Stop(trouble) => Err(Failure::Refused(format!("the upgrade would not start: {trouble}"))),
             Step::Replace(_) | Step::Wait(_) | Step::Done => Ok(()),
         };
     }
@@ -170,7 +170,7 @@ async fn go(
                 let Some(target) = targets.get(id.as_str()) else { continue };
                 match target.replace(release).await {
                     Ok(Installed::Same) => {
-                        output::note(&format!("{}: has these programs already", target.name))
+                        output::note(&format!("{}: already has these binaries", target.name))
                     }
                     Ok(Installed::Changed) => {
                         output::note(&format!("{}: runs {}", target.name, release.version))
@@ -197,12 +197,12 @@ async fn go(
 fn stopped(why: &str, last: Option<&Target>, upgrade: &Upgrade) -> Failure {
     let Some(last) = last else {
         return Failure::Refused(format!(
-            "the upgrade did not begin: {why}. --skip NODE leaves out a node that is away"
+            "the upgrade did not start: {why}. Use --skip NODE to skip an unreachable node"
         ));
     };
     Failure::Refused(format!(
         "the upgrade stopped after {}, and {} nodes were not touched: {why}.\n\
-         Go on, when it is repaired: run the same command again.\nGo back on {}: {}",
+         To resume after fixing the problem: run the same command again.\nTo roll back {}: {}",
         last.name,
         upgrade.remaining.len(),
         last.name,
@@ -287,7 +287,7 @@ async fn reach(
         match target {
             Ok(target) if is_older(&release.version, &target.version) && !may_go_back => {
                 refused.push(format!(
-                    "{}: has {}, which is newer; --downgrade installs {} in spite of that",
+                    "{}: has {}, which is newer; use --downgrade to install {} anyway",
                     member.name, target.version, release.version
                 ))
             }
@@ -298,7 +298,7 @@ async fn reach(
     match refused.is_empty() {
         true => Ok(targets),
         false => Err(Failure::Refused(format!(
-            "nothing was changed:\n  - {}\n--skip NODE leaves out a node that is down",
+            "nothing was changed:\n  - {}\nUse --skip NODE to skip a node that is down",
             refused.join("\n  - ")
         ))),
     }
@@ -322,7 +322,7 @@ mod tests {
         let first = stopped("w1 is not ready", None, &Upgrade::default()).to_string();
         assert_eq!(
             first,
-            "the upgrade did not begin: w1 is not ready. --skip NODE leaves out a node that is away"
+            "the upgrade did not start: w1 is not ready. Use --skip NODE to skip an unreachable node"
         );
     }
 }

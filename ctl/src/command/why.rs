@@ -23,13 +23,13 @@ const PATIENCE: Duration = Duration::from_secs(5);
                   Examples: swarmctl why web; swarmctl why web.2; swarmctl why --type node w1"
 )]
 pub(crate) struct Args {
-    /// Kind of the object [default: a service, else a task, else a node]
+    /// Object type [default: service, then task, then node]
     #[arg(long = "type", value_name = "TYPE", value_parser = ["service", "task", "node"])]
     kind: Option<String>,
     /// Print a line of JSON for each reason
     #[arg(long, value_name = "FORMAT", value_parser = ["json"])]
     format: Option<String>,
-    /// Name or id
+    /// Name or ID
     #[arg(value_name = "SERVICE|TASK|NODE")]
     reference: String,
 }
@@ -38,7 +38,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     let findings = match get(&client, &args.kind.unwrap_or_default(), &args.reference).await {
         Err(status) if status.code() == Code::Unimplemented => {
-            let text = "the manager is of an older version, which gives no reasons: upgrade the managers, or see \
+            let text = "the manager runs an older version that does not report reasons: upgrade the managers, or see \
                         `swarmctl service ps --no-trunc SERVICE`";
             return Err(Failure::Refused(text.to_owned()));
         }

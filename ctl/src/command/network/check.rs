@@ -35,7 +35,9 @@ const COLUMNS: &[Column] = &[
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let network = args.network.unwrap_or_default();
     if ContainerNetwork::predefined(&network).is_some() {
-        return Err(Failure::Refused(format!("{network} is each node's own: there is nothing to compare")));
+        return Err(Failure::Refused(format!(
+            "{network} is local to each node: there is nothing to compare"
+        )));
     }
     let mut stream = client.control().check_networks(CheckNetworksRequest { network }).await?.into_inner();
     let mut nodes = Vec::new();

@@ -15,9 +15,9 @@ const NAMED: &str = "/run/netns";
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The container may be of any engine: what is connected is its network namespace. It finds services by\n\
-             their names at the network's gateway, which is printed, and they find it by its own. It leaves the\n\
-             network when it ends.\n\
+    after_help = "The container can belong to any engine: only its network namespace is connected. It resolves service\n\
+             names through the network's gateway, which is printed, and services resolve its name. It leaves the\n\
+             network when it exits.\n\
              \n\
              Examples:\n\
              \x20 swarmctl network create --attachable back\n\
@@ -25,7 +25,7 @@ const NAMED: &str = "/run/netns";
              \x20 swarmctl network disconnect back tool"
 )]
 pub(crate) struct Args {
-    /// Host name of the container on the network [default: made of its program's name and its process id]
+    /// Host name of the container on the network [default: derived from its program name and process ID]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// Additional host name; may be repeated
@@ -37,10 +37,10 @@ pub(crate) struct Args {
     /// IPv6 address of the container
     #[arg(long, value_name = "ADDRESS")]
     ip6: Option<Ipv6Addr>,
-    /// Name or id of the network
+    /// Name or ID of the network
     #[arg(value_name = "NETWORK")]
     network: String,
-    /// Process id of the container; or its network namespace: a file, or a name listed by `ip netns`
+    /// Process ID of the container; or its network namespace: a file, or a name listed by `ip netns`
     #[arg(value_name = "CONTAINER")]
     container: String,
 }
@@ -87,8 +87,7 @@ fn find(container: &str) -> Outcome<(PathBuf, String)> {
     match found.0.is_file() {
         true => Ok(found),
         false => Err(Failure::NotFound(format!(
-            "no process, file or network namespace `{container}` on this machine: give the number of a process of \
-             the container (`docker inspect -f '{{{{.State.Pid}}}}' NAME`)"
+            "no process, file or network namespace `{container}` on this machine: specify the PID of a process in the container (`docker inspect -f '{{{{.State.Pid}}}}' NAME`)"
         ))),
     }
 }

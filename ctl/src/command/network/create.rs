@@ -15,7 +15,7 @@ use crate::output;
 pub(crate) const MTU: &str = "com.docker.network.driver.mtu";
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Prints the new network's id.\n\
+#[command(after_help = "Prints the new network's ID.\n\
              \n\
              Examples:\n\
              \x20 swarmctl network create front\n\
@@ -43,7 +43,7 @@ struct Flags {
     /// Block all traffic between the network's tasks and other networks
     #[arg(long)]
     internal: bool,
-    /// Allow containers that belong to no task to connect
+    /// Allow standalone containers to connect
     #[arg(long)]
     attachable: bool,
     /// Create the network for published ports; there can be only one
@@ -55,10 +55,10 @@ struct Flags {
     /// Only store subnets and options on this node, for networks with --config-from
     #[arg(long, conflicts_with_all = ["config_from", "driver", "ipv6", "internal", "attachable", "ingress", "label"])]
     config_only: bool,
-    /// Label of the network
+    /// Set a label on the network
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
-    /// Option of the driver: encrypted[=false], overlap, com.docker.network.driver.mtu=BYTES, parent=DEVICE
+    /// Driver option: encrypted[=false], overlap, com.docker.network.driver.mtu=BYTES, parent=DEVICE
     #[arg(short, long = "opt", value_name = "KEY[=VALUE]", value_parser = label::parse)]
     opt: Vec<(String, String)>,
     /// Only `swarm` is supported

@@ -10,10 +10,10 @@ pub(crate) struct Args {
     /// Accepted for compatibility with Docker: the command never waits for the container
     #[arg(short, long, hide = true)]
     force: bool,
-    /// Name or id of the network
+    /// Name or ID of the network
     #[arg(value_name = "NETWORK")]
     network: String,
-    /// Name or id with which the container was connected
+    /// Name or ID with which the container was connected
     #[arg(value_name = "CONTAINER")]
     container: String,
 }

@@ -26,16 +26,16 @@ use crate::error::{Failure, Outcome};
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Ends with the program's exit code. Needs root.\n\
+#[command(after_help = "Exits with the program's exit code. Requires root.\n\
              \n\
              Examples:\n\
              \x20 swarmctl network exec back curl http://web:8080/\n\
              \x20 swarmctl network exec back bash")]
 pub(crate) struct Args {
-    /// Host name of the program on the network [default: exec- and the process id]
+    /// Host name of the program on the network [default: exec- and the process ID]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Name or id of the network
+    /// Name or ID of the network
     #[arg(value_name = "NETWORK")]
     network: String,
     /// Program and arguments
@@ -96,7 +96,7 @@ fn result(ended: Ended) -> Outcome<ExitStatus> {
     let ended = ended.unwrap_or_else(|_| Err(io::Error::other("the thread that starts it panicked")));
     ended.map_err(|e| match e.kind() {
         io::ErrorKind::PermissionDenied => {
-            Failure::Refused(format!("run a program on a network: {e}: be root"))
+            Failure::Refused(format!("run a program on a network: {e}: root privileges are required"))
         }
         _ => Failure::io("run a program on a network", &e),
     })
@@ -131,7 +131,7 @@ fn alone(
     let resolvers = resolvers.blocking_recv().map_err(|_| io::Error::other("it was not connected"))?;
     ask_names_of(&resolvers)?;
     let Some((program, arguments)) = command.split_first() else {
-        return Err(io::Error::other("no program is named"));
+        return Err(io::Error::other("no program specified"));
     };
     let child = Command::new(program).args(arguments).spawn();
     let mut child = child.map_err(|e| io::Error::new(e.kind(), format!("start {program}: {e}")))?;

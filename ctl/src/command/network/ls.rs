@@ -14,12 +14,12 @@ use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only networks that match: dangling (true: not in use), driver, id, label, name, scope or type (builtin, custom)
+    /// Filter networks: dangling (true: not in use), driver, id, label, name, scope or type (builtin, custom)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
     format: Format,
-    /// Do not shorten ids
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
 }

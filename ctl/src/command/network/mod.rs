@@ -31,20 +31,20 @@ use crate::error::{Failure, Outcome};
 pub(crate) enum NetworkCommand {
     /// Compare the expected network state of every node with the state of its kernel
     Check(check::Args),
-    /// Connect a container that belongs to no task to an attachable network
+    /// Connect a standalone container to an attachable network
     Connect(connect::Args),
     /// Create a network
     Create(Box<create::Args>),
-    /// Disconnect a container that belongs to no task from a network
+    /// Disconnect a standalone container from a network
     Disconnect(disconnect::Args),
-    /// Run a program of this machine on an attachable network
+    /// Run a local program on an attachable network
     Exec(exec::Args),
     /// Show the details of networks
     Inspect(inspect::Args),
     /// List networks
     #[command(visible_alias = "list")]
     Ls(ls::Args),
-    /// Remove all networks without a service
+    /// Remove all networks not used by a service
     Prune(prune::Args),
     /// Remove networks
     #[command(visible_alias = "remove")]

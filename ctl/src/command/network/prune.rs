@@ -15,7 +15,7 @@ pub(crate) struct Args {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Only networks that match: label=KEY[=VALUE], label!=KEY[=VALUE], or until=TIME (created before; 24h: ago)
+    /// Filter networks: label=KEY[=VALUE], label!=KEY[=VALUE], or until=TIME (created before; 24h: ago)
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
 }

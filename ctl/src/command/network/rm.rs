@@ -22,7 +22,7 @@ pub(crate) struct Args {
 
 const WARNING: &str = "WARNING! This removes the routing mesh: no service can publish a port on all nodes until \
                        there is another ingress network (`network create --ingress`). All nodes should run the \
-                       same version, so that each of them takes the old one away.";
+                       same version, so that each of them removes the old one.";
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     run_asking(args, client, &confirmed).await

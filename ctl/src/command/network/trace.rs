@@ -30,7 +30,7 @@ use path::{PortPath, World};
                   Example: swarmctl network trace web:8080 --entry m1"
 )]
 pub(crate) struct Args {
-    /// Only connections to this node; `self` is the connected one [default: any node]
+    /// Only show connections to this node; `self` is the connected node [default: any node]
     #[arg(long, value_name = "NODE")]
     entry: Option<String>,
     /// Output format: json or table [default: table]
@@ -51,8 +51,7 @@ struct Target {
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if args.entry.is_some() && args.target.port.is_none() {
-        let problem =
-            "--entry is for published ports: use SERVICE:PORT; a name has the same route from every node";
+        let problem = "--entry only applies to published ports: use SERVICE:PORT; a service name has the same route from every node";
         return Err(Failure::Usage(problem.into()));
     }
     let mut control = client.control();
@@ -100,7 +99,7 @@ fn pick(nodes: &[Node], reference: &str) -> Outcome<NodeId> {
     let mut like = nodes.iter().filter(|n| n.id.as_str().starts_with(reference));
     match (exact, like.next(), like.next()) {
         (Some(node), ..) | (None, Some(node), None) => Ok(node.id),
-        (None, Some(_), Some(_)) => Err(Failure::Refused(format!("several nodes are called {reference}…"))),
+        (None, Some(_), Some(_)) => Err(Failure::Refused(format!("multiple nodes match {reference}…"))),
         (None, None, _) => Err(Failure::NotFound(format!("node {reference} not found"))),
     }
 }
@@ -120,7 +119,7 @@ fn target(text: &str) -> Result<Target, String> {
         return Err(expected.into());
     }
     let number = port.parse::<u16>().ok().filter(|port| *port > 0);
-    let port = number.ok_or_else(|| format!("`{port}` is not a port"))?;
+    let port = number.ok_or_else(|| format!("invalid port `{port}`"))?;
     Ok(Target { service: service.to_owned(), port: Some((port, publish::protocol(protocol)?)) })
 }
 
@@ -143,7 +142,7 @@ mod tests {
     fn entries_are_named_in_three_ways() {
         let nodes = [swarm_types::testing::node("abc"), swarm_types::testing::node("abd")];
         assert_eq!(pick(&nodes, "abc").unwrap().as_str(), "abc");
-        assert!(pick(&nodes, "ab").unwrap_err().to_string().contains("several"));
+        assert!(pick(&nodes, "ab").unwrap_err().to_string().contains("multiple"));
         assert_eq!(pick(&nodes, "x").unwrap_err().to_string(), "node x not found");
     }
 }

@@ -45,10 +45,7 @@ fn said(nodes: Vec<NodeEntry>, service: &str, ports: &[Port]) -> Vec<String> {
     let text = |problem: &NetworkProblem| format!("{} {}", problem.subject, problem.text);
     let mut texts: Vec<String> = problems.iter().take(SHOWN).map(text).collect();
     if problems.len() > SHOWN {
-        texts.push(format!(
-            "the same of {} more: `swarmctl network check` names them",
-            problems.len() - SHOWN
-        ));
+        texts.push(format!("and {} more: `swarmctl network check` lists them", problems.len() - SHOWN));
     }
     texts.extend(taken);
     texts.extend(firewalls);

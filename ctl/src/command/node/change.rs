@@ -30,7 +30,7 @@ pub(crate) struct Args {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// Before a drain, move the volumes for which services would wait to other nodes
+    /// Before draining, move the volumes that services would otherwise wait for to other nodes
     #[arg(long, conflicts_with = "dry_run")]
     move_volumes: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
@@ -38,7 +38,7 @@ pub(crate) struct Args {
     dry_run: bool,
     #[command(flatten)]
     format: dry_run::StepFormat,
-    /// Name or id of the node; `self` is the connected one
+    /// Name or ID of the node; `self` is the connected node
     node: String,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Nodes {
     dry_run: bool,
     #[command(flatten)]
     format: dry_run::StepFormat,
-    /// Names or ids of nodes; `self` is the connected one
+    /// Names or IDs of nodes; `self` is the connected node
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
@@ -62,7 +62,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if is_drain && !args.dry_run {
         Box::pin(volumes::move_away(client, &args.node, args.move_volumes)).await?;
         if !volumes::may_leave(client, &args.node, volumes::Change::Drain).await? {
-            return Err(Failure::Refused(format!("node {} is not drained", args.node)));
+            return Err(Failure::Refused(format!("node {} was not drained", args.node)));
         }
     }
     let missing = Cell::new(None);
@@ -83,7 +83,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         change(client, &args.node, edit).await?;
     }
     if let Some(key) = missing.get() {
-        return Err(Failure::Refused(format!("{} has no label `{key}`: nothing is changed", args.node)));
+        return Err(Failure::Refused(format!("{} has no label `{key}`: nothing was changed", args.node)));
     }
     if let Some(command) = command {
         return dry_run::run(client, vec![command], &args.format).await;
@@ -122,8 +122,7 @@ pub(crate) async fn role(nodes: Nodes, role: Role, client: &Client) -> Outcome {
         });
         if changed.is_some() && role == Role::Worker && stays(reference, &client).await {
             output::note(&format!(
-                "{reference} stays a manager for now: without it the others would have no majority. It becomes a worker \
-                 as soon as they have one: bring back the managers that are down (`swarmctl node ls`)"
+                "{reference} remains a manager for now: without it the others would lose quorum. It is demoted as soon as they have a quorum of their own: bring back the managers that are down (`swarmctl node ls`)"
             ));
         }
     }

@@ -12,7 +12,7 @@ pub(crate) struct Args {
     /// Print a readable summary instead of JSON
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
-    /// Names or ids of nodes; `self` is the connected one
+    /// Names or IDs of nodes; `self` is the connected node
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }

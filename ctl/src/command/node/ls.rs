@@ -16,7 +16,7 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only nodes that match: id, name, label (of the engine), node.label, membership or role
+    /// Filter nodes: id, name, label (of the engine), node.label, membership or role
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
@@ -80,8 +80,7 @@ fn shared_names(nodes: &[Entry]) -> Vec<String> {
     let shared = count.into_iter().filter(|(name, count)| !name.is_empty() && *count > 1);
     let words = |(name, count)| {
         format!(
-            "{count} nodes are called {name}: the constraint node.hostname=={name} fits all of them; \
-             node.id and node.labels are safe"
+            "{count} nodes are named {name}: the constraint node.hostname=={name} matches all of them; use node.id or node.labels instead"
         )
     };
     shared.map(words).collect()
@@ -157,7 +156,7 @@ mod tests {
         let (up, down) = (NodeState::Ready, NodeState::Down);
         let nodes = [named("1", "a", up), named("2", "a", down), named("3", "b", up), named("4", "b", up)];
         let told = shared_names(&nodes);
-        assert!(told.len() == 1 && told[0].starts_with("2 nodes are called b: "), "{told:?}");
+        assert!(told.len() == 1 && told[0].starts_with("2 nodes are named b: "), "{told:?}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use crate::error::{Outcome, Several};
 pub(crate) struct Args {
     #[command(flatten)]
     flags: TaskFlags,
-    /// Names or ids of nodes; `self` is the connected one
+    /// Names or IDs of nodes; `self` is the connected node
     #[arg(default_value = "self", value_name = "NODE")]
     nodes: Vec<String>,
 }

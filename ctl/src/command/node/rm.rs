@@ -10,7 +10,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Also remove a node that is not down; its certificate is then refused
+    /// Also remove a node that is not down; its certificate is then rejected
     #[arg(short, long)]
     force: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
@@ -31,7 +31,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let mut several = Several::new();
     for node in args.nodes {
         if !volumes::may_leave(client, &node, volumes::Change::Remove).await? {
-            return Err(Failure::Refused(format!("node {node} is not removed")));
+            return Err(Failure::Refused(format!("node {node} was not removed")));
         }
         let request = RemoveNodeRequest { reference: node.clone(), force: args.force };
         let removed = client.control().remove_node(request).await;

@@ -34,7 +34,7 @@ pub(super) async fn move_away(client: &Client, node: &str, is_requested: bool) -
     };
     if is_requested && !preview.immovable_volume.is_empty() {
         return Err(Failure::Refused(format!(
-            "node {node} is not drained: no other active node meets the constraints of the services with volume {}",
+            "node {node} was not drained: no other active node meets the constraints of the services with volume {}",
             preview.immovable_volume
         )));
     }
@@ -43,7 +43,7 @@ pub(super) async fn move_away(client: &Client, node: &str, is_requested: bool) -
     }
     for SuggestedMove { volume, node_id, .. } in &preview.moves {
         let moved = Box::pin(volume::move_to(client, volume, node_id)).await;
-        moved.map_err(|failure| Failure::Refused(format!("node {node} is not drained: {failure}")))?;
+        moved.map_err(|failure| Failure::Refused(format!("node {node} was not drained: {failure}")))?;
     }
     Ok(())
 }

@@ -72,7 +72,7 @@ fn jobs(mut services: Vec<Service>, now: Timestamp) -> (Listing, Vec<String>) {
                 let (program, times) = (&program.annotations.name, read.map(|one| one.times.to_string()));
                 rows.push(job(service, &times.unwrap_or_default(), &format!("run by {program}"), now));
                 let note = format!(
-                    "To hand the jobs of {program} over to the cluster: swarmctl service rm {program}"
+                    "To let the cluster schedule the jobs of {program}: swarmctl service rm {program}"
                 );
                 if !notes.contains(&note) {
                     notes.push(note);
@@ -80,7 +80,7 @@ fn jobs(mut services: Vec<Service>, now: Timestamp) -> (Listing, Vec<String>) {
             }
             (None, Some(Ok(schedule)), None) => {
                 rows.push(job(service, &schedule.times.to_string(), "not handed over", now));
-                notes.push(format!("To hand {name} over to the cluster: swarmctl service update {name}"));
+                notes.push(format!("To let the cluster schedule {name}: swarmctl service update {name}"));
             }
             (None, Some(Err(why)), None) => {
                 rows.push(job(service, "", "never", now));

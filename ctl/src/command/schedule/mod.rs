@@ -10,7 +10,7 @@ use crate::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// List the jobs with a schedule, or the runs of one
+    /// List scheduled jobs, or the runs of one job
     #[command(visible_alias = "list")]
     Ls(ls::Args),
 }

@@ -17,9 +17,9 @@ use crate::text_file;
 #[derive(Debug, clap::Args)]
 #[command(
     override_usage = "swarmctl service create [OPTIONS] IMAGE [ARG]...",
-    after_help = "Prints the new service's id, then shows its tasks start. It is done when all have run for the time of\n\
-             --update-monitor, and fails if they keep failing or no node fits; the service is there all the same.\n\
-             With --domain it ends when the name answers by HTTPS on every node, or prints the DNS entry to make.\n\
+    after_help = "Prints the new service's ID, then shows its tasks starting. Succeeds when all tasks have run for\n\
+             --update-monitor, and fails if they keep failing or no node is suitable; the service is created either way.\n\
+             With --domain it waits until every node serves the domain over HTTPS, or prints the DNS record to create.\n\
              \n\
              Examples:\n\
              \x20 swarmctl service create --name web --replicas 3 -p 8080:80 --network front demo:1\n\
@@ -27,8 +27,7 @@ use crate::text_file;
              \x20 swarmctl service create --constraint node.labels.disk==ssd --limit-memory 256m demo:1 sleep 1d"
 )]
 pub(crate) struct Args {
-    /// Address of the daemon. After `service create`, `--host` is another flag, as in Docker; before `service`, it is
-    /// this one
+    /// Daemon address. Use `--host` before `service` for this; after `service create` it is a different flag, as in Docker
     // Only for the help text: the value is parsed together with the other global flags.
     #[arg(id = "host", short = 'H', value_name = "URL", help_heading = "Global Options")]
     _daemon: Option<String>,
@@ -36,10 +35,10 @@ pub(crate) struct Args {
     wait: progress::WaitFlags,
     #[command(flatten)]
     flags: CreateFlags,
-    /// Do not replace the image's tag by its current digest in the registry
+    /// Do not query the registry to resolve the image tag to a digest
     #[arg(long)]
     no_resolve_image: bool,
-    /// Store your login for the image's registry in the cluster, so that nodes can pull the image
+    /// Store your registry credentials in the cluster, so that nodes can pull the image
     #[arg(long)]
     with_registry_auth: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
@@ -75,8 +74,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
     // Not refused: programs such as certbot have this flag too.
     if spec.task.container.args.iter().any(|word| word == "--dry-run") {
-        let text = "--dry-run after the image is an argument of the container, and the service is created: for a dry \
-                    run, write it before the image";
+        let text = "--dry-run after the image is passed to the container, so the service will be created: for a dry run, put it before the image";
         output::warnings(&[text.to_owned()]);
     }
     if args.with_registry_auth {

@@ -17,7 +17,7 @@ use crate::output::listing::{Column, Format, Listing, Row};
 use crate::output::{self, difference};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "The last version is the present one.\n\
+#[command(after_help = "The last version is the current one.\n\
              \n\
              Examples:\n\
              \x20 swarmctl service history web\n\
@@ -76,12 +76,12 @@ async fn list(client: &Client, reference: &str) -> Outcome<(String, Vec<Entry>)>
 fn choose(entries: &[Entry], number: u64) -> Result<&ServiceSpec, String> {
     let Some(entry) = entries.iter().find(|entry| entry.version.number == number) else {
         let [first, last] = [entries.first(), entries.last()].map(|end| end.map_or(0, |e| e.version.number));
-        return Err(format!("it has the versions {first} to {last}: see `swarmctl service history`"));
+        return Err(format!("available versions are {first} to {last}: see `swarmctl service history`"));
     };
     if !entry.missing.is_empty() {
         let missing = entry.missing.join(", ");
         return Err(format!(
-            "it needs what was removed since: {missing}. Use `swarmctl service update` instead"
+            "it depends on objects that have been removed: {missing}. Use `swarmctl service update` instead"
         ));
     }
     Ok(&entry.version.spec)
@@ -170,8 +170,8 @@ mod tests {
     #[test]
     fn a_version_must_be_there_with_all_that_it_needs() {
         let entries = entries();
-        assert!(choose(&entries, 5).unwrap_err().contains("versions 6 to 7"));
-        assert!(choose(&entries, 6).unwrap_err().contains("removed since: secret db"));
+        assert!(choose(&entries, 5).unwrap_err().contains("versions are 6 to 7"));
+        assert!(choose(&entries, 6).unwrap_err().contains("have been removed: secret db"));
         let sent = as_update(&entries[0].version.spec, choose(&entries, 7).unwrap());
         assert_eq!(sent.task.container.privileges.userns, Userns::Private);
     }

@@ -62,7 +62,7 @@ pub(crate) async fn look(client: &Client, image: &str) -> Looked {
         Ok(Some(looked)) => looked,
         // Without an available node there is nothing that the user could correct.
         Ok(None) => return Looked::default(),
-        Err(_) => (Looked::default(), "no answer".into(), false),
+        Err(_) => (Looked::default(), "no response".into(), false),
     };
     let warning = match error.as_str() {
         "" => None,
@@ -117,15 +117,15 @@ fn missing(image: &str, error: &str, nodes: &[NodeImages]) -> Option<String> {
             let have = format!("{} {}", names(&have), if have.len() == 1 { "has" } else { "have" });
             match with_digest(image, copies) {
                 Some(name) => {
-                    format!("{lacking}. {have} it: name it {name}, and other nodes get it from there")
+                    format!("{lacking}. {have} it: use {name} so that other nodes pull it from there")
                 }
-                None => format!("{lacking}. {have} it; swarmctl image load gives it to all"),
+                None => format!("{lacking}. {have} it; use swarmctl image load to copy it to all nodes"),
             }
         }
-        (true, true) => format!("{lacking}. swarmctl image load adds it"),
+        (true, true) => format!("{lacking}. Add it with swarmctl image load"),
         (true, false) => {
             let they = if lack.len() == 1 { "It has" } else { "They have" };
-            format!("{lacking}. {they} {}; swarmctl image load adds others", human::list(&alike))
+            format!("{lacking}. {they} {}; add others with swarmctl image load", human::list(&alike))
         }
     })
 }
@@ -210,16 +210,16 @@ mod tests {
         let say = |nodes: &[NodeImages]| missing("nginx:latest", error, nodes).expect("a warning");
         assert_eq!(
             say(&[node("m3", &["nginx:1.22"]), node("m1", &["nginx:1.22", "web:1"])]),
-            "m1 and m3 lack nginx:latest, and docker.io does not resolve. They have nginx:1.22; swarmctl image load adds \
-             others"
+            "m1 and m3 lack nginx:latest, and docker.io does not resolve. They have nginx:1.22; add others with \
+             swarmctl image load"
         );
         assert_eq!(
             say(&[node("m1", &[])]),
-            "m1 lacks nginx:latest, and docker.io does not resolve. swarmctl image load adds it"
+            "m1 lacks nginx:latest, and docker.io does not resolve. Add it with swarmctl image load"
         );
         assert_eq!(
             say(&[node("m1", &[]), node("w1", &["nginx:latest"])]),
-            "m1 lacks nginx:latest, and docker.io does not resolve. w1 has it; swarmctl image load gives it to all"
+            "m1 lacks nginx:latest, and docker.io does not resolve. w1 has it; use swarmctl image load to copy it to all nodes"
         );
         assert!(say(&[]).starts_with(error));
     }
@@ -243,15 +243,18 @@ mod tests {
         assert_eq!(
             missing("shop:1", error, &built).unwrap(),
             format!(
-                "m1 lacks shop:1, and docker.io does not resolve. w1 has it: name it {pinned}, and other \
-                 nodes get it from there"
+                "m1 lacks shop:1, and docker.io does not resolve. w1 has it: use {pinned} so that other \
+                 nodes pull it from there"
             )
         );
         assert_eq!(missing(&pinned, error, &built), None, "nodes get it from w1");
         assert!(missing(&format!("shop:1@{b}"), error, &built).is_some(), "no node has this version");
         let differing = [node("m1", &[]), node("w1", &[a]), node("w2", &[b])];
         let warning = missing("shop:1", error, &differing).unwrap();
-        assert!(warning.ends_with("w1 and w2 have it; swarmctl image load gives it to all"), "{warning}");
+        assert!(
+            warning.ends_with("w1 and w2 have it; use swarmctl image load to copy it to all nodes"),
+            "{warning}"
+        );
         let forged = [node("m1", &[]), node("w1", &["$(reboot)".to_owned()])];
         assert!(!missing("shop:1", error, &forged).unwrap().contains("reboot"), "not a digest");
     }

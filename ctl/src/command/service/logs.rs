@@ -23,7 +23,7 @@ use crate::output;
 pub(crate) struct Args {
     #[command(flatten)]
     flags: LogFlags,
-    /// Print the last requests to the service's domains instead, each as a JSON object
+    /// Print recent requests to the service's domains instead, each as a JSON object
     #[arg(long, conflicts_with_all = ["details", "no_task_ids", "no_trunc", "no_resolve", "until"])]
     http: bool,
     /// Service or task
@@ -34,22 +34,22 @@ pub(crate) struct Args {
 /// Selection and format of log lines.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogFlags {
-    /// Also print new lines until Ctrl-C
+    /// Follow log output until Ctrl-C
     #[arg(short, long)]
     follow: bool,
-    /// Only lines after this time: 10m (ago), 2026-01-02T15:04:05Z or seconds since 1970
+    /// Only show lines after this time: 10m (ago), 2026-01-02T15:04:05Z or a Unix timestamp
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only lines before this time, in the same format as --since
+    /// Only show lines before this time, in the same format as --since
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Only lines that contain this text. Each node searches its own logs
+    /// Only show lines that contain this text. Each node searches its own logs
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     grep: String,
-    /// Print the ids of node, service and task before each line
+    /// Print the IDs of node, service and task before each line
     #[arg(long)]
     details: bool,
-    /// Only the last N lines of each task, or all
+    /// Only show the last N lines of each task, or all
     #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = tail)]
     tail: i64,
     /// Print the time of each line
@@ -58,13 +58,13 @@ pub(crate) struct LogFlags {
     /// Print lines without prefixes
     #[arg(long)]
     raw: bool,
-    /// Leave out the ids of tasks
+    /// Omit task IDs
     #[arg(long)]
     no_task_ids: bool,
-    /// Do not shorten ids
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
-    /// Print ids of nodes instead of names
+    /// Print IDs of nodes instead of names
     #[arg(long)]
     no_resolve: bool,
 }

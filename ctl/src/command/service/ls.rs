@@ -15,7 +15,7 @@ use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only services that match: id, name, label, mode or runtime
+    /// Filter services: id, name, label, mode or runtime
     #[arg(short, long, value_name = "KEY=VALUE")]
     pub(crate) filter: Vec<String>,
     #[command(flatten)]

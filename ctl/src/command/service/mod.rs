@@ -42,13 +42,13 @@ pub(crate) enum ServiceCommand {
     Scale(scale::Args),
     /// Change a service
     Update(Box<update::Args>),
-    /// Replace all tasks of a service, in the order and at the pace of its update settings
+    /// Replace all tasks of a service, following its update settings
     Restart(restart::Args),
     /// List the versions of a service, with user, machine and changes
     History(history::Args),
     /// Undo the last change of a service
     Rollback(update::RollbackArgs),
-    /// Run a job now, and wait for its end
+    /// Run a job now and wait for it to finish
     Run(run::Args),
     /// Remove services
     #[command(visible_alias = "remove")]
@@ -129,8 +129,8 @@ async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome
             && *first.get_or_insert_with(|| before.spec.clone()) != before.spec
         {
             let text = format!(
-                "roll back {reference}: somebody else changed it meanwhile: see `swarmctl service inspect {reference}`, \
-                 then try again if that change is to be undone"
+                "roll back {reference}: it was changed concurrently: see `swarmctl service inspect {reference}`, \
+                 then try again to undo that change"
             );
             return Err(Failure::Refused(text));
         }

@@ -18,7 +18,7 @@ pub(crate) async fn share(client: &Client, images: &[&String]) -> Outcome {
         let Some(auth) = config.login(&registry)? else {
             let command = if registry == HUB { String::new() } else { format!(" {registry}") };
             output::warnings(&[format!(
-                "you have no login for {registry}: get one with `swarmctl login{command}`"
+                "no credentials for {registry}: log in with `swarmctl login{command}`"
             )]);
             continue;
         };
@@ -30,7 +30,7 @@ pub(crate) async fn share(client: &Client, images: &[&String]) -> Outcome {
             let request = PutRegistryLoginRequest { registry: registry.clone(), auth, unproven, image: name };
             if client.control().put_registry_login(request).await?.into_inner().refused {
                 output::warnings(&[format!(
-                    "your login for {registry} gives no access to the image {image}: the cluster keeps its stored login"
+                    "your credentials for {registry} do not grant access to image {image}: the cluster keeps its stored credentials"
                 )]);
             }
         }

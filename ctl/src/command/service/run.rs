@@ -21,9 +21,7 @@ const READ_EVERY: Duration = Duration::from_millis(250);
 const MOST_FAILURES: u32 = 120;
 
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Ends with the exit code of the job's program. The times of its schedule stay as they are."
-)]
+#[command(after_help = "Exits with the job's exit code. The job's schedule is not affected.")]
 pub(crate) struct Args {
     #[command(flatten)]
     wait: WaitFlags,
@@ -50,7 +48,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         return Ok(());
     }
     if !args.wait.quiet {
-        output::note(&format!("{name} runs: `swarmctl service logs --follow {name}` shows its output"));
+        output::note(&format!("{name} is running: `swarmctl service logs --follow {name}` shows its output"));
     }
     let run = ended(&service, due, client).await?;
     if run.result != RunResult::Succeeded {
@@ -67,7 +65,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 async fn run_again(service: &Service, args: &Args, client: &Client) -> Outcome {
     let name = &service.spec.annotations.name;
     if !service.spec.mode.is_job() {
-        let text = format!("run {name}: it is no job: `swarmctl service restart {name}` replaces its tasks");
+        let text =
+            format!("run {name}: it is not a job: `swarmctl service restart {name}` replaces its tasks");
         return Err(Failure::Refused(text));
     }
     if args.dry_run {
@@ -88,9 +87,9 @@ async fn ended(service: &Service, due: Timestamp, client: &Client) -> Outcome<Ru
                 Some(run) if run.is_open() => None,
                 Some(run) => return Ok(run.clone()),
                 // The manager that answers may not have the run yet.
-                None => Some(Failure::Refused(
-                    "wait for the run: it is not in the history of the job any more".into(),
-                )),
+                None => {
+                    Some(Failure::Refused("wait for the run: it is no longer in the job's history".into()))
+                }
             },
             Err(failure @ Failure::NotFound(_)) => return Err(failure),
             Err(failure) => Some(failure),

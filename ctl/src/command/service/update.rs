@@ -15,7 +15,7 @@ use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "What is not named stays as it is. Shows the tasks being replaced, as `service create` does.\n\
+    after_help = "Settings that you do not specify are unchanged. Shows the tasks being replaced, as `service create` does.\n\
              \n\
              Examples:\n\
              \x20 swarmctl service update --image demo:2 --update-parallelism 2 web\n\
@@ -28,10 +28,10 @@ pub(crate) struct Args {
     wait: WaitFlags,
     #[command(flatten)]
     flags: UpdateFlags,
-    /// Do not replace the image's tag by its current digest in the registry
+    /// Do not query the registry to resolve the image tag to a digest
     #[arg(long)]
     no_resolve_image: bool,
-    /// Store your login for the image's registry in the cluster, so that nodes can pull the image
+    /// Store your registry credentials in the cluster, so that nodes can pull the image
     #[arg(long)]
     with_registry_auth: bool,
     /// Undo the last change of the service
@@ -49,7 +49,7 @@ pub(crate) struct Args {
 pub(crate) struct RollbackArgs {
     #[command(flatten)]
     wait: WaitFlags,
-    /// Return to this version of `service history`, with its secrets and configs
+    /// Roll back to this version from `service history`, with its secrets and configs
     #[arg(long, value_name = "VERSION")]
     to: Option<u64>,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons

@@ -14,7 +14,7 @@ use crate::output;
 pub(crate) struct Args {
     #[command(flatten)]
     files: FileFlags,
-    /// Format of the output
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Yaml)]
     format: Format,
     /// Print only the names of services
@@ -26,7 +26,7 @@ pub(crate) struct Args {
     /// Print only the names of volumes
     #[arg(long, group = "part")]
     volumes: bool,
-    /// Leave variables as they are. Fails if one stands for a number, such as that of replicas
+    /// Do not interpolate variables. Fails if a variable is used for a number, such as replicas
     #[arg(long)]
     skip_interpolation: bool,
     /// Only check whether the stack is valid, and print errors

@@ -39,12 +39,11 @@ pub(super) async fn preview(client: &Client, request: &RollBackStackDataRequest)
 pub(super) fn confirm(stack: &str) -> Outcome {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::Refused(format!(
-            "roll back the data of stack {stack}: there is no terminal for the confirmation: add --yes"
+            "roll back the data of stack {stack}: cannot prompt for confirmation without a terminal: add --yes"
         )));
     }
     let question = format!(
-        "WARNING! This will replace the data of stack {stack}, and stop the tasks that use it meanwhile. What is there now stays \
-         for 7 days."
+        "WARNING! This will replace the data of stack {stack}, and temporarily stop the tasks that use it. The current data is kept for 7 days."
     );
     match confirmed(&question)? {
         true => Ok(()),
@@ -88,7 +87,7 @@ fn check(stack: &str, volumes: &[RolledBackVolume]) -> Outcome {
     let commands: Vec<String> = volumes.iter().map(command).collect();
     Err(Failure::Refused(format!(
         "the services are rolled back, but not all data: {}\n\
-         The tasks with these volumes stay stopped. Repeat `swarmctl stack rollback --data {stack}`, or take the data as it is:\n{}",
+         The tasks with these volumes stay stopped. Repeat `swarmctl stack rollback --data {stack}`, or keep the current data:\n{}",
         reasons.join("; "),
         commands.join("\n")
     )))

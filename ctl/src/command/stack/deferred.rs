@@ -31,7 +31,7 @@ pub(super) async fn remove(client: &Client, prepared: &Prepared, wait: &WaitFlag
     }
     if wait.detach {
         output::note(
-            "Note: nothing is removed before the pre-deploy steps have succeeded: deploy with --prune again then",
+            "Note: nothing is removed until the pre-deploy steps have succeeded: deploy with --prune again afterwards",
         );
         return Ok(false);
     }

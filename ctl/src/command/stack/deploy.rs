@@ -22,7 +22,7 @@ use crate::system::SystemClock;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All changes are made, or none. The command waits until all services run, and fails if one does not; the\n\
+    after_help = "Changes are applied atomically. The command waits until all services run, and fails if one does not; the\n\
              stack stays deployed. Unchanged services are not restarted, but must be running too.\n\
              \n\
              Examples:\n\
@@ -35,13 +35,13 @@ pub(crate) struct Args {
     files: FileFlags,
     #[command(flatten)]
     wait: WaitFlags,
-    /// Remove services, networks, secrets and configs of the stack that are no longer in its files; volumes stay
+    /// Remove services, networks, secrets and configs of the stack that are no longer in its files; volumes are kept
     #[arg(long)]
     prune: bool,
-    /// Replace image tags by their current digests in the registry: always, only for changed images, or never
+    /// Query the registry to resolve image tags to digests: always, only for changed images, or never
     #[arg(long, value_name = "WHEN", value_enum, default_value_t = Resolve::Always)]
     resolve_image: Resolve,
-    /// Store your registry logins in the cluster, so that nodes can pull the images
+    /// Store your registry credentials in the cluster, so that nodes can pull the images
     #[arg(long)]
     with_registry_auth: bool,
     /// Only show the changes, and the tasks that would start and stop, with their nodes, order and reasons

@@ -21,7 +21,7 @@ use crate::output;
 pub(crate) struct Args {
     #[command(flatten)]
     files: FileFlags,
-    /// Replace image tags by their current digests in the registry: always, only for changed images, or never
+    /// Query the registry to resolve image tags to digests: always, only for changed images, or never
     #[arg(long, value_name = "WHEN", value_enum, default_value_t = Resolve::Always)]
     resolve_image: Resolve,
     /// Exit with code 1 if there are differences

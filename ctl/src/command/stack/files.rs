@@ -15,7 +15,7 @@ pub(super) struct FileFlags {
     /// Include the services of this profile, `*` for all (also COMPOSE_PROFILES)
     #[arg(long, value_name = "NAME")]
     pub(super) profile: Vec<String>,
-    /// Refuse files that use a variable which is not set, instead of a warning
+    /// Fail instead of warning if a file uses an unset variable
     #[arg(long)]
     pub(super) strict: bool,
 }
@@ -73,7 +73,7 @@ impl FileFlags {
                 loaded.warnings.iter().chain(&specs.warnings).partition(|warning| warning.is_minor);
             others.iter().chain(&minor).for_each(|warning| output::note(&format!("Warning: {warning}")));
             for path in optional.missing.take() {
-                output::note(&format!("Warning: {path} does not exist: a deploy needs it"));
+                output::note(&format!("Warning: {path} does not exist: it is required to deploy"));
             }
         }
         let project = project(loaded)?;

@@ -44,7 +44,7 @@ pub(crate) enum StackCommand {
     Logs(member::LogsArgs),
     /// Undo the last deploy of a stack
     Rollback(rollback::Args),
-    /// Remove stacks, and wait until their services and networks are gone; volumes stay
+    /// Remove stacks, and wait until their services and networks are gone; volumes are kept
     #[command(visible_aliases = ["remove", "down"])]
     Rm(rm::Args),
 }

@@ -52,7 +52,9 @@ pub(super) fn change(record: &Record, stack: &str, cluster: &Cluster) -> Result<
     };
     let content = request(removed).encode_to_vec();
     if content.len() > DataKind::Config.max_bytes() {
-        return Err("what is removed is too large to be kept: `stack rollback` will not bring it back".into());
+        return Err(
+            "the removed objects are too large to record: `stack rollback` will not restore them".into()
+        );
     }
     let labels = Labels::from([
         (NAMESPACE_LABEL.to_owned(), stack.to_owned()),

@@ -31,8 +31,8 @@ pub(super) async fn networks(
         return match remove(client, &networks, wait).await {
             Err(failure) if !networks.is_empty() => {
                 output::note(&format!(
-                    "{failure}\nThe networks of the stack are still there: `swarmctl stack rm {stack}` removes them when its \
-                     tasks have stopped, and a deploy uses them again."
+                    "{failure}\nThe stack's networks still exist: `swarmctl stack rm {stack}` removes them when its \
+                     tasks have stopped, and a deploy reuses them."
                 ));
                 Ok(())
             }
@@ -121,8 +121,7 @@ impl Leaving<'_> {
             Some(all) if self.is_synced => match all.first() {
                 None => Ok(true),
                 Some((task, node)) => Err(Failure::Refused(format!(
-                    "task {task} cannot be stopped: its node {node} is down. What is left of the stack can go when the node is back, \
-                     or is removed (`swarmctl node rm --force {node}`): then run `swarmctl stack rm {}` again",
+                    "task {task} cannot be stopped: its node {node} is down. The rest of the stack can be removed once the node is back or has been removed (`swarmctl node rm --force {node}`): then run `swarmctl stack rm {}` again",
                     self.stack
                 ))),
             },

@@ -11,7 +11,7 @@ use crate::output;
 use crate::progress::WaitFlags;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Volumes stay, with their data: `swarmctl volume rm` removes them.\n\
+#[command(after_help = "Volumes and their data are kept: `swarmctl volume rm` removes them.\n\
              \n\
              Example: swarmctl stack rm shop")]
 pub(crate) struct Args {

@@ -26,7 +26,7 @@ use crate::progress::{self, Followed, Wait, WaitFlags};
 pub(crate) struct Args {
     #[command(flatten)]
     wait: WaitFlags,
-    /// Also restore the stack's volumes from their snapshots of before the deploy; the replaced data stays for 7 days
+    /// Also restore the stack's volumes from the snapshots taken before the deploy; the replaced data is kept for 7 days
     #[arg(long)]
     data: bool,
     /// Do not prompt for confirmation of --data

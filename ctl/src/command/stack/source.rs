@@ -26,7 +26,7 @@ impl swarm_stack::Source for Machine {
         }
         let mut file = File::open(path)?;
         if file.metadata()?.is_dir() {
-            return Err(Error::new(ErrorKind::IsADirectory, "it is a folder"));
+            return Err(Error::new(ErrorKind::IsADirectory, "it is a directory"));
         }
         start(&mut file)
     }

@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(300);
                   Example: swarmctl ca --rotate"
 )]
 pub(crate) struct Args {
-    /// Replace the authority, and with it the certificates of all nodes
+    /// Rotate the CA and the certificates of all nodes
     #[arg(long)]
     rotate: bool,
     /// Validity period of node certificates from now on, at least 1h
@@ -52,7 +52,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         let begun = client.control().update_cluster(request).await?.into_inner().cluster.unwrap_or_default();
         if begun.next_root.is_none() && begun.root_cert_pem == before.root_cert_pem {
             return Err(Failure::Refused(
-                "replace the authority: the leader is of an older version, which cannot do it. Upgrade all nodes before".into(),
+                "rotate the CA: the leader runs an older version that does not support this. Upgrade all nodes first".into(),
             ));
         }
         renew_own(globals, &client).await?;
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
 
 async fn cluster(client: &Client) -> Outcome<Cluster> {
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
-    answer.cluster.ok_or_else(|| Failure::Refused("the manager's answer has no cluster".into()))
+    answer.cluster.ok_or_else(|| Failure::Refused("the manager's response contains no cluster".into()))
 }
 
 /// Waits until all nodes trust the next authority. Names those that are missing when they change.

@@ -47,8 +47,8 @@ pub(crate) struct Args {
     /// Availability of this node for tasks: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active", value_parser = super::availability)]
     availability: Availability,
-    /// Create a new cluster from this manager's state after the permanent loss of the majority: services, networks,
-    /// tokens and certificates stay
+    /// Create a new cluster from this manager's state after a permanent loss of quorum; services, networks, tokens and
+    /// certificates are kept
     #[arg(long, conflicts_with_all = ["data_path_addr", "data_path_port", "default_addr_pool",
           "default_addr_pool_mask_length", "availability", "Settings", "ssh"])]
     force_new_cluster: bool,
@@ -77,7 +77,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     };
     if args.restore.is_none() && args.key.is_given() {
         return Err(Failure::Usage(
-            "--key and the login are those of a backup: use them with --restore".into(),
+            "--key and the credentials apply to a backup: use them with --restore".into(),
         ));
     }
     if args.other.ssh.is_some() {

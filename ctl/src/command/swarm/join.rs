@@ -32,7 +32,7 @@ pub(crate) struct Args {
     /// Address of a manager; several are tried in turn. The default port is 2377
     #[arg(required_unless_present = "ssh", conflicts_with = "ssh", value_name = "HOST[:PORT]")]
     managers: Vec<String>,
-    /// Add the other machine as a manager
+    /// Add the remote machine as a manager
     #[arg(long, requires = "ssh", help_heading = "Another machine")]
     manager: bool,
     #[command(flatten)]

@@ -16,7 +16,7 @@ pub(crate) struct Args {
     /// Print only the token
     #[arg(short, long)]
     quiet: bool,
-    /// Replace the token first; the old one becomes invalid
+    /// Rotate the token first; the old one becomes invalid
     #[arg(long)]
     rotate: bool,
 }

@@ -9,7 +9,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Also leave as a manager, or while joining
+    /// Force this node to leave, even if it is a manager or still joining
     #[arg(short, long)]
     force: bool,
 }

@@ -20,19 +20,19 @@ use crate::error::Outcome;
 /// `swarmctl swarm …`: the same commands as without `swarm`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SwarmCommand {
-    /// Show the certificate of the cluster's authority, or replace it
+    /// Show or rotate the cluster's CA certificate
     Ca(ca::Args),
     /// Create a cluster with this node as its first manager
     Init(Box<init::Args>),
     /// Add this node to a cluster
     Join(join::Args),
-    /// Show the command with which a new node joins
+    /// Show the command for joining a node to the cluster
     JoinToken(join_token::Args),
     /// Remove this node from its cluster
     Leave(leave::Args),
     /// Unlock this manager after a restart; the key is read from the terminal or from standard input
     Unlock,
-    /// Show the key that unlocks managers, or replace it
+    /// Show or rotate the manager unlock key
     UnlockKey(unlock_key::Args),
     /// Change the cluster's settings
     Update(update::Args),

@@ -28,10 +28,10 @@ const REACH_LIMIT: Duration = Duration::from_secs(3);
 /// Flags of `init` and `join` for another machine.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct SshFlags {
-    /// Do this on another machine, with your own ssh: check it, install swarmd there, and save a context here
+    /// Run on a remote machine, using your ssh client: check it, install swarmd there, and save a context here
     #[arg(long, value_name = "[USER@]HOST[:PORT]", help_heading = "Another machine")]
     pub(super) ssh: Option<String>,
-    /// Setting for ssh as in ssh_config, such as Port=2222 or IdentityFile=FILE; may be given several times
+    /// SSH option in ssh_config format, such as Port=2222 or IdentityFile=FILE; may be repeated
     #[arg(
         long = "ssh-option",
         value_name = "NAME=VALUE",
@@ -40,10 +40,10 @@ pub(crate) struct SshFlags {
         help_heading = "Another machine"
     )]
     options: Vec<String>,
-    /// Package of `cargo xtask dist` to install there: a file, a folder or an address [default: the programs beside this one]
+    /// Package from `cargo xtask dist` to install: a file, directory or URL [default: the binaries next to swarmctl]
     #[arg(long, value_name = "FILE", requires = "ssh", help_heading = "Another machine")]
     package: Option<String>,
-    /// Continue even if checks of the machine fail
+    /// Continue even if the preflight checks fail
     #[arg(long, requires = "ssh", help_heading = "Another machine")]
     skip_checks: bool,
 }
@@ -88,7 +88,7 @@ impl SshFlags {
     fn accept(&self, host: &Host) -> Outcome {
         let troubles = look::troubles(&host.facts);
         if troubles.is_empty() {
-            output::note(&format!("{}: looked over, nothing is in the way", host.name));
+            output::note(&format!("{}: preflight checks passed", host.name));
             return Ok(());
         }
         if self.skip_checks {
@@ -118,14 +118,13 @@ async fn daemon(host: &Arc<Host>) -> Outcome<(Client, v1::InfoResponse)> {
     while host.run("[ -S /run/swarmd.sock ]").await.is_err() {
         if !host.facts.has_systemd() {
             return Err(Failure::Refused(format!(
-                "{0} has no systemd, so swarmd was installed but not started: start /usr/local/bin/swarmd there as you start \
-                 other daemons, and run the same command again",
+                "{0} has no systemd, so swarmd was installed but not started: start /usr/local/bin/swarmd with its init system, and run the same command again",
                 host.name
             )));
         }
         if Instant::now() > end {
             return Err(Failure::Refused(format!(
-                "swarmd on {} does not start: `journalctl -u swarmd` there names the reason. Then run the same command again",
+                "swarmd on {} failed to start: check `journalctl -u swarmd` on that host. Then run the same command again",
                 host.name
             )));
         }
@@ -139,7 +138,7 @@ async fn daemon(host: &Arc<Host>) -> Outcome<(Client, v1::InfoResponse)> {
     let client = Client::through(&host.name, dial).await?;
     let info = client.local().info(v1::InfoRequest {}).await.map_err(|status| {
         Failure::Refused(format!(
-            "talk to swarmd on {}: {}. If its programs are of an older version, upgrade them: --package, or `swarmctl upgrade`",
+            "connect to swarmd on {}: {}. If its binaries are from an older version, upgrade them: --package, or `swarmctl upgrade`",
             host.name,
             status.message()
         ))
@@ -158,11 +157,11 @@ pub(super) async fn init(flags: &SshFlags, request: v1::InitRequest, globals: &G
     let node = if info.state == "inactive" {
         client.local().init(request).await?.into_inner().node_id
     } else if info.is_manager {
-        output::note(&format!("{}: is a manager already", host.name));
+        output::note(&format!("{}: already a manager", host.name));
         info.node_id
     } else {
         return Err(Failure::Refused(format!(
-            "{} is a worker of another cluster: `swarmctl leave` there ends that",
+            "{} is a worker in another cluster: run `swarmctl leave` there first",
             host.name
         )));
     };
@@ -197,7 +196,7 @@ fn check_context(contexts: &Contexts, name: &str, to: &Destination) -> Outcome {
     match contexts.read(name) {
         Ok(known) if !known.ssh.values().any(|known| known.host == to.host) => {
             Err(Failure::Refused(format!(
-                "there is a context {name} already: choose another name with --context NAME, or remove it with `swarmctl context rm \
+                "context {name} already exists: choose another name with --context NAME, or remove it with `swarmctl context rm \
              {name}`"
             )))
         }
@@ -233,7 +232,7 @@ async fn reachable(host: &Host, managers: Vec<String>) -> String {
     }
     if found.is_empty() {
         output::warnings(&[format!(
-            "this machine does not reach TCP port {port} of {}: let its firewall pass it, or run swarmctl there",
+            "this machine cannot reach TCP port {port} of {}: open the port in its firewall, or run swarmctl there",
             host.name
         )]);
         found = candidates;
@@ -258,7 +257,7 @@ pub(super) async fn join(
         client.local().join(request).await?.into_inner().node_id
     } else if is_manager && !info.is_manager {
         return Err(Failure::Refused(format!(
-            "{} is a worker already: `swarmctl node promote {}` makes it a manager",
+            "{} is already a worker: `swarmctl node promote {}` makes it a manager",
             host.name, info.hostname
         )));
     } else {
@@ -289,11 +288,14 @@ async fn ready(cluster: &Client, host: &Host, node: &str, is_manager: bool) -> O
         if Instant::now() > end {
             let why = match entry {
                 Err(status) if status.code() == tonic::Code::NotFound => {
-                    "it is a node of another cluster: `swarmctl leave` there ends that".to_owned()
+                    "it belongs to another cluster: run `swarmctl leave` there first".to_owned()
                 }
-                _ => "`swarmctl info` there names the reason".to_owned(),
+                _ => "run `swarmctl info` there for the reason".to_owned(),
             };
-            return Err(Failure::Refused(format!("{} is no ready node of this cluster: {why}", host.name)));
+            return Err(Failure::Refused(format!(
+                "{} is not a ready node of this cluster: {why}",
+                host.name
+            )));
         }
         sleep(Duration::from_millis(200)).await;
     }

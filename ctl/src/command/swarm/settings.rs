@@ -16,25 +16,25 @@ use crate::flags::{decimal, duration};
 
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
 pub(crate) struct Settings {
-    /// Number of ended tasks to keep in each slot; -1 keeps all [default: 5]
+    /// Number of terminated tasks to keep in each slot; -1 keeps all [default: 5]
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     task_history_limit: Option<i64>,
     /// Interval between the heartbeats of a node [default: 1s]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     dispatcher_heartbeat: Option<Duration>,
-    /// Time after which the tasks of a node are replaced when its daemon does not respond but its host does; 0s
-    /// replaces them at once [default: 5m]
+    /// Time after which the tasks of a node are replaced when its daemon does not respond but its host does; 0s replaces them
+    /// immediately [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     node_down_grace: Option<Duration>,
     /// Validity period of node certificates, at least 1h [default: 2160h]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
-    /// Give containers a user namespace, in which root is not the host's root; existing services follow at the next
-    /// update that replaces their tasks. With require, tasks of new and changed services do not start without one
-    /// [default: on; off in a cluster that began with an older version]
+    /// Give containers a user namespace, in which root is not the host's root; existing services get one at the next update
+    /// that replaces their tasks. With require, tasks of new and changed services do not start without one [default: on; off in
+    /// a cluster created with an older version]
     #[arg(long, value_name = "on|off|require", num_args = 0..=1, default_missing_value = "on", value_parser = userns)]
     pub(super) user_namespaces: Option<Userns>,
-    /// Let all new volumes have snapshots: nodes whose state folder has no reflinks create them in a pool [default: off]
+    /// Enable snapshots for all new volumes: nodes whose state directory does not support reflinks create them in a pool [default: off]
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
     pub(super) volume_pool: Option<bool>,
     /// Number of Raft log entries between two snapshots [default: 10000]
@@ -43,14 +43,14 @@ pub(crate) struct Settings {
     /// Number of old snapshots to keep besides the newest [default: 0]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     max_snapshots: Option<u64>,
-    /// Interval at which the keys of encrypted networks are replaced, at least 1s [default: 12h]
+    /// Interval at which the keys of encrypted networks are rotated, at least 1s [default: 12h]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     key_rotation: Option<Duration>,
-    /// Rules of a host's firewall that hold for published ports: open (none), firewall (those that name a port or a
-    /// source), strict (also a default that denies) [default: firewall]
+    /// Host firewall rules that apply to published ports: open (none), firewall (rules that match a port or a source), strict
+    /// (also a default deny policy) [default: firewall]
     #[arg(long, value_name = "MODE")]
     published_ports: Option<PublishedPorts>,
-    /// Balancer in front of the nodes, as an address or subnet, that names the clients of domains; add
+    /// Address or subnet of a load balancer in front of the nodes that is trusted to report client addresses for domains; add
     /// ,sends=proxy-protocol or ,sends=x-forwarded-for; repeat for several, "" removes all
     #[arg(long, value_name = "CIDR", value_parser = proxy)]
     trust_proxy: Vec<Option<TrustedProxy>>,

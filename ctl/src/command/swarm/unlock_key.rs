@@ -10,7 +10,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Keep the former key for some minutes after --rotate: a manager that is down meanwhile still needs it.\n\
+    after_help = "Keep the old key for a few minutes after --rotate: a manager that is down during the rotation still needs it.\n\
                   \n\
                   Example: swarmctl unlock-key --quiet"
 )]
@@ -18,7 +18,7 @@ pub(crate) struct Args {
     /// Print only the key
     #[arg(short, long)]
     quiet: bool,
-    /// Replace the key first
+    /// Rotate the key first
     #[arg(long)]
     rotate: bool,
 }

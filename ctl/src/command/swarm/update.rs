@@ -16,7 +16,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     if args.settings.is_empty() {
-        return Err(Failure::Usage("nothing to change: name a setting (see --help)".into()));
+        return Err(Failure::Usage("nothing to change: specify a setting (see --help)".into()));
     }
     let client = Client::connect(globals).await?;
     settings::change(&client, |spec| args.settings.set(spec)).await?;

@@ -20,15 +20,15 @@ use crate::output::{self, human};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct TaskFlags {
-    /// Only tasks that match: id, name, node, service, label (of the service), desired-state or runtime
+    /// Filter tasks: id, name, node, service, label (of the service), desired-state or runtime
     #[arg(short, long, value_name = "KEY=VALUE")]
     pub(crate) filter: Vec<String>,
     #[command(flatten)]
     pub(crate) format: Format,
-    /// Do not shorten errors and ids
+    /// Do not truncate errors and IDs
     #[arg(long)]
     pub(crate) no_trunc: bool,
-    /// Print ids of nodes instead of names
+    /// Print IDs of nodes instead of names
     #[arg(long)]
     pub(crate) no_resolve: bool,
 }

@@ -29,7 +29,7 @@ impl Target {
         let host = Host::connect(to, &[]).await?;
         let Some(kind) = host.facts.kind() else {
             return Err(Failure::Refused(
-                "its swarmd was installed neither by a package nor by install.sh: replace the programs by hand, or install a \
+                "its swarmd was installed neither by a package nor by install.sh: replace the binaries manually, or install a \
                  package there first"
                     .into(),
             ));
@@ -41,7 +41,7 @@ impl Target {
         match info["Swarm"]["NodeID"].as_str() {
             Some(id) if id == target.id => Ok(target),
             _ => Err(Failure::Refused(format!(
-                "{} is another machine: name the right one with --ssh {}=[USER@]HOST",
+                "{} is a different machine: specify the correct one with --ssh {}=[USER@]HOST",
                 target.destination, target.name
             ))),
         }
@@ -65,7 +65,7 @@ impl Target {
             let info = self.info().await;
             if !is_locked && info.as_ref().is_ok_and(|info| info["Swarm"]["LocalNodeState"] == "locked") {
                 is_locked = true;
-                output::note(&format!("{}: is locked, unlock it: run `swarmctl unlock` there", self.name));
+                output::note(&format!("{}: is locked: run `swarmctl unlock` there", self.name));
             }
             let why = match info {
                 Ok(info) if info["Swarm"]["LocalNodeState"] == "active" && info["Swarm"]["Error"] == "" => {

@@ -13,7 +13,7 @@ use crate::output::{self, human};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
              \x20 swarmctl volume backup db-data\n\
-             \x20 swarmctl volume backup db-data db-log      both at one moment, if they are on one node\n\
+             \x20 swarmctl volume backup db-data db-log      both at the same instant, if they are on one node\n\
              \n\
              `swarmctl backup target set` sets the backup target. An interrupted backup is discarded.")]
 pub(crate) struct Args {
@@ -26,7 +26,7 @@ pub(crate) struct Args {
 /// Format of the progress.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Shown {
-    /// text, or json for one line for each step
+    /// text, or json for one line per step
     #[arg(long, value_name = "FORMAT", value_parser = ["text", "json"], default_value = "text", hide_default_value = true)]
     pub(super) format: String,
     /// Print only the names of the volumes
@@ -40,9 +40,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let done = follow(steps, &args.shown, "saving", args.volumes.len()).await?;
     // As many as there are different volumes: one may have been named twice.
     match done {
-        0 => {
-            Err(Failure::Refused("the manager went away before the volumes were saved: try it again".into()))
-        }
+        0 => Err(Failure::Refused(
+            "lost the connection to the manager before the volumes were backed up: try again".into(),
+        )),
         _ => Ok(()),
     }
 }
@@ -99,7 +99,7 @@ fn way_back(progress: &VolumeBackupProgress) -> String {
         return in_snapshot(volume, node, id);
     }
     format!(
-        "{volume}: what was there before stays on {node} for 7 days, as volume {replaced}. To return to it:\n\
+        "{volume}: the previous data is kept on {node} for 7 days, as volume {replaced}. To return to it:\n\
          \x20 swarmctl volume restore --node {node} --id {replaced} {volume}"
     )
 }
@@ -117,7 +117,7 @@ fn way_back_together(all: &[VolumeBackupProgress]) -> String {
 /// Returns the snapshot that has the replaced data of a volume, and the command that brings it back.
 pub(crate) fn in_snapshot(volume: &str, node: &str, id: &str) -> String {
     format!(
-        "{volume}: what was there before stays on {node} for 7 days, as a snapshot. To return to it:\n\
+        "{volume}: the previous data is kept on {node} for 7 days, as a snapshot. To return to it:\n\
          \x20 swarmctl volume restore --id {id} {volume}"
     )
 }
@@ -137,7 +137,7 @@ fn describe(progress: &VolumeBackupProgress, doing: &str) -> String {
         (Step::Copying, _) => format!("{volume}: {doing} on {node}"),
         (Step::Done, Some(backup)) if doing == "saving" => {
             let (size, added) = (human::size(backup.size_bytes), human::size(backup.added_bytes));
-            let after = if backup.prepared { " after the commands of their labels" } else { "" };
+            let after = if backup.prepared { " after running the commands in their labels" } else { "" };
             format!("{volume}: {size} saved, {added} of it new; the tasks were {}{after}", tasks(backup))
         }
         (Step::Done, backup) => {
@@ -146,7 +146,7 @@ fn describe(progress: &VolumeBackupProgress, doing: &str) -> String {
                 (None, backup) => (backup.as_ref().map_or(0, |backup| backup.taken_at_ms), String::new()),
             };
             format!(
-                "{volume}: its data on {node} is that of {}{source}; tasks start with it",
+                "{volume}: data on {node} restored as of {}{source}; tasks start with it",
                 Timestamp(taken)
             )
         }
@@ -156,7 +156,7 @@ fn describe(progress: &VolumeBackupProgress, doing: &str) -> String {
 /// Returns the state of the tasks while the last changes were read.
 fn tasks(backup: &VolumeBackup) -> &str {
     match backup.method.as_str() {
-        "dumped" => "running, and one wrote the copy",
+        "dumped" => "running, and one wrote the dump",
         method => method,
     }
 }
@@ -209,7 +209,7 @@ mod tests {
         };
         assert_eq!(
             describe(&done, "restoring"),
-            "db: its data on w1 is that of 1970-01-01T00:00:01.000Z (snapshot s1); tasks start with it"
+            "db: data on w1 restored as of 1970-01-01T00:00:01.000Z (snapshot s1); tasks start with it"
         );
         assert!(way_back(&done).ends_with("swarmctl volume restore --id s2 db"));
         assert!(as_json(&done, "restoring").ends_with(r#""Size":0,"Replaced":"s2"}"#));
@@ -239,7 +239,7 @@ mod tests {
         assert_eq!(describe(&done, "saving"), "db: 5MB saved, 20kB of it new; the tasks were frozen");
         assert_eq!(
             describe(&done, "restoring"),
-            "db: its data on w1 is that of 1970-01-01T00:00:01.000Z; tasks start with it"
+            "db: data on w1 restored as of 1970-01-01T00:00:01.000Z; tasks start with it"
         );
         assert_eq!(
             as_json(&done, "saving"),

@@ -12,7 +12,7 @@ use crate::flags::volume_backup::BackupFlags;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: a folder of a file server, the same from every node\n\
+#[command(after_help = "Example: a directory on a file server, shared by all nodes\n\
              \x20 swarmctl volume create -o type=nfs -o o=addr=10.0.0.9,rw -o device=:/srv/data data")]
 pub(crate) struct Args {
     /// Driver; only `local` is supported
@@ -26,13 +26,13 @@ pub(crate) struct Args {
     label: Vec<(String, String)>,
     #[command(flatten)]
     backup: BackupFlags,
-    /// Keep the data where it can have snapshots: in the node's pool, if its state folder has no reflinks
+    /// Store the data where snapshots are supported: in the node's pool if its state directory does not support reflinks
     #[arg(long)]
     snapshots: bool,
-    /// Number of standby copies on other nodes, 0 or 1; with one, tasks stop when the managers are lost
+    /// Number of standby copies on other nodes, 0 or 1; with one, tasks stop when the managers are unreachable
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=1))]
     standby: u32,
-    /// Name [default: a generated one]
+    /// Name [default: generated]
     name: Option<String>,
 }
 

@@ -13,7 +13,7 @@ use crate::output::{self, human};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl volume extend-leases --for 10m\n\
              \n\
-             Prints the volumes whose tasks have the extension. Until it ends, no standby copy takes the place of a lost node.")]
+             Prints the volumes whose leases were extended. Until the extension expires, they do not fail over if a node is lost.")]
 pub(crate) struct Args {
     /// Time from now, at most 1h [default: 5m]
     #[arg(long = "for", value_name = "DURATION", value_parser = extension)]

@@ -20,7 +20,7 @@ use crate::output::{self, human};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl volume history db-data\n\
              \n\
-             `swarmctl volume restore` returns to one of them, by --id or --at.")]
+             `swarmctl volume restore` restores one of them, by --id or --at.")]
 pub(crate) struct Args {
     #[command(flatten)]
     format: Format,

@@ -17,7 +17,7 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only volumes that match: dangling (true: not used by any service), driver, label, name or node
+    /// Filter volumes: dangling (true: not used by any service), driver, label, name or node
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
@@ -228,7 +228,7 @@ mod tests {
             warnings,
             [
                 "volume pooled on node m1 cannot be read: mount the pool",
-                "volumes of node w1 are not known: the node is down"
+                "volumes of node w1 are unknown: the node is down"
             ]
         );
     }

@@ -35,7 +35,7 @@ pub(crate) enum VolumeCommand {
     Backup(backup::Args),
     /// Define a volume; a node creates it when a task needs it
     Create(create::Args),
-    /// Keep tasks with standby copies running while the managers are away as planned
+    /// Keep tasks with standby copies running during planned manager downtime
     ExtendLeases(extend_leases::Args),
     /// List the snapshots and backups of a volume
     History(history::Args),
@@ -53,7 +53,7 @@ pub(crate) enum VolumeCommand {
     /// Remove volumes with their data on every node
     #[command(visible_alias = "remove")]
     Rm(rm::Args),
-    /// Take snapshots of volumes, all at one time, or remove one
+    /// Take simultaneous snapshots of volumes, or remove a snapshot
     Snapshot(snapshot::Args),
     /// Change the settings for backups, snapshots and the standby copy of volumes
     Update(update::Args),

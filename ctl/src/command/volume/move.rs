@@ -21,13 +21,13 @@ const AGAIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  swarmctl volume move db w2\n  swarmctl volume move --format json db w2\n\nThe tasks that use the volume run until nearly all data is there, and return if they do not start on the new node.\nInterrupted before, it changes nothing. The old copy stays: `swarmctl volume rm --node` removes it."
+    after_help = "Examples:\n  swarmctl volume move db w2\n  swarmctl volume move --format json db w2\n\nThe tasks that use the volume keep running until nearly all data is copied, and move back if they fail to start on the new node.\nInterrupting the move before then changes nothing. The old copy is kept: `swarmctl volume rm --node` removes it."
 )]
 pub(crate) struct Args {
-    /// Node that receives the data, also as the last argument
+    /// Destination node; can also be given as the last argument
     #[arg(long, value_name = "NODE", conflicts_with = "node")]
     to: Option<String>,
-    /// text, or json for one line for each step
+    /// text, or json for one line per step
     #[arg(long, value_name = "FORMAT", value_parser = ["text", "json"], default_value = "text", hide_default_value = true)]
     format: String,
     /// Print only the name of the volume
@@ -93,7 +93,7 @@ async fn follow(client: &Client, request: &MoveVolumeRequest, report: &mut Repor
             return Ok(());
         }
     }
-    Err(Status::unavailable("the manager went away"))
+    Err(Status::unavailable("lost the connection to the manager"))
 }
 
 /// Follows a move that another manager continues.
@@ -127,7 +127,7 @@ async fn find_again(
         break;
     }
     Err(Failure::Refused(format!(
-        "the manager went away before volume {volume} was moved: `swarmctl volume inspect --pretty {volume}` shows where it is"
+        "lost the connection to the manager before volume {volume} was moved: `swarmctl volume inspect --pretty {volume}` shows where it is"
     )))
 }
 
@@ -179,11 +179,11 @@ fn describe(progress: &MoveVolumeProgress, name: &str) -> String {
     match progress.step() {
         Step::Copying if from == to => format!("{name}: copying into the pool of {to}"),
         Step::Copying => format!("{name}: copying from {from} to {to}"),
-        Step::CopyingChanges => format!("{name}: copying what has changed meanwhile"),
+        Step::CopyingChanges => format!("{name}: copying recent changes"),
         Step::Stopping => format!("{name}: stopping the tasks that use it on {from}"),
         Step::CopyingRest => format!("{name}: copying the rest"),
         Step::Starting => format!("{name}: starting the tasks on {to}"),
-        Step::Returning => format!("{name}: the tasks return to {from}"),
+        Step::Returning => format!("{name}: moving the tasks back to {from}"),
         Step::Done if *stopped_ms == 0 => format!("{name}: its data is on {to}"),
         Step::Done => {
             let away = format!("{}.{} s", stopped_ms / 1000, stopped_ms % 1000 / 100);

@@ -45,7 +45,7 @@ impl NodeVolumes {
                 volumes
             }
             Err(failure) => {
-                warnings.push(format!("volumes of node {} are not known: {failure}", self.name));
+                warnings.push(format!("volumes of node {} are unknown: {failure}", self.name));
                 &[]
             }
         }

@@ -13,13 +13,13 @@ use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Also remove volumes with a name, not only anonymous ones
+    /// Also remove named volumes, not only anonymous ones
     #[arg(short, long)]
     all: bool,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Only volumes that match: label=KEY[=VALUE] or label!=KEY[=VALUE]; all=true is the same as --all
+    /// Filter volumes: label=KEY[=VALUE] or label!=KEY[=VALUE]; all=true is the same as --all
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
 }

@@ -18,20 +18,20 @@ use crate::flags::{since, time_of_day};
 #[command(after_help = "Examples:\n\
              \x20 swarmctl volume restore db-data                                 the newest backup\n\
              \x20 swarmctl volume restore --at 14:02 db-data                      the last snapshot or backup until then\n\
-             \x20 swarmctl volume restore --as db-copy db-data                    beside the volume\n\
+             \x20 swarmctl volume restore --as db-copy db-data                    into a new volume\n\
              \x20 swarmctl volume restore --at 14:02 db-data db-wal               volumes that were saved together\n\
              \n\
-             The tasks that use the volume stop, and start with the restored data. If anything fails before it is there, they\n\
-             continue with the data that they had. What it replaces stays on the node for 7 days, and there must be room for both.\n\
+             The tasks that use the volume stop, and start with the restored data. If anything fails before it is in place, they\n\
+             continue with their previous data. The replaced data is kept on the node for 7 days, so there must be space for both.\n\
              `swarmctl volume history` lists the snapshots and backups.")]
 pub(crate) struct Args {
-    /// Last snapshot or backup that is not later than this time, such as 14:02 (local), 2026-12-23T03:00:00Z or 24h (ago)
+    /// Latest snapshot or backup taken at or before this time, such as 14:02 (local), 2026-12-23T03:00:00Z or 24h (ago)
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// Snapshot or backup with this id, or its beginning; or the volume that has what an earlier restore replaced. Pass it once, or once for each volume
+    /// Snapshot or backup with this ID or ID prefix, or the volume with the data that an earlier restore replaced. Pass it once, or once for each volume
     #[arg(long, value_name = "ID", conflicts_with = "at", value_parser = NonEmptyStringValueParser::new())]
     id: Vec<String>,
-    /// Newest backup of another cluster that uses the same backup target, by the beginning of its id
+    /// Newest backup of another cluster that uses the same backup target, by cluster ID prefix
     #[arg(long, value_name = "CLUSTER", conflicts_with = "id", value_parser = NonEmptyStringValueParser::new())]
     cluster: Option<String>,
     /// Restore into a new volume of this name, and leave the existing one unchanged
@@ -83,8 +83,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
     if args.new_name.is_none() && !args.force && !args.dry_run && any_exists(client, &args.volumes).await? {
         let question = format!(
-            "WARNING! This will replace the data of volume {volume} with an earlier state, and stop the tasks that use it meanwhile. What is there now \
-             stays for 7 days."
+            "WARNING! This will replace the data of volume {volume} with an earlier state, and temporarily stop the tasks that use it. The current data is kept for 7 days."
         );
         if !confirmed(&question)? {
             return Err(Failure::Refused("volume restore has been cancelled".into()));
@@ -107,10 +106,10 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let steps = client.control().restore_volume(request).await?.into_inner();
     match follow(steps, &args.shown, "restoring", count).await? {
         0 if count > 1 => Err(Failure::Refused(format!(
-            "the manager went away during the restore of volumes {volume}, whose tasks may stay stopped: try it again"
+            "lost the connection to the manager during the restore of volumes {volume}, whose tasks may stay stopped: try again"
         ))),
         0 => Err(Failure::Refused(format!(
-            "the manager went away during the restore of volume {volume}, which has its former data or all of the restored: try it again"
+            "lost the connection to the manager during the restore of volume {volume}, which is either unchanged or fully restored: try again"
         ))),
         _ => Ok(()),
     }
@@ -157,7 +156,7 @@ fn chosen<'a>(
     let newest = backups.iter().filter(fits).max_by_key(|backup| backup.taken_at_ms).ok_or_else(missing)?;
     match backups.iter().filter(fits).find(|backup| backup.cluster_id != newest.cluster_id) {
         Some(other) => Err(format!(
-            "{cluster} is the beginning of several clusters: {} and {}",
+            "{cluster} matches multiple clusters: {} and {}",
             newest.cluster_id, other.cluster_id
         )),
         None => Ok(&newest.snapshot_id),
@@ -199,7 +198,7 @@ mod tests {
         let all = [backup("a", "c1x", 1), backup("b", "c1x", 2), backup("c", "c2", 3), backup("d", "", 4)];
         let of = |cluster, until| chosen(&all, "db", cluster, Timestamp(until));
         assert_eq!([of("c1", 0), of("c1x", 1), of("c2", 0)], [Ok("b"), Ok("a"), Ok("c")]);
-        assert!(of("c", 0).unwrap_err().contains("several clusters"));
+        assert!(of("c", 0).unwrap_err().contains("multiple clusters"));
         assert!(of("c3", 0).is_err() && chosen(&all, "web", "c1", Timestamp::ZERO).is_err());
     }
 

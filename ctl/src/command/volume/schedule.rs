@@ -34,11 +34,11 @@ fn warnings(volume: &Volume, has_target: bool, flags: &BackupFlags) -> Vec<Strin
     let all = [
         (
             has_schedule && !has_target,
-            "is not saved until there is a backup target: `swarmctl backup target set URL`",
+            "is not backed up until a backup target is set: `swarmctl backup target set URL`",
         ),
         (
             has_schedule && !volume.nodes.is_empty() && volume.copies.is_empty(),
-            "is not saved until a task of a replicated service writes to it: the copies of global services have no backups",
+            "is not backed up until a task of a replicated service writes to it: the copies of global services are not backed up",
         ),
         (
             !has_schedule && flags.keep.is_some(),

@@ -14,18 +14,18 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
              \x20 swarmctl volume snapshot db-data\n\
-             \x20 swarmctl volume snapshot --keep 3d db-data files      both at one time\n\
+             \x20 swarmctl volume snapshot --keep 3d db-data files      both at the same instant\n\
              \x20 swarmctl volume snapshot --rm 8f69i0us db-data\n\
              \n\
-             Prints the id. A snapshot stays on the disk of its volume, so it is no backup.")]
+             Prints the ID. A snapshot is stored on the same disk as its volume, so it is not a backup.")]
 pub(crate) struct Args {
-    /// Time for which the snapshots stay, unless their node runs out of space [default: 1d]
+    /// How long to keep the snapshots, unless their node runs out of space [default: 1d]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_long)]
     keep: Option<Duration>,
-    /// Remove the snapshot with this id, or its beginning
+    /// Remove the snapshot with this ID or ID prefix
     #[arg(long, value_name = "ID", conflicts_with = "keep", value_parser = NonEmptyStringValueParser::new())]
     rm: Option<String>,
-    /// Print only the id
+    /// Print only the ID
     #[arg(short, long)]
     quiet: bool,
     #[arg(required = true, value_name = "VOLUME")]
@@ -40,7 +40,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let request = SnapshotVolumesRequest { volumes: args.volumes, keep_ms };
     let taken = client.control().snapshot_volumes(request).await?.into_inner();
     let Some(first) = taken.entries.iter().find_map(|entry| entry.snapshot.as_ref()) else {
-        return Err(Failure::Refused("no snapshot was taken: no node has data of these volumes".into()));
+        return Err(Failure::Refused("no snapshot was taken: no node has data for these volumes".into()));
     };
     if !args.quiet {
         describe(&taken).iter().for_each(|line| output::note(line));
@@ -65,7 +65,7 @@ fn describe(taken: &SnapshotVolumesResponse) -> Vec<String> {
     let volumes = taken.entries.iter().filter_map(|entry| {
         let snapshot = entry.snapshot.as_ref()?;
         let until = Timestamp(snapshot.kept_until_ms);
-        Some(format!("{}: its snapshot stays on {} until {until}", snapshot.volume, entry.node))
+        Some(format!("{}: snapshot kept on {} until {until}", snapshot.volume, entry.node))
     });
     let frozen = (taken.frozen_ms > 0).then(|| format!("the tasks were frozen for {} ms", taken.frozen_ms));
     volumes.chain(frozen).collect()
@@ -84,10 +84,7 @@ mod tests {
         let entries = vec![VolumeSnapshotEntry { snapshot: Some(snapshot), node: "w1".into() }];
         assert_eq!(
             describe(&SnapshotVolumesResponse { entries, frozen_ms: 12 }),
-            [
-                "db: its snapshot stays on w1 until 1970-01-01T00:00:01.000Z",
-                "the tasks were frozen for 12 ms"
-            ]
+            ["db: snapshot kept on w1 until 1970-01-01T00:00:01.000Z", "the tasks were frozen for 12 ms"]
         );
     }
 

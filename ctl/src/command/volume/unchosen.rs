@@ -38,7 +38,7 @@ fn notes(spec: &ServiceSpec, shared: &BTreeSet<&str>) -> Vec<String> {
     let note = |(mount, volume): (&Mount, &VolumeMount)| {
         format!(
             "Note: once all managers are upgraded, service {service} waits for the newest data of volume {}; until then, it \
-             starts without it if the node that has it is away. If it is a cache, let it start anyway, after the upgrade: \
+             starts without it if the node that has it is unreachable. If it is a cache, let it start anyway, after the upgrade: \
              swarmctl service update --mount-add {},volume-follow=prefer {service}",
             mount.source,
             flag(mount, volume),

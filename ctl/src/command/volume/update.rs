@@ -19,10 +19,10 @@ use crate::output;
 pub(crate) struct Args {
     #[command(flatten)]
     backup: BackupFlags,
-    /// Keep the data where it can have snapshots; data on a file system without reflinks moves into its node's pool
+    /// Store the data where snapshots are supported; data on a file system without reflinks moves into its node's pool
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     snapshots: Option<bool>,
-    /// Number of standby copies on other nodes, 0 or 1; with one, tasks stop when the managers are lost
+    /// Number of standby copies on other nodes, 0 or 1; with one, tasks stop when the managers are unreachable
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1))]
     standby: Option<u32>,
     /// Do not prompt for confirmation on a terminal
@@ -103,7 +103,7 @@ async fn update(args: &Args, reference: &str, client: &Client) -> Outcome {
     Box::pin(super::move_to(client, reference, &node)).await.map_err(|failure| {
         Failure::Refused(format!(
             "volume {reference} has the setting, which has no effect until `swarmctl volume move {reference} {node}` \
-             has put its data into the pool: {failure}"
+             has moved its data into the pool: {failure}"
         ))
     })
 }

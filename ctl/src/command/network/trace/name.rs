@@ -50,7 +50,9 @@ impl Names {
         let networks: Vec<_> = has_names.filter_map(|network| Named::of(world, network)).collect();
         let name = &spec.annotations.name;
         if networks.is_empty() {
-            return Err(format!("service {name} is on no network: its name cannot be resolved"));
+            return Err(format!(
+                "service {name} is not attached to any network: its name cannot be resolved"
+            ));
         }
         Ok(Names {
             service: name.clone(),
@@ -108,9 +110,9 @@ impl Named {
     fn text(&self, service: &str) -> String {
         let (network, has_vip) = (&self.network, !self.vips.is_empty());
         let stands_for = if has_vip { self.vips.join(" ") } else { "its tasks, in any order".to_owned() };
-        let mut out = format!("\nFor tasks on {network}, {service} stands for {stands_for}.\n");
+        let mut out = format!("\nFor tasks on {network}, {service} resolves to {stands_for}.\n");
         if self.is_bridge {
-            out += "It leads to tasks on the caller's node only.\n";
+            out += "It routes to tasks on the caller's node only.\n";
         }
         if self.targets.is_empty() {
             let then = if has_vip { "connections are refused" } else { "the name has no address" };
@@ -184,7 +186,7 @@ mod tests {
     fn a_virtual_address_leads_to_all_tasks_and_on_a_bridge_to_those_of_the_node() {
         let (json, text) = world(NetworkDriver::Overlay, EndpointMode::Vip, &["m1", "m1", "w1"]).unwrap();
         assert_eq!(shares(&json), [Some(333); 3]);
-        assert!(text.contains("web stands for 10.0.1.100 fd53:1::100.") && text.contains("33.3%"), "{text}");
+        assert!(text.contains("web resolves to 10.0.1.100 fd53:1::100.") && text.contains("33.3%"), "{text}");
         let rules =
             "ip sw_net s_s1\n  nsenter --net=/run/swarmd/netns/n-front nft list chain ip6 sw_net s_s1\n";
         assert!(text.ends_with(rules), "{text}");

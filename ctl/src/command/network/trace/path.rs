@@ -198,18 +198,18 @@ impl PortPath {
             rows.push(vec![node, entry.addr.clone(), entry.outside_in_words(), own]);
         }
         match self.entries.is_empty() {
-            true => "Nothing can be entered: no node has such a port.\n".into(),
+            true => "No entry points: no node publishes this port.\n".into(),
             false => {
                 let others = match self.port.mode {
-                    PublishMode::Ingress => "Tasks and other nodes are seen under their own addresses.\n",
+                    PublishMode::Ingress => "Tasks and other nodes keep their source addresses.\n",
                     PublishMode::Host => {
-                        "Other nodes are seen under their own addresses, and so are tasks on the same node; tasks on \
-                         other nodes under their node's.\n"
+                        "Other nodes and tasks on the same node keep their source addresses; tasks on \
+                         other nodes use their node's address.\n"
                     }
                 };
                 let problems = self.entries.iter().filter(|entry| !entry.problem.is_empty());
                 let problems =
-                    problems.map(|entry| format!("Not so on {}: {}.\n", entry.node, entry.problem));
+                    problems.map(|entry| format!("Except on {}: {}.\n", entry.node, entry.problem));
                 table::render(&rows) + others + &problems.collect::<String>()
             }
         }
@@ -227,7 +227,7 @@ impl PortPath {
             rows.push(vec![b.task.clone(), b.node.clone(), addrs.join(" "), share]);
         }
         let problems = self.backends.iter().filter(|b| !b.problem.is_empty());
-        let problems = problems.map(|b| format!("Nothing answers at {}: the port {}.\n", b.task, b.problem));
+        let problems = problems.map(|b| format!("No response at {}: the port {}.\n", b.task, b.problem));
         table::render(&rows) + &problems.collect::<String>()
     }
 }
@@ -315,7 +315,7 @@ impl World<'_> {
         Err(match published.is_empty() {
             true => format!("service {name} publishes no ports"),
             false => {
-                format!("service {name} does not publish {number}/{protocol}, but {}", published.join(", "))
+                format!("service {name} does not publish {number}/{protocol}, only {}", published.join(", "))
             }
         })
     }
@@ -451,11 +451,11 @@ mod tests {
         service.id = "held".into();
         let text = way(&service, &[], 8080, None).unwrap().text();
         assert!(
-            text.contains("Not so on w1: a program keeps it.\n") && text.matches("Not so").count() == 1,
+            text.contains("Except on w1: a program keeps it.\n") && text.matches("Except on").count() == 1,
             "{text}"
         );
         service.endpoint.ports = crate::flags::publish::parse("80:80").unwrap().0;
-        assert!(!way(&service, &[], 80, None).unwrap().text().contains("Not so"), "another port");
+        assert!(!way(&service, &[], 80, None).unwrap().text().contains("Except on"), "another port");
     }
 
     #[test]
@@ -464,9 +464,10 @@ mod tests {
         service.id = "mistaken".into();
         let tasks = [task(1, "m1", TaskState::Running), task(2, "w1", TaskState::Running)];
         let text = way(&service, &tasks, 8080, None).unwrap().text();
-        let said = "Nothing answers at web.2: the port leads to 80 of web.2, where nothing listens; it listens on 81.\n";
+        let said =
+            "No response at web.2: the port leads to 80 of web.2, where nothing listens; it listens on 81.\n";
         assert!(
-            text.contains(said) && text.matches("Nothing answers").count() == 1 && !text.contains("Not so"),
+            text.contains(said) && text.matches("No response").count() == 1 && !text.contains("Except on"),
             "{text}"
         );
     }
@@ -488,7 +489,7 @@ mod tests {
             m1        10.200.0.1   its own address   10.255.0.1
             w1        10.200.0.2   its own address   10.255.0.2
             w2        10.200.0.3   its own address   10.255.0.3
-            Tasks and other nodes are seen under their own addresses.
+            Tasks and other nodes keep their source addresses.
 
             TASK      NODE      BACKEND         SHARE
             web.1     m1        10.255.1.1:80   50.0%
@@ -552,7 +553,7 @@ mod tests {
         let world =
             World { service: &elsewhere, tasks: &[], nodes: &nodes, problems: &[], networks: &networks };
         let way = PortPath::find(&world, 8080, Protocol::Tcp, None).unwrap();
-        assert!(way.text().contains("no node has such a port"), "no node has the address");
+        assert!(way.text().contains("no node publishes this port"), "no node has the address");
     }
 
     #[test]
@@ -569,7 +570,7 @@ mod tests {
 
             ENTRY     ADDRESS      CLIENT SEEN AS    LOOPBACK SEEN AS
             m1        10.200.0.1   its own address   10.255.0.1
-            Other nodes are seen under their own addresses, and so are tasks on the same node; tasks on other nodes under their node's.
+            Other nodes and tasks on the same node keep their source addresses; tasks on other nodes use their node's address.
 
             TASK      NODE      BACKEND         SHARE
             web.1     m1        10.255.1.1:80   100.0%
@@ -590,7 +591,7 @@ mod tests {
         let refused = |service: &Service, number| way(service, &[], number, None).err().unwrap();
         assert_eq!(
             refused(&service("8080:80"), 81),
-            "service web does not publish 81/tcp, but *:8080->80/tcp"
+            "service web does not publish 81/tcp, only *:8080->80/tcp"
         );
         let mut none = service("8080:80");
         none.endpoint.ports.clear();

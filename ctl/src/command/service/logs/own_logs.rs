@@ -19,7 +19,7 @@ pub(super) async fn show(args: &LogFlags, reference: &str, own: Tasks, client: &
     });
     if tasks.is_empty() {
         return Err(Failure::NotFound(format!(
-            "no task of {reference} is on this node, and workers know only their own: ask a manager"
+            "no task of {reference} is on this node, and workers only know their own tasks: use a manager"
         )));
     }
     let now = crate::system::now();

@@ -22,7 +22,7 @@ pub(super) async fn show(args: &LogFlags, reference: &str, client: &Client) -> O
     let name = service.annotations.name;
     if service.domains.is_empty() {
         return Err(Failure::Refused(format!(
-            "service {name} has no domain: give it one with `swarmctl service update --domain-add NAME {name}`"
+            "service {name} has no domain: add one with `swarmctl service update --domain-add NAME {name}`"
         )));
     }
     let since = args.since.as_deref().map(|text| since::parse(text, crate::system::now()));
