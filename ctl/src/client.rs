@@ -179,10 +179,12 @@ pub(crate) fn nothing_chosen() -> Failure {
     let contexts = Contexts::open().and_then(|contexts| contexts.list()).unwrap_or_default();
     let names: Vec<_> = contexts.iter().map(|context| context.name.as_str()).collect();
     let advice = match names.as_slice() {
-        [] => "Start swarmd here, or name a daemon with --host".to_owned(),
-        names => format!("Choose one with `swarmctl context use NAME`; there are: {}", names.join(" ")),
+        [] => "Start swarmd here, or specify a daemon with --host".to_owned(),
+        names => {
+            format!("Choose one with `swarmctl context use NAME`; available contexts: {}", names.join(" "))
+        }
     };
-    Failure::Refused(format!("no context is selected, and no swarmd runs on this machine. {advice}"))
+    Failure::Refused(format!("no context is selected, and swarmd is not running on this machine. {advice}"))
 }
 
 pub(crate) fn unreachable(url: &str, error: &dyn std::error::Error) -> Failure {
@@ -190,9 +192,9 @@ pub(crate) fn unreachable(url: &str, error: &dyn std::error::Error) -> Failure {
     let hint = match (url.starts_with("unix://"), why.contains("ermission denied")) {
         (true, true) => "Run it as root, or join the group `swarm`.",
         (true, false) => {
-            "Is it running? Try `systemctl status swarmd`, or name another with --host or --context."
+            "Is it running? Try `systemctl status swarmd`, or specify another daemon with --host or --context."
         }
-        (false, _) => "Is a manager running there, and does a firewall let port 2377 through?",
+        (false, _) => "Is a manager running there, and does a firewall allow port 2377?",
     };
     Failure::Refused(format!("Cannot connect to swarmd at {url}: {why}. {hint}"))
 }
@@ -207,7 +209,7 @@ impl From<Status> for Failure {
         // Only errors of the connection have a source, answers of the daemon do not.
         if let Some(cause) = std::error::Error::source(&status) {
             return Failure::Refused(format!(
-                "the daemon does not answer any more ({}). The change may or may not have been applied: check before \
+                "the daemon stopped responding ({}). The change may or may not have been applied: check before \
                  you try again",
                 chain(cause).replace("transport error: ", "")
             ));
@@ -217,7 +219,7 @@ impl From<Status> for Failure {
             Code::Aborted => Failure::Stale(text),
             Code::Unimplemented if status.message().is_empty() || text.contains("nimplemented") => {
                 Failure::Refused(
-                    "This node does not serve this call: it is not a swarm manager, or of another version. Use a \
+                    "This node cannot handle the request: it is not a swarm manager, or runs a different version. Use a \
                      manager: --host, --context, or `swarmctl node promote` on a manager."
                         .into(),
                 )
@@ -225,7 +227,7 @@ impl From<Status> for Failure {
             Code::Unavailable => Failure::Refused(format!(
                 "{text}. Nothing is known to have changed; try again, and see `swarmctl info` if the error persists."
             )),
-            Code::DeadlineExceeded => Failure::Refused(format!("no answer in time: {text}")),
+            Code::DeadlineExceeded => Failure::Refused(format!("request timed out: {text}")),
             _ if Refusal::of(&status) == Some(Refusal::UnknownCall) => Failure::Refused(format!(
                 "a manager runs an earlier release without this command: upgrade all managers first ({text})"
             )),
@@ -247,7 +249,7 @@ pub(crate) fn on_this_machine<T>(answer: Result<tonic::Response<T>, tonic::Statu
     match answer {
         Ok(answer) => Ok(answer.into_inner()),
         Err(status) if status.code() == tonic::Code::Unimplemented => Err(Failure::Refused(
-            "Only the node itself does this: run swarmctl there, without --host or a remote --context".into(),
+            "This command only works locally on the node: run swarmctl there, without --host or a remote --context".into(),
         )),
         Err(status) => Err(status.into()),
     }
@@ -261,10 +263,7 @@ mod tests {
     fn a_connection_that_breaks_is_told_in_words() {
         let broken = Status::from_error(Box::new(std::io::Error::other("broken pipe")));
         let text = Failure::from(broken).to_string();
-        assert!(
-            text.starts_with("the daemon does not answer any more (broken pipe). The change may"),
-            "{text}"
-        );
+        assert!(text.starts_with("the daemon stopped responding (broken pipe). The change may"), "{text}");
     }
 
     #[tokio::test]

@@ -6,8 +6,8 @@ const FLAGS: &[(&[&str], &str)] = &[
     (&["volume", "v"], "use --mount source=NAME,target=/PATH, or type=bind,source=/PATH,target=/PATH"),
     (&["tmpfs-rm"], "use --mount-rm /PATH"),
     (&["restart"], "use --restart-condition any, on-failure or none"),
-    (&["external-ca", "ca-cert", "ca-key"], "the cluster has a certificate authority of its own"),
-    (&["memory-swap", "memory-swappiness"], "only containers of `run` have it"),
+    (&["external-ca", "ca-cert", "ca-key"], "the cluster uses its built-in CA"),
+    (&["memory-swap", "memory-swappiness"], "it only applies to standalone containers (`run`)"),
     (&["link", "link-local-ip", "gw-priority"], "containers find each other by name"),
 ];
 
@@ -21,11 +21,11 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "",
         &["manifest"],
-        "nodes keep images of their own platform only; Docker's plugin buildx shows those of a registry: `docker buildx \
+        "nodes only store images for their own platform; to inspect a manifest in a registry, use Docker's buildx plugin: `docker buildx \
          imagetools inspect IMAGE`",
     ),
     ("", &["trust"], "images are not signed; a digest in a name (IMAGE@sha256:…) pins the content"),
-    ("", &["plugin"], "the engine has none"),
+    ("", &["plugin"], "the engine does not support plugins"),
     ("", &["checkpoint"], "containers start from their files, without the memory of their processes"),
     (
         "docker plugin",
@@ -34,7 +34,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-const NO_PLUGINS: &str = "the engine takes no plugins. Networks span all nodes without one, and volumes mount file servers: `docker volume create -o type=nfs`";
+const NO_PLUGINS: &str = "the engine does not support plugins. Networks span all nodes without one, and volumes mount file servers: `docker volume create -o type=nfs`";
 
 /// Returns the message for an unsupported flag, or `None` if Docker's client lacks it too.
 pub(crate) fn flag(given: &str) -> Option<String> {
@@ -48,7 +48,7 @@ pub(crate) fn flag(given: &str) -> Option<String> {
 pub(crate) fn flag_of(path: &str, given: &str) -> Option<String> {
     match (path, given) {
         ("system df", "-v" | "--verbose") => {
-            Some(format!("{given} is for one node: run `swarmctl docker system df -v` there"))
+            Some(format!("{given} applies to a single node: run `swarmctl docker system df -v` there"))
         }
         _ => flag(given),
     }

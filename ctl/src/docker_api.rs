@@ -78,7 +78,7 @@ impl DockerApi {
         let stream = self.dial().await?;
         let broken = |e: hyper::Error| {
             Failure::Refused(format!(
-                "use Docker's API at {}: {}. Daemons of older versions have it only on their --docker-socket",
+                "use Docker's API at {}: {}. Older daemons only serve it on their --docker-socket",
                 self.target.url,
                 chain(&e)
             ))
@@ -110,7 +110,8 @@ impl DockerApi {
         if text.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&text).map_err(|e| Failure::Refused(format!("read the daemon's answer: {e}")))
+        serde_json::from_slice(&text)
+            .map_err(|e| Failure::Refused(format!("read the daemon's response: {e}")))
     }
 
     pub(crate) async fn get(&self, route: Route) -> Outcome<Value> {
@@ -131,7 +132,7 @@ impl DockerApi {
         let answer = self.send(request).await?;
         if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(Failure::Refused(format!(
-                "connect to the program: the daemon answered {} instead of 101",
+                "connect to the program: the daemon responded with {} instead of 101",
                 answer.status()
             )));
         }
@@ -178,7 +179,7 @@ async fn whole(answer: Response<Incoming>) -> Outcome<Bytes> {
 
 /// Returns the error for an answer that ends early.
 fn cut_off(error: &hyper::Error) -> Failure {
-    Failure::Refused(format!("read the daemon's answer: {}", chain(error)))
+    Failure::Refused(format!("read the daemon's response: {}", chain(error)))
 }
 
 /// Returns the body of an answer in pieces.
@@ -208,5 +209,5 @@ pub(crate) async fn objects(answer: Response<Incoming>, mut each: impl FnMut(Val
 }
 
 fn parsed(line: &[u8]) -> Outcome<Value> {
-    serde_json::from_slice(line).map_err(|e| Failure::Refused(format!("read the daemon's answer: {e}")))
+    serde_json::from_slice(line).map_err(|e| Failure::Refused(format!("read the daemon's response: {e}")))
 }

@@ -24,7 +24,7 @@ const CERTIFICATE: [(&str, &str); 3] =
 
 /// Docker's global flags, in place of those of `swarmctl`.
 const GLOBALS: &str = "Global Options:
-      --config DIR        Folder with logins and plugins (also DOCKER_CONFIG) [default: ~/.docker]
+      --config DIR        Directory with credentials and plugins (also DOCKER_CONFIG) [default: ~/.docker]
   -c, --context NAME      Context to use, or NAME@HOST for one of its hosts (also DOCKER_CONTEXT)
   -D, --debug             No effect
   -H, --host URL          Address of the daemon: unix:///PATH or tcp://HOST:PORT (also DOCKER_HOST)

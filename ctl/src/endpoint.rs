@@ -24,7 +24,7 @@ pub(crate) struct Globals {
     /// Context to use, or NAME@HOST for one of its hosts (also SWARM_CONTEXT)
     #[arg(long, global = true, value_name = "NAME", help_heading = "Global Options")]
     pub(crate) context: Option<String>,
-    /// Accept a possibly outdated answer from the connected manager; works without a quorum
+    /// Accept a possibly stale response from the connected manager; works without a quorum
     #[arg(long, global = true, help_heading = "Global Options")]
     pub(crate) stale: bool,
     /// Settings of a program that was called as `docker`.
@@ -124,8 +124,7 @@ fn env(name: &str) -> Option<String> {
 fn plain(url: &str) -> Outcome<Target> {
     if url.starts_with("tcp://") {
         return Err(Failure::Usage(format!(
-            "{url} needs a certificate: make one on a manager with `swarmctl admin-cert NAME -o FILE`, then \
-             here `swarmctl context import NAME FILE`. Called as docker, the program uses the files in DOCKER_CERT_PATH"
+            "{url} needs a certificate: create one on a manager with `swarmctl admin-cert NAME -o FILE`, then run `swarmctl context import NAME FILE` here. When invoked as docker, swarmctl uses the files in DOCKER_CERT_PATH"
         )));
     }
     match url.starts_with('/') {
@@ -241,7 +240,7 @@ impl Contexts {
         {
             let cluster = mark::name(marked);
             return Err(Failure::NotFound(format!(
-                "context {name} is of the local cluster {cluster}, which is gone. Choose another with `swarmctl context \
+                "context {name} belongs to the local cluster {cluster}, which no longer exists. Choose another with `swarmctl context \
                  use NAME`, and remove this one with `swarmctl context rm -f {name}`"
             )));
         }
@@ -249,7 +248,10 @@ impl Contexts {
             None => context.endpoint.clone(),
             Some(host) => context.hosts.get(host).cloned().ok_or_else(|| {
                 let known: Vec<_> = context.hosts.keys().map(String::as_str).collect();
-                Failure::NotFound(format!("context {name} has no host {host}; it has: {}", known.join(" ")))
+                Failure::NotFound(format!(
+                    "context {name} has no host {host}; available hosts: {}",
+                    known.join(" ")
+                ))
             })?,
         };
         Ok(Target { url, credentials: Vec::from_iter(context.credentials), is_default: false })
@@ -292,7 +294,7 @@ mod tests {
         assert_eq!(contexts.target("dev-1@m2").unwrap().url, "unix:///b");
         assert_eq!(
             contexts.target("dev-1@m9").unwrap_err().to_string(),
-            "context dev-1 has no host m9; it has: m2"
+            "context dev-1 has no host m9; available hosts: m2"
         );
         assert!(contexts.choose(Some("nope")).is_err());
         assert!(contexts.read("../x").is_err());
@@ -312,7 +314,10 @@ mod tests {
         };
         contexts.write(context, None).unwrap();
         let why = contexts.target("lost").unwrap_err().to_string();
-        assert!(why.starts_with("context lost is of the local cluster nothere, which is gone. "), "{why}");
+        assert!(
+            why.starts_with("context lost belongs to the local cluster nothere, which no longer exists. "),
+            "{why}"
+        );
     }
 
     #[test]

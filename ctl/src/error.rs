@@ -83,7 +83,7 @@ impl Failure {
             return status.into();
         }
         let why = status.message();
-        Failure::Refused(format!("{attempt}: {why}. If a manager runs a former release, upgrade it first"))
+        Failure::Refused(format!("{attempt}: {why}. If a manager runs an older release, upgrade it first"))
     }
     /// Returns the error for a failed operation on a file or the terminal.
     pub(crate) fn io(attempt: impl std::fmt::Display, source: &std::io::Error) -> Self {
@@ -93,7 +93,7 @@ impl Failure {
 
 impl From<swarm_proto::convert::Malformed> for Failure {
     fn from(e: swarm_proto::convert::Malformed) -> Self {
-        Failure::Refused(format!("invalid response from the manager: {e} (does it run another version?)"))
+        Failure::Refused(format!("invalid response from the manager: {e} (does it run a different version?)"))
     }
 }
 

@@ -48,7 +48,7 @@ impl Host {
     fn ask_password(&self) -> Outcome<String> {
         let refused = || {
             Failure::Refused(format!(
-                "sudo on {0} needs a password, and this is no terminal to type it. Connect as root, or let the user run sudo \
+                "sudo on {0} needs a password, but there is no terminal to prompt for it. Connect as root, or let the user run sudo \
                  without one: `USER ALL=(ALL) NOPASSWD: ALL` in /etc/sudoers.d/swarmd",
                 self.name
             ))
@@ -82,7 +82,7 @@ impl Host {
             [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         let last = lines[lines.len().saturating_sub(5)..].join("\n");
-        let why = if last.is_empty() { format!("the command ended with {}", output.status) } else { last };
+        let why = if last.is_empty() { format!("the command failed with {}", output.status) } else { last };
         Err(Failure::Refused(format!("{}: {why}", self.name)))
     }
 
@@ -134,7 +134,7 @@ impl Host {
         match arrived.split_whitespace().next() == digest.strip_prefix("sha256:") {
             true => Ok(()),
             false => Err(Failure::Refused(format!(
-                "copy {path} to {}: only a part arrived, or it was changed on the way. Try again",
+                "copy {path} to {}: the file was truncated or corrupted in transit. Try again",
                 self.name
             ))),
         }

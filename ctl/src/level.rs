@@ -105,7 +105,7 @@ pub(crate) fn older_managers(cluster: &v1::ClusterLevel) -> String {
 pub(crate) fn held_back(cluster: &v1::ClusterLevel) -> Option<String> {
     let older = Some(older_managers(cluster)).filter(|older| !older.is_empty())?;
     Some(format!(
-        "the cluster is at feature level {}, and newer settings need the upgrade of these managers: {older}",
+        "the cluster is at feature level {}, and newer settings require upgrading these managers: {older}",
         cluster.level
     ))
 }

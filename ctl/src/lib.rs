@@ -30,7 +30,7 @@ use std::process::ExitCode;
 /// Runs the program.
 pub fn main() -> ExitCode {
     if let Err(e) = swarm_sys::lookup::use_own_modules() {
-        output::error(&format!("set up look-ups of names: {e}"));
+        output::error(&format!("set up name resolution: {e}"));
         return ExitCode::FAILURE;
     }
     let mut words: Vec<_> = std::env::args_os().collect();

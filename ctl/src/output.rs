@@ -57,7 +57,7 @@ pub(crate) fn bytes(bytes: &[u8]) {
         Ok(()) => {}
         Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(CLOSED_PIPE),
         Err(e) => {
-            error(&format!("write the answer: {e}"));
+            error(&format!("write the output: {e}"));
             std::process::exit(1);
         }
     }

@@ -39,7 +39,7 @@ pub(crate) async fn attend(target: &Target) -> Outcome {
         return Ok(());
     }
     let renewed = tokio::time::timeout(LIMIT, own.renew(async |csr| request(target, csr).await)).await;
-    let renewed = renewed.unwrap_or_else(|_| Err("the managers do not answer".into()));
+    let renewed = renewed.unwrap_or_else(|_| Err("the managers are not responding".into()));
     if let Some(warning) = renewed.err().and_then(|why| own.warning(&why, now)) {
         output::warnings(&[warning]);
     }
@@ -52,7 +52,7 @@ async fn request(target: &Target, csr: Vec<u8>) -> Result<IssueAdminCertificateR
     let answer = client.control().renew_admin_certificate(request).await;
     answer.map(tonic::Response::into_inner).map_err(|refused| match refused.code() {
         // Managers of former releases refuse calls that they do not have.
-        Code::PermissionDenied | Code::Unimplemented => "the managers run a former release".into(),
+        Code::PermissionDenied | Code::Unimplemented => "the managers run an older release".into(),
         _ => refused.message().to_owned(),
     })
 }
@@ -91,7 +91,7 @@ impl Own {
     where
         F: AsyncFnOnce(Vec<u8>) -> Result<IssueAdminCertificateResponse, String>,
     {
-        let file = self.file.as_ref().ok_or("files of Docker's clients are not renewed")?;
+        let file = self.file.as_ref().ok_or("Docker client certificate files are not renewed")?;
         // Each certificate is recorded by the managers, so none is requested that cannot be kept.
         let dir = file.parent().unwrap_or(Path::new("."));
         tempfile::NamedTempFile::new_in(dir).map_err(|e| format!("write to {}: {e}", dir.display()))?;
@@ -105,7 +105,7 @@ impl Own {
         let (name, end) = (&self.name, self.validity.last_day());
         (now >= self.validity.warned_from()).then(|| {
             format!(
-                "the certificate of {name} ends on {end} and was not renewed ({why}): make another on a manager with \
+                "the certificate of {name} expires on {end} and was not renewed ({why}): create a new one on a manager with \
                  `{}`",
                 self.command()
             )
@@ -119,14 +119,14 @@ impl Own {
             || "Then copy its files into DOCKER_CERT_PATH".to_owned(),
             |context| {
                 format!(
-                    "Then here: swarmctl context rm -f {context} && swarmctl context import {context} {name}.pem && \
+                    "Then run here: swarmctl context rm -f {context} && swarmctl context import {context} {name}.pem && \
                      swarmctl context use {context}"
                 )
             },
         );
         let command = self.command();
         Failure::Refused(format!(
-            "the certificate of {name} ended on {end}. Make another on a manager: {command}\n{then}"
+            "the certificate of {name} expired on {end}. Create a new one on a manager: {command}\n{then}"
         ))
     }
 
@@ -194,7 +194,7 @@ mod tests {
     async fn a_certificate_that_has_ended_names_the_command_for_another() {
         let (_dir, _, target) = issued(DAY * 91);
         let text = attend(&target).await.unwrap_err().to_string();
-        let wanted = "Make another on a manager: swarmctl admin-cert alice -o alice.pem\nThen here: swarmctl context rm -f prod";
+        let wanted = "Create a new one on a manager: swarmctl admin-cert alice -o alice.pem\nThen run here: swarmctl context rm -f prod";
         assert!(text.contains(wanted), "{text}");
         let (_dir, _, target) = issued(DAY * 59);
         attend(&target).await.unwrap();
@@ -209,7 +209,7 @@ mod tests {
         assert_eq!(warning(75), None);
         let text = warning(77).unwrap();
         assert!(
-            text.contains("was not renewed (why): make another on a manager with `swarmctl admin-cert"),
+            text.contains("was not renewed (why): create a new one on a manager with `swarmctl admin-cert"),
             "{text}"
         );
     }

@@ -33,7 +33,7 @@ pub(crate) fn hidden(question: &str) -> Option<Outcome<String>> {
 /// Reads an answer with the terminal's echo switched off.
 pub(crate) fn unseen(ask: impl FnOnce() -> Outcome<String>) -> Outcome<String> {
     let terminal = std::io::stdin();
-    let failed = |e: nix::Error| Failure::io("switch off the terminal's echo", &e.into());
+    let failed = |e: nix::Error| Failure::io("disable terminal echo", &e.into());
     let before = tcgetattr(&terminal).map_err(failed)?;
     let mut quiet = before.clone();
     quiet.local_flags.remove(LocalFlags::ECHO | LocalFlags::ISIG);

@@ -59,7 +59,7 @@ pub(crate) fn login_for(image: &str) -> Option<RegistryAuth> {
 pub(crate) fn folder() -> Outcome<PathBuf> {
     let dir = std::env::var_os("DOCKER_CONFIG").filter(|dir| !dir.is_empty()).map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".docker"));
-    dir.or_else(home).ok_or_else(|| Failure::Refused("find Docker's settings: HOME is not set".into()))
+    dir.or_else(home).ok_or_else(|| Failure::Refused("find Docker's configuration: HOME is not set".into()))
 }
 
 impl DockerConfig {
@@ -76,9 +76,8 @@ impl DockerConfig {
         };
         let text = text_file::decode(&path.display().to_string(), text).map_err(Failure::Refused)?;
         let text = if text.trim().is_empty() { "{}" } else { &text };
-        let json = serde_json::from_str(text).map_err(|e| {
-            Failure::Refused(format!("read {}: {e}: mend it, or move it away", path.display()))
-        })?;
+        let json = serde_json::from_str(text)
+            .map_err(|e| Failure::Refused(format!("read {}: {e}: fix or remove the file", path.display())))?;
         Ok(DockerConfig { path, json })
     }
 
@@ -103,7 +102,9 @@ impl DockerConfig {
         let pair = bytes.as_deref().and_then(|text| text.split_once(':'));
         let (username, password) = pair.ok_or_else(|| {
             let (path, retry) = (self.path.display(), format!("log in again: `swarmctl login {registry}`"));
-            Failure::Refused(format!("read the login for {host} in {path}: it is damaged; {retry}"))
+            Failure::Refused(format!(
+                "read the credentials for {host} in {path}: the entry is corrupt; {retry}"
+            ))
         })?;
         Ok(Some(RegistryAuth { username: username.into(), password: password.trim_end_matches('\0').into() }))
     }
@@ -130,7 +131,10 @@ impl DockerConfig {
         let old = self.entry(registry).map(|(old, _)| old.to_owned());
         let auths = self.json.entry("auths").or_insert_with(|| json!({}));
         let Some(auths) = auths.as_object_mut() else {
-            return Err(Failure::Refused(format!("write {}: its `auths` is no object", self.path.display())));
+            return Err(Failure::Refused(format!(
+                "write {}: its `auths` is not an object",
+                self.path.display()
+            )));
         };
         auths.insert(old.unwrap_or(key), entry);
         self.save()?;
@@ -185,7 +189,7 @@ fn ask(helper: &str, key: &str) -> Outcome<Option<RegistryAuth>> {
         said => said?,
     };
     let json: Value = serde_json::from_str(&said).map_err(|e| {
-        Failure::Refused(format!("docker-credential-{helper} get: its answer is no JSON: {e}"))
+        Failure::Refused(format!("docker-credential-{helper} get: its output is not valid JSON: {e}"))
     })?;
     let text = |name: &str| json.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     Ok(Some(RegistryAuth { username: text("Username"), password: text("Secret") }))
@@ -204,8 +208,9 @@ fn talk(helper: &str, verb: &str, input: &str) -> Outcome<String> {
         }
         child.wait_with_output()
     };
-    let done =
-        run().map_err(|e| Failure::io(format!("run {name}, which Docker's settings name for logins"), &e))?;
+    let done = run().map_err(|e| {
+        Failure::io(format!("run {name}, the credential helper in Docker's configuration"), &e)
+    })?;
     let said = String::from_utf8_lossy(&done.stdout).trim().to_owned();
     match done.status.success() {
         true => Ok(said),

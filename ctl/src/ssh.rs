@@ -39,7 +39,8 @@ impl Ssh {
     /// Connects. `ssh` talks to the user directly if it needs a password.
     pub(crate) async fn connect(to: &Destination) -> Outcome<Ssh> {
         let host = address(&to.host)?;
-        let folder = tempfile::tempdir().map_err(|e| Failure::io("make a folder for ssh's socket", &e))?;
+        let folder = tempfile::tempdir()
+            .map_err(|e| Failure::io("create a directory for the ssh control socket", &e))?;
         let mut words = program(std::env::var_os(PROGRAM));
         words.extend(to.options.iter().flat_map(|option| option_words(option)));
         // The user's options come first, and ssh uses the first value of each.
@@ -61,7 +62,7 @@ impl Ssh {
                 to.host
             ))),
             Err(e) => Err(Failure::Refused(format!(
-                "start {}: {e}. Install OpenSSH's client, or name another program in {PROGRAM}",
+                "start {}: {e}. Install the OpenSSH client, or specify another program in {PROGRAM}",
                 Path::new(&ssh.words[0]).display()
             ))),
         }
@@ -121,7 +122,7 @@ fn program(variable: Option<OsString>) -> Vec<OsString> {
 fn address(host: &str) -> Outcome<String> {
     let host = host.trim();
     if host.is_empty() || host.starts_with('-') || host.chars().any(char::is_whitespace) {
-        return Err(Failure::Usage(format!("`{host}` is no machine for ssh: expected [USER@]HOST[:PORT]")));
+        return Err(Failure::Usage(format!("invalid SSH destination `{host}`: expected [USER@]HOST[:PORT]")));
     }
     let with_port = host
         .rsplit_once(':')

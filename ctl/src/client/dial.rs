@@ -79,7 +79,7 @@ impl Dialer {
     /// Returns a connection to the address with this number.
     pub(crate) async fn dial_one(&self, number: usize, protocol: Protocol) -> io::Result<Box<dyn Stream>> {
         let dialled = tokio::time::timeout(CONNECT_LIMIT, self.addresses[number].dial(protocol)).await;
-        dialled.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer within 5s")))
+        dialled.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no response within 5s")))
     }
 
     /// Returns the best manager if the target has several sockets of this machine.

@@ -55,7 +55,7 @@ async fn stat_in_task(client: &Client, task: &RunningTask, path: &str, follow: b
     let request = ReadFilesRequest { only_look: true, ..of_task(task, path, follow) };
     let mut answers = client.node_api(&task.node).read_files(request).await?.into_inner();
     let Some(Output::Info(info)) = answers.message().await?.and_then(|answer| answer.message) else {
-        return Err(Failure::Refused(format!("{} does not describe {path}", task.name)));
+        return Err(Failure::Refused(format!("{} returned no file information for {path}", task.name)));
     };
     Ok(Stat { is_folder: info.mode & KIND == FOLDER || (follow && info.leads_to_folder), name: info.name })
 }
@@ -79,7 +79,8 @@ async fn stat_in_container(
     let about = answer.headers().get("x-docker-container-path-stat").map(|about| about.as_bytes());
     let about = about.and_then(|about| STANDARD.decode(about).ok());
     let about = about.and_then(|about| serde_json::from_slice::<Value>(&about).ok());
-    let about = about.ok_or_else(|| Failure::Refused(format!("{container} does not describe {path}")))?;
+    let about = about
+        .ok_or_else(|| Failure::Refused(format!("{container} returned no file information for {path}")))?;
     let name = about["name"].as_str().unwrap_or_default().to_owned();
     Ok(Some(Stat { name, is_folder: about["mode"].as_u64().unwrap_or_default() & GO_FOLDER != 0 }))
 }

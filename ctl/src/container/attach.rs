@@ -107,7 +107,7 @@ impl Program<'_> {
         .await?;
         match code {
             Some(code) => exit_with(code),
-            None => Err(Failure::Refused(format!("the end of container {} is not known", self.id))),
+            None => Err(Failure::Refused(format!("the exit status of container {} is unknown", self.id))),
         }
     }
 }

@@ -17,13 +17,13 @@ pub(crate) struct CommitFlags {
     /// Message for the image's history
     #[arg(short, long, default_value = "", hide_default_value = true)]
     message: String,
-    /// Dockerfile instruction that changes a setting, e.g. 'CMD ["nginx"]'; may be given several times
+    /// Dockerfile instruction that changes a setting, e.g. 'CMD ["nginx"]'; may be repeated
     #[arg(short, long = "change", value_name = "INSTRUCTION")]
     changes: Vec<String>,
-    /// Stop the container's processes while its files are read
+    /// Pause the container during the commit
     #[arg(short, long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pause: bool,
-    /// Let the processes run, as --pause=false does
+    /// Do not pause the container; same as --pause=false
     #[arg(long, conflicts_with = "pause")]
     no_pause: bool,
 }

@@ -116,15 +116,15 @@ fn target(to: &str, there: There, name: &str, is_folder: bool, is_content: bool)
             let name = if is_content { "." } else { name };
             Ok(Target { folder: path.to_owned(), name: name.to_owned() })
         }
-        There::File if is_folder => Err(format!("cannot copy a folder over the file {to}")),
-        There::Nothing if to.ends_with('/') && !is_folder => Err(format!("there is no folder {to}")),
+        There::File if is_folder => Err(format!("cannot copy a directory over the file {to}")),
+        There::Nothing if to.ends_with('/') && !is_folder => Err(format!("no such directory: {to}")),
         There::File | There::Nothing => match path.file_name() {
             Some(name) => {
                 let folder =
                     path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
                 Ok(Target { folder: folder.to_owned(), name: name.to_string_lossy().into_owned() })
             }
-            None => Err(format!("there is no folder {to}")),
+            None => Err(format!("no such directory: {to}")),
         },
     }
 }
@@ -152,7 +152,7 @@ async fn download(subject: &Subject<'_>, cp: &Cp<'_>, to: &str) -> Outcome<u64> 
     let Target { folder, name } =
         target(to, there, &file.name, file.is_folder, is_content).map_err(Failure::Refused)?;
     if !folder.is_dir() {
-        return Err(Failure::Refused(format!("there is no folder {}", folder.display())));
+        return Err(Failure::Refused(format!("no such directory: {}", folder.display())));
     }
     let mut pieces = archive::read(subject, cp.path, cp.follows_link, &name).await?;
     let (sent, received) = mpsc::channel(4);
@@ -265,7 +265,7 @@ async fn send(
         packed = packing => joined(packed)?,
     };
     for path in packed.map_err(|e| Failure::io("read the files to copy", &e))? {
-        output::note(&format!("warning: left out, as it is no file: {}", path.display()));
+        output::note(&format!("warning: skipped, not a regular file: {}", path.display()));
     }
     // Fails if the request has ended already, which is harmless.
     let _ended = whole.send(());

@@ -17,7 +17,7 @@ impl DetachKeys {
             [b'c' | b'C', b't' | b'T', b'r' | b'R', b'l' | b'L', b'-', key @ (b'@'..=b'_' | b'a'..=b'z')] => {
                 Ok(key.to_ascii_uppercase() & 0x1f)
             }
-            _ => Err(format!("`{name}` is no key: write a character, or ctrl- and one of a-z @ [ ] ^ _ \\")),
+            _ => Err(format!("invalid key `{name}`: use a character, or ctrl- and one of a-z @ [ ] ^ _ \\")),
         };
         let keys = text.split(',').filter(|_| !text.is_empty()).map(key).collect::<Result<_, _>>()?;
         let lower = |name: &str| if name.len() > 1 { name.to_ascii_lowercase() } else { name.to_owned() };

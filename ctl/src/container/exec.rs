@@ -83,5 +83,5 @@ async fn in_container(api: &DockerApi, name: &str, exec: Exec) -> Outcome<i64> {
         return Ok(0);
     }
     let about = api.get(Route::new(&["exec", id, "json"])).await?;
-    about["ExitCode"].as_i64().ok_or_else(|| Failure::Refused("the program's exit code is not known".into()))
+    about["ExitCode"].as_i64().ok_or_else(|| Failure::Refused("the program's exit code is unknown".into()))
 }

@@ -21,7 +21,9 @@ pub(crate) async fn export(api: &DockerApi, container: &str, path: Option<&Path>
 /// Writes the body of an answer to a file or standard output, but not to a terminal.
 pub(crate) async fn save(api: &DockerApi, route: Route, path: Option<&Path>) -> Outcome {
     if path.is_none() && output::is_terminal() {
-        return Err(Failure::Refused("an archive is not for a terminal: use -o FILE, or redirect it".into()));
+        return Err(Failure::Refused(
+            "refusing to write an archive to a terminal: use -o FILE, or redirect the output".into(),
+        ));
     }
     let mut pieces = pieces(api.send(request(Method::GET, route, empty())).await?);
     let Some(path) = path else {

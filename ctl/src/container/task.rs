@@ -75,7 +75,7 @@ fn named<'a>(
         tasks.iter().filter(|task| !reference.is_empty() && task.id.as_str().starts_with(reference));
     match (of_id.next(), of_id.next()) {
         (Some(_), Some(_)) => {
-            Err(Failure::Refused(format!("`{reference}` begins the ids of several tasks: give more of it")))
+            Err(Failure::Refused(format!("`{reference}` matches multiple tasks: use a longer ID prefix")))
         }
         (task, _) => Ok(task.filter(|task| has_container(task))),
     }
@@ -85,20 +85,20 @@ fn named<'a>(
 async fn none_runs(client: &Client, reference: &str, is_service: bool) -> Failure {
     if client.is_worker() {
         return Failure::NotFound(format!(
-            "no task {reference} runs on this node, and workers know only their own: ask a manager (--context, or \
+            "no task {reference} is running on this node, and workers only know their own tasks: use a manager (--context, or \
              swarmctl there)"
         ));
     }
     if is_service {
         return Failure::Refused(format!(
-            "no task of service {reference} runs: `swarmctl service ps {reference}` shows why"
+            "no task of service {reference} is running: `swarmctl service ps {reference}` shows why"
         ));
     }
     match get(client, reference).await {
         Ok(task) => {
             let why =
                 if task.status.err.is_empty() { String::new() } else { format!(" ({})", task.status.err) };
-            Failure::Refused(format!("task {reference} does not run: it is {}{why}", task.status.state))
+            Failure::Refused(format!("task {reference} is not running: it is {}{why}", task.status.state))
         }
         Err(Failure::NotFound(_)) => Failure::NotFound(format!("no such task or service: {reference}")),
         Err(failure) => failure,
@@ -110,8 +110,7 @@ pub(crate) async fn get(client: &Client, reference: &str) -> Outcome<Task> {
     if client.is_worker() {
         let mut own = client.tasks(None).await?.tasks.into_iter();
         let found = own.find(|task| task.id.as_str() == reference || task.name() == reference);
-        return found
-            .ok_or_else(|| Failure::NotFound(format!("no task {reference} is on this node any more")));
+        return found.ok_or_else(|| Failure::NotFound(format!("task {reference} is no longer on this node")));
     }
     let request = GetTaskRequest { reference: reference.to_owned() };
     let task = client.control().get_task(request).await?.into_inner().task;
@@ -161,6 +160,6 @@ mod tests {
         assert_eq!(find("web.1"), Ok(Some("abd".into())));
         assert_eq!(find("x"), Ok(Some("xyz".into())));
         assert_eq!((find("web.3"), find("abc"), find("")), (Ok(None), Ok(None), Ok(None)));
-        assert!(find("ab").unwrap_err().contains("several"));
+        assert!(find("ab").unwrap_err().contains("multiple"));
     }
 }

@@ -13,7 +13,7 @@ const RESET: &str = "RESET";
 pub(crate) fn parse(text: &str) -> Result<String, String> {
     let name = text.trim().to_ascii_uppercase();
     match name.as_str() {
-        "" => Err("a capability is expected, such as NET_ADMIN".into()),
+        "" => Err("expected a capability, such as NET_ADMIN".into()),
         ALL | RESET => Ok(name),
         _ if name.starts_with("CAP_") => Ok(name),
         _ => Ok(format!("CAP_{name}")),

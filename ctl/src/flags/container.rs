@@ -22,18 +22,18 @@ pub(crate) struct ContainerFlags {
     /// Run an init process in the container that forwards signals and reaps orphaned processes
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     init: Option<bool>,
-    /// Give the program a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     tty: Option<bool>,
     #[command(flatten)]
     settings: SettingFlags,
-    /// Share of the processors when they are busy, relative to other containers, 2 to 262144 [default: 1024]
+    /// CPU shares (relative weight), 2 to 262144 [default: 1024]
     #[arg(long, value_name = "N")]
     cpu_shares: Option<i32>,
     /// Log driver: json-file, local, journald, syslog or none [default: local]
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
-    /// Option of the log driver, e.g. max-size=10m
+    /// Log driver option, e.g. max-size=10m
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     log_opt: Vec<(String, String)>,
     /// no-new-privileges, apparmor=PROFILE, label=OPTION, or seccomp=unconfined (on nodes that allow it)
@@ -42,16 +42,16 @@ pub(crate) struct ContainerFlags {
     /// Allow all capabilities and devices of the host (on nodes that allow it)
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     privileged: Option<bool>,
-    /// host: use the host's process ids (on nodes that allow it); private: the container's own
+    /// host: use the host's PID namespace (on nodes that allow it); private: the container's own
     #[arg(long, value_name = "MODE", value_parser = is_host)]
     pid: Option<bool>,
     /// host: use the host's System V IPC (on nodes that allow it); private: the container's own
     #[arg(long, value_name = "MODE", value_parser = is_host)]
     ipc: Option<bool>,
-    /// host: no user namespace of its own, as for programs that create device files; default: as the cluster is set
+    /// host: use the host's user namespace, e.g. for programs that create device files; default: follow the cluster setting
     #[arg(long, value_name = "MODE", value_parser = userns)]
     userns: Option<Userns>,
-    /// Kind of isolation: only default, which is Linux's
+    /// Isolation technology: only default is supported
     #[arg(id = "isolation", long = "isolation", value_name = "KIND", value_parser = ["default", ""], hide_short_help = true)]
     _isolation: Option<String>,
 }
@@ -128,7 +128,7 @@ fn security(text: &str) -> Result<Security, String> {
         ("seccomp", "unconfined") => Ok(Security::NoSeccomp(true)),
         ("seccomp", "builtin") => Ok(Security::NoSeccomp(false)),
         ("seccomp", _) => {
-            Err("there is one seccomp profile, Docker's: use seccomp=unconfined or builtin".into())
+            Err("only Docker's default seccomp profile is supported: use seccomp=unconfined or builtin".into())
         }
         ("apparmor" | "label", _) => LabelOptions::default().set(text).map(|()| Security::Label(text.to_owned())),
         ("systempaths", _) => Err("systempaths is not supported for services".into()),

@@ -21,7 +21,7 @@ use super::{host, label, mount};
 /// Flags of `service create`.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct CreateFlags {
-    /// Name of the service [default: a generated one]
+    /// Name of the service [default: generated]
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
     /// replicated, global, replicated-job or global-job [default: replicated, with --schedule replicated-job]
@@ -33,10 +33,10 @@ pub(crate) struct CreateFlags {
     /// File with environment variables; --env takes precedence over it
     #[arg(long, value_name = "FILE")]
     pub(crate) env_file: Vec<PathBuf>,
-    /// Label of the service
+    /// Set a label on the service
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
-    /// Label of the containers
+    /// Set a label on the containers
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     container_label: Vec<(String, String)>,
     /// Only use nodes that match, e.g. node.labels.zone==a
@@ -49,8 +49,8 @@ pub(crate) struct CreateFlags {
     /// Mount a tmpfs, e.g. /run:exec,size=64m,mode=755,uid=1000
     #[arg(long, value_name = "PATH[:OPTIONS]", value_parser = mount::tmpfs)]
     tmpfs: Vec<Mount>,
-    /// Network by name or id, or name=NET,alias=NAME,driver-opt=K=V; also host, bridge and none (loopback only)
-    /// [default: the bridge of the task's node, for outgoing connections]
+    /// Network by name or ID, or name=NET,alias=NAME,driver-opt=K=V; also host, bridge and none (loopback only) [default: the
+    /// bridge of the task's node, for outgoing connections]
     #[arg(long, value_name = "NETWORK", value_parser = network::parse)]
     pub(crate) network: Vec<Wish>,
     /// Publish a port on all nodes: [IP:][published:]target[/tcp|udp|sctp], with ranges, or
@@ -58,11 +58,11 @@ pub(crate) struct CreateFlags {
     /// and closes the port to all others
     #[arg(short, long, value_name = "PORT", value_parser = publish::parse)]
     publish: Vec<Published>,
-    /// Name under which every node serves the service by HTTPS: NAME[/PATH][:PORT], e.g. app.example.com or
+    /// Domain at which every node serves the service over HTTPS: NAME[/PATH][:PORT], e.g. app.example.com or
     /// example.com/api:9000; without a port, the one that the image exposes
     #[arg(long, value_name = "DOMAIN")]
     domain: Vec<Domain>,
-    /// Secret with the certificate for one of these names, its chain and its key, as PEM; without it, the cluster gets one
+    /// Secret with the certificate for one of these domains, its chain and its key, as PEM; without it, the cluster obtains one
     #[arg(long, value_name = "NAME=SECRET", value_parser = own_certificate)]
     domain_cert: Vec<(String, String)>,
     /// Line for the containers' /etc/hosts, as NAME:IP. To select the daemon, use --host before `service`
@@ -72,7 +72,7 @@ pub(crate) struct CreateFlags {
     lists: ListFlags,
     #[command(flatten)]
     pub(crate) common: SpecFlags,
-    /// Image to run, and arguments that replace the image's. Everything after the image belongs to its program
+    /// Image to run, and arguments that replace the image's. Everything after the image is passed to the container
     // A single list, because with two of them clap would still parse flags in between.
     #[arg(required = true, num_args = 1.., trailing_var_arg = true, value_name = "IMAGE")]
     program: Vec<String>,
@@ -117,10 +117,10 @@ impl CreateFlags {
             task.request_way_out();
         }
         if !self.publish.is_empty() && self.network.iter().any(|wish| wish.name == "none") {
-            return Err("--publish cannot be used with --network none: nothing leads there".into());
+            return Err("--publish cannot be used with --network none: the tasks would be unreachable".into());
         }
         if !self.domain.is_empty() && self.network.iter().any(|wish| wish.name == "none") {
-            return Err("--domain cannot be used with --network none: nothing leads there".into());
+            return Err("--domain cannot be used with --network none: the tasks would be unreachable".into());
         }
         let mut spec = ServiceSpec {
             task: Arc::new(task),

@@ -31,7 +31,7 @@ fn parse(kind: DataKind, text: &str) -> Result<DataReference, String> {
         }
     }
     match found.name.is_empty() {
-        true => Err(format!("which {}? Give its name, or source=NAME", kind.as_str())),
+        true => Err(format!("missing {} name: specify NAME or source=NAME", kind.as_str())),
         false => Ok(found),
     }
 }
@@ -44,7 +44,8 @@ fn set(found: &mut DataReference, part: &str) -> Result<(), String> {
     let text = || value.ok_or_else(|| format!("`{key}` needs a value: {key}=…"));
     let number = || {
         let text = text()?;
-        text.parse::<u32>().map_err(|_| format!("{key} `{text}` is not a number: names are the image's"))
+        text.parse::<u32>()
+            .map_err(|_| format!("{key} `{text}` is not a number: user and group names are not supported"))
     };
     match key.as_str() {
         "source" | "src" => found.name = text()?.trim().to_owned(),
@@ -57,7 +58,11 @@ fn set(found: &mut DataReference, part: &str) -> Result<(), String> {
             found.mode = bits.map_err(|_| format!("mode `{text}` is not an octal number such as 0440"))?;
         }
         "pinned" => found.is_pinned = boolean(&key, value)?,
-        _ => return Err(format!("unexpected key `{key}`: there are source, target, uid, gid, mode, pinned")),
+        _ => {
+            return Err(format!(
+                "unexpected key `{key}`: expected one of source, target, uid, gid, mode, pinned"
+            ));
+        }
     }
     Ok(())
 }
@@ -110,8 +115,8 @@ mod tests {
     #[test]
     fn refusals() {
         for (text, part) in [
-            ("", "which secret?"),
-            ("target=x", "which secret?"),
+            ("", "missing secret name"),
+            ("target=x", "missing secret name"),
             ("source=a,uid=www", "uid `www` is not a number"),
             ("source=a,mode=9", "is not an octal number"),
             ("source=a,colour=red", "unexpected key `colour`"),

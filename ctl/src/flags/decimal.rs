@@ -6,7 +6,7 @@ use swarm_types::text::{AmountError, decimal};
 
 /// Parses a number of CPUs, in billionths.
 pub(crate) fn cpus(text: &str) -> Result<u64, String> {
-    decimal::cpus(text).map_err(|why| refused(text, why, "a number of CPUs: write it like 0.5 or 2"))
+    decimal::cpus(text).map_err(|why| refused(text, why, "a number of CPUs: use a value such as 0.5 or 2"))
 }
 
 /// Parses a ratio between 0 and 1, rounded to thousandths.
@@ -51,14 +51,17 @@ mod tests {
     #[test]
     fn refusals_name_the_cause() {
         for (error, expected) in [
-            (cpus("two"), "`two` is not a number of CPUs: write it like 0.5 or 2"),
+            (cpus("two"), "`two` is not a number of CPUs: use a value such as 0.5 or 2"),
             (cpus("1/3"), "`1/3` is too precise: nine digits after the point are kept"),
             (super::super::size::parse("-1m"), "`-1m` is negative: it must be 0 or more"),
-            (super::super::size::parse("lots"), "`lots` is not a size: write it like 64k, 512m or 1.5g"),
+            (
+                super::super::size::parse("lots"),
+                "`lots` is not a size: use a value such as 64k, 512m or 1.5g",
+            ),
         ] {
             assert_eq!(error.unwrap_err(), expected);
         }
         let error = super::super::duration::parse("10").unwrap_err();
-        assert_eq!(error, "`10` is not a duration: write it like 1h5m30s or 500ms");
+        assert_eq!(error, "`10` is not a duration: use a value such as 1h5m30s or 500ms");
     }
 }

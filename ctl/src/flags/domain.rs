@@ -37,7 +37,7 @@ pub(crate) fn in_vain(domains: &[Domain], remove: &[Domain]) -> Vec<String> {
     let missing = remove.iter().filter(|removed| !domains.iter().any(|domain| domain.clashes(removed)));
     let there = domains.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let there = if there.is_empty() { "none".to_owned() } else { there };
-    let missing = missing.map(|domain| format!("the service has no domain {domain}; there are: {there}"));
+    let missing = missing.map(|domain| format!("the service has no domain {domain}; its domains: {there}"));
     let of_label = |removed: &&Domain| domains.iter().any(|d| d.is_from_label && d.clashes(removed));
     let kept = remove.iter().filter(of_label).map(|domain| {
         format!(

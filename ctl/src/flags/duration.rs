@@ -17,11 +17,11 @@ pub(crate) fn parse_long(text: &str) -> Result<Duration, String> {
 /// Parses a duration that may have days and weeks.
 pub(crate) fn parse_with_days(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text, Units::Compose).map(duration::whole_millis);
-    time.map_err(|why| refused(text, why, "a duration: write it like 3d or 1h30m"))
+    time.map_err(|why| refused(text, why, "a duration: use a value such as 3d or 1h30m"))
 }
 
 /// Parses a duration in the format of Go.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text, Units::Go).map(duration::whole_millis);
-    time.map_err(|why| refused(text, why, "a duration: write it like 1h5m30s or 500ms"))
+    time.map_err(|why| refused(text, why, "a duration: use a value such as 1h5m30s or 500ms"))
 }

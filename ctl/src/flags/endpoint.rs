@@ -10,7 +10,7 @@ pub(crate) struct EndpointFlags {
     /// [default: vip]
     #[arg(long, value_name = "MODE", value_parser = mode)]
     endpoint_mode: Option<EndpointMode>,
-    /// Selection of the task for a new connection: random, or sticky (by the client's address) [default: random]
+    /// Load balancing method for new connections: random, or sticky (by the client's address) [default: random]
     #[arg(long, value_name = "CHOICE", value_parser = balance)]
     endpoint_balance: Option<Balance>,
     /// Node label with the weight of the node's tasks, 1 to 100 (1 if it is missing or not a number); empty: all tasks

@@ -100,7 +100,7 @@ fn lines(path: &str, text: &str) -> Result<Vec<String>, String> {
             return Err(format!("{path}:{number}: `{line}` has no variable name before `=`"));
         }
         if name.contains(char::is_whitespace) {
-            return Err(format!("{path}:{number}: variable name `{name}` holds a space"));
+            return Err(format!("{path}:{number}: variable name `{name}` contains whitespace"));
         }
         found.push(line.to_owned());
     }
@@ -144,7 +144,10 @@ mod tests {
     #[test]
     fn nonsense_is_refused_with_its_place() {
         let file = ("my.env".to_owned(), "A=1\nB C=2\n".to_owned());
-        assert_eq!(merge(&[file], &[], &own).unwrap_err(), "my.env:2: variable name `B C` holds a space");
+        assert_eq!(
+            merge(&[file], &[], &own).unwrap_err(),
+            "my.env:2: variable name `B C` contains whitespace"
+        );
         assert!(merge(&[], &["=x".into()], &own).is_err());
     }
 }

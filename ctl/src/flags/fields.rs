@@ -8,7 +8,7 @@ pub(crate) fn split(text: &str) -> Result<Vec<String>, String> {
     let mut rest = text;
     loop {
         let (field, after) = match rest.strip_prefix('"') {
-            Some(quoted) => unquote(quoted).ok_or_else(|| format!("a quote in `{text}` is not closed"))?,
+            Some(quoted) => unquote(quoted).ok_or_else(|| format!("unclosed quote in `{text}`"))?,
             None => {
                 let end = rest.find(',').unwrap_or(rest.len());
                 (rest[..end].to_owned(), &rest[end..])
@@ -19,7 +19,7 @@ pub(crate) fn split(text: &str) -> Result<Vec<String>, String> {
             Some(next) => next,
             None if after.is_empty() => return Ok(fields),
             None => {
-                return Err(format!("`{after}` follows a closing quote in `{text}`: a comma is expected"));
+                return Err(format!("`{after}` follows a closing quote in `{text}`: expected a comma"));
             }
         };
     }
@@ -66,7 +66,7 @@ mod tests {
         ] {
             assert_eq!(split(text).unwrap(), fields, "{text}");
         }
-        assert!(split(r#"a,"b"#).unwrap_err().contains("not closed"));
-        assert!(split(r#""a"b"#).unwrap_err().contains("a comma is expected"));
+        assert!(split(r#"a,"b"#).unwrap_err().contains("unclosed quote"));
+        assert!(split(r#""a"b"#).unwrap_err().contains("expected a comma"));
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct HealthFlags {
     /// Time between two health checks during the start period [default: the image's, else 5s]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     health_start_interval: Option<Duration>,
-    /// Disable the health check, also the image's own
+    /// Disable the health check, including the image's
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     no_healthcheck: Option<bool>,
 }

@@ -13,7 +13,7 @@ pub(crate) fn parse(text: &str) -> Result<HostName, String> {
     match addr {
         Ok(ip) if swarm_types::valid::is_hostname(name) => Ok(HostName { name: name.to_owned(), ip }),
         Ok(_) => Err(format!("`{name}` {}", swarm_types::valid::HOSTNAME)),
-        Err(_) => Err(format!("`{ip}` is not an IP address: write it like {name}:10.0.0.5")),
+        Err(_) => Err(format!("`{ip}` is not an IP address: use a value such as {name}:10.0.0.5")),
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct ListFlags {
     /// Ulimit of each process: NAME=SOFT[:HARD], e.g. nofile=65536
     #[arg(long, value_name = "LIMIT", value_parser = ulimit::parse)]
     ulimit: Vec<Ulimit>,
-    /// Kernel setting in the container's namespaces, e.g. net.core.somaxconn=1024
+    /// Kernel parameter in the container's namespaces, e.g. net.core.somaxconn=1024
     #[arg(long, value_name = "NAME=VALUE", value_parser = sysctl)]
     sysctl: Vec<(String, String)>,
     /// Additional group of the user, by name or number
@@ -40,7 +40,7 @@ pub(crate) struct ListFlags {
     /// Search domain for short names
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Option of resolv.conf, e.g. ndots:2
+    /// DNS option for resolv.conf, e.g. ndots:2
     #[arg(long, value_name = "OPTION")]
     dns_option: Vec<String>,
     /// Device of the host: /dev/HOST[:/dev/CONTAINER][:rwm] (on nodes that allow it)
@@ -81,10 +81,10 @@ pub(crate) struct ListChanges {
     /// Remove a ulimit
     #[arg(long, value_name = "NAME")]
     ulimit_rm: Vec<String>,
-    /// Add or change a kernel setting
+    /// Add or change a kernel parameter
     #[arg(long, value_name = "NAME=VALUE", value_parser = sysctl)]
     sysctl_add: Vec<(String, String)>,
-    /// Remove a kernel setting
+    /// Remove a kernel parameter
     #[arg(long, value_name = "NAME")]
     sysctl_rm: Vec<String>,
     /// Add a group
@@ -105,10 +105,10 @@ pub(crate) struct ListChanges {
     /// Remove a search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_rm: Vec<String>,
-    /// Add an option of resolv.conf
+    /// Add a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_add: Vec<String>,
-    /// Remove an option of resolv.conf
+    /// Remove a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_rm: Vec<String>,
     /// Add a device, or replace the one with the same path in the container

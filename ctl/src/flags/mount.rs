@@ -63,7 +63,7 @@ impl Fields {
                 let word = text()?;
                 let known = Propagation::parse(&word.to_ascii_lowercase());
                 self.propagation = Some(known.ok_or_else(|| {
-                    format!("bind-propagation `{word}` is none of rprivate, private, rshared, shared, rslave, slave")
+                    format!("invalid bind-propagation `{word}`: expected one of rprivate, private, rshared, shared, rslave, slave")
                 })?);
             }
             "bind-nonrecursive" => {
@@ -78,7 +78,7 @@ impl Fields {
                     "readonly" => Recursion::ReadOnly,
                     other => {
                         return Err(format!(
-                            "bind-recursive `{other}` is none of enabled, disabled, writable, readonly"
+                            "invalid bind-recursive `{other}`: expected one of enabled, disabled, writable, readonly"
                         ));
                     }
                 });
@@ -129,7 +129,7 @@ impl Fields {
         // A mount without a type is a volume, as in Docker.
         let word = self.kind.as_deref().unwrap_or("volume");
         if word != "volume" && self.volume != VolumeMount::default() {
-            return Err("options that begin with volume- are for type=volume".into());
+            return Err("options that begin with volume- require type=volume".into());
         }
         let kind = match word {
             "bind" => self.bind()?,
@@ -138,11 +138,11 @@ impl Fields {
             "npipe" => return Err("named pipes are for Windows, and tasks run on Linux".into()),
             "cluster" => {
                 return Err(
-                    "there are no CSI volumes: a volume with volume-opt=type=nfs is the same on every node"
+                    "CSI volumes are not supported: use volume-opt=type=nfs for a volume shared by all nodes"
                         .into(),
                 );
             }
-            other => return Err(format!("type `{other}` is none of volume, bind and tmpfs")),
+            other => return Err(format!("invalid type `{other}`: expected volume, bind or tmpfs")),
         };
         Ok(Mount { kind, source: self.source, target: self.target, read_only: self.read_only })
     }
@@ -152,7 +152,7 @@ impl Fields {
             return Err(format!("`{}` is a path, not a volume's name: add type=bind", self.source));
         }
         if self.size.is_some() || self.mode.is_some() {
-            return Err("tmpfs-size and tmpfs-mode are for type=tmpfs".into());
+            return Err("tmpfs-size and tmpfs-mode require type=tmpfs".into());
         }
         self.nothing_of_bind()?;
         Ok(MountKind::Volume(self.volume.clone()))
@@ -160,7 +160,7 @@ impl Fields {
 
     fn nothing_of_bind(&self) -> Result<(), String> {
         match self.propagation.is_some() || self.recursion.is_some() || self.make_source {
-            true => Err("options that begin with bind- are for type=bind".into()),
+            true => Err("options that begin with bind- require type=bind".into()),
             false => Ok(()),
         }
     }
@@ -170,13 +170,13 @@ impl Fields {
             return Err("source is required for a bind".into());
         }
         if self.size.is_some() || self.mode.is_some() {
-            return Err("tmpfs-size and tmpfs-mode are for type=tmpfs".into());
+            return Err("tmpfs-size and tmpfs-mode require type=tmpfs".into());
         }
         let propagation = self.propagation.unwrap_or_default();
         match self.recursion {
             Some(Recursion::Writable | Recursion::ReadOnly) if !self.read_only => {
                 return Err(
-                    "bind-recursive=writable and readonly are for read-only mounts: add readonly".into()
+                    "bind-recursive=writable and readonly require a read-only mount: add readonly".into()
                 );
             }
             Some(Recursion::ReadOnly) if propagation != Propagation::RPrivate => {
@@ -208,7 +208,7 @@ fn absolute(source: &str) -> Result<String, String> {
         return Ok(source.to_owned());
     }
     let current =
-        std::env::current_dir().map_err(|e| format!("source `{source}`: find the current folder: {e}"))?;
+        std::env::current_dir().map_err(|e| format!("source `{source}`: get the current directory: {e}"))?;
     let mut path = current.clone();
     for part in source.split('/') {
         match part {
@@ -291,16 +291,16 @@ mod tests {
             ("src=v,dst=/v,volume-opt=nfs", "expected NAME=VALUE"),
             ("src=v,dst=/v,volume-follow=yes", "neither require nor prefer"),
             ("src=v,dst=/v,volume-size=1", "unexpected key `volume-size`"),
-            ("src=v,dst=/v,tmpfs-size=1m", "are for type=tmpfs"),
-            ("type=bind,src=/a,dst=/b,volume-nocopy", "are for type=volume"),
-            ("type=cluster,src=a,dst=/b", "no CSI volumes"),
+            ("src=v,dst=/v,tmpfs-size=1m", "require type=tmpfs"),
+            ("type=bind,src=/a,dst=/b,volume-nocopy", "require type=volume"),
+            ("type=cluster,src=a,dst=/b", "CSI volumes are not supported"),
             ("type=bind,src=/a", "target is required"),
             ("type=bind,dst=/a", "source is required"),
             ("type=tmpfs,dst=/a,src=/b", "no source"),
-            ("type=bind,src=/a,dst=/b,tmpfs-size=1m", "are for type=tmpfs"),
+            ("type=bind,src=/a,dst=/b,tmpfs-size=1m", "require type=tmpfs"),
             ("type=bind,src=/a,dst=/b,colour=red", "unexpected key"),
             ("type=bind,src=/a,dst=/b,bind-recursive=writable", "add readonly"),
-            ("type=bind,src=/a,dst=/b,bind-recursive=maybe", "none of enabled, disabled, writable, readonly"),
+            ("type=bind,src=/a,dst=/b,bind-recursive=maybe", "one of enabled, disabled, writable, readonly"),
             (
                 "type=bind,src=/a,dst=/b,ro,bind-propagation=shared,bind-recursive=readonly",
                 "needs bind-propagation=rprivate",

@@ -33,7 +33,7 @@ pub(crate) fn parse_with(
 ) -> Result<Wish, String> {
     if !text.contains('=') {
         return match text.trim() {
-            "" => Err("a network must be named".into()),
+            "" => Err("a network name is required".into()),
             name => Ok(Wish { name: name.to_owned(), ..Wish::default() }),
         };
     }
@@ -44,7 +44,7 @@ pub(crate) fn parse_with(
             "name" => wish.name = value.trim().to_owned(),
             "alias" => wish.aliases.push(value.trim().to_owned()),
             "driver-opt" => {
-                let (key, value) = value.split_once('=').ok_or("driver-opt: a key=value pair is expected")?;
+                let (key, value) = value.split_once('=').ok_or("driver-opt: expected a key=value pair")?;
                 wish.options.insert(key.trim().to_owned(), value.to_owned());
             }
             key if other(key, value.trim())? => {}
@@ -91,7 +91,7 @@ pub(crate) fn change(
             Some(network) if wish.aliases.is_empty() && wish.options.is_empty() => {
                 task.container.network = network;
             }
-            Some(_) => return Err(format!("network {}: it has neither aliases nor options", wish.name)),
+            Some(_) => return Err(format!("network {}: aliases and options are not supported", wish.name)),
             None => attach(task, wish, known(&wish.name)?)?,
         }
     }
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn refusals() {
         for (text, part) in [
-            ("", "must be named"),
+            ("", "name is required"),
             ("alias=x", "network name/id is not specified"),
             ("name=a,colour=red", "invalid field key colour"),
             ("name=a,x", "invalid field x"),

@@ -39,8 +39,9 @@ impl Removal {
         }
         let asked = self.ports.first()?.target;
         let hint = ports.iter().find(|p| p.published == asked);
-        let hint = hint.map(|p| format!(" (it names the target port: for {asked} that is {})", p.target));
-        Some(format!("no published port fits --publish-rm {asked}{}", hint.unwrap_or_default()))
+        let hint =
+            hint.map(|p| format!(" (the flag takes the target port: for {asked} that is {})", p.target));
+        Some(format!("no published port matches --publish-rm {asked}{}", hint.unwrap_or_default()))
     }
 
     pub(super) fn fits(&self, port: &Port) -> bool {

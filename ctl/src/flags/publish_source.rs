@@ -19,7 +19,7 @@ pub(super) fn split(text: &str) -> Result<(String, Vec<IpNet>), String> {
             Some((key, list)) if key.trim().eq_ignore_ascii_case("from") => {
                 nets.extend(port_source::parse(list)?);
             }
-            None if !nets.is_empty() => return Err(format!("write `from={field}` for another source")),
+            None if !nets.is_empty() => return Err(format!("use `from={field}` to add another source")),
             _ => rest.push(field.clone()),
         }
     }
@@ -111,7 +111,7 @@ mod tests {
     fn refusals() {
         for (text, part) in [
             ("80:80,from=", "a source is missing"),
-            ("80:80,from=10.0.0.0/8,192.0.2.1", "write `from=192.0.2.1`"),
+            ("80:80,from=10.0.0.0/8,192.0.2.1", "use `from=192.0.2.1`"),
             ("from=10.0.0.0/8", "no port specified"),
             ("80:80,from=10.0.0.0/8", "only ports of services"),
         ] {

@@ -13,7 +13,7 @@ use crate::output;
 /// Flags for the schedule of a job.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ScheduleFlags {
-    /// Run as a job at the times of a cron line, such as "30 2 * * mon-fri" or @hourly; off: only on request
+    /// Run as a job on a cron schedule, such as "30 2 * * mon-fri" or @hourly; off: only on request
     #[arg(long, value_name = "SCHEDULE")]
     schedule: Option<String>,
     /// Time zone of the schedule, such as Europe/Berlin [default: UTC]
@@ -22,16 +22,16 @@ pub(crate) struct ScheduleFlags {
     /// Action when a run is due before the last one has ended: skip, allow or replace [default: skip]
     #[arg(long, value_name = "ACTION", value_parser = Overlap::parse)]
     schedule_overlap: Option<Overlap>,
-    /// Time by which a run may start late after an outage [default: half the time to the next run, at most 1h]
+    /// How late a run may start after an outage [default: half the time to the next run, at most 1h]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse_with_days)]
     schedule_deadline: Option<Duration>,
-    /// Start all runs later by one random time up to this one [default: 0s]
+    /// Delay all runs by the same random offset, up to this duration [default: 0s]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse_with_days)]
     schedule_jitter: Option<Duration>,
-    /// Number of ended runs whose logs stay [default: 5]
+    /// Number of finished runs whose logs are kept [default: 5]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     schedule_history: Option<u64>,
-    /// Time after which a run of the schedule is stopped (0: never)
+    /// Time after which a scheduled run is stopped (0: never)
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse_with_days)]
     timeout: Option<Duration>,
 }
@@ -58,7 +58,7 @@ impl ScheduleFlags {
         }
         if !self.has_times() && spec.schedule.as_ref().is_some_and(|schedule| schedule.is_from_labels) {
             return Err(
-                "the schedule is from the labels `swarm.cronjob.*`: change those, with --label-add".into()
+                "the schedule comes from the `swarm.cronjob.*` labels: change them with --label-add".into()
             );
         }
         let before = spec.schedule.take().map(|schedule| *schedule);

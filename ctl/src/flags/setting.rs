@@ -7,7 +7,7 @@ use super::size;
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct SettingFlags {
-    /// Preference of the kernel for killing the container when memory runs out, -1000 (never) to 1000
+    /// OOM score adjustment of the container, -1000 (never kill) to 1000
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     oom_score_adj: Option<i32>,
     /// Size of /dev/shm [default: 64m]

@@ -41,16 +41,16 @@ pub(crate) struct SpecFlags {
     /// Memory to reserve for each task
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true, value_parser = size::parse)]
     reserve_memory: Option<u64>,
-    /// Condition for the replacement of ended tasks: none, on-failure or any [default: any, with --schedule none]
+    /// When to restart tasks that exit: none, on-failure or any [default: any, with --schedule none]
     #[arg(long, value_name = "CONDITION", value_parser = condition)]
     restart_condition: Option<RestartCondition>,
-    /// Time between the end of a task and its replacement [default: 5s]
+    /// Delay between restart attempts [default: 5s]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     restart_delay: Option<Duration>,
-    /// Maximum number of replacements (0: no limit)
+    /// Maximum number of restart attempts (0: no limit)
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     pub(crate) restart_max_attempts: Option<u64>,
-    /// Only count replacements within this time (0: all)
+    /// Only count restart attempts within this window (0: all)
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     restart_window: Option<Duration>,
     /// Time from the loss of a node until tasks start with the standby copy of their volume, 4s to 1h; they stop a little

@@ -32,13 +32,13 @@ pub(crate) struct StandaloneFlags {
     /// File with environment variables; --env takes precedence over it
     #[arg(long, value_name = "FILE")]
     pub(crate) env_file: Vec<PathBuf>,
-    /// Label of the container
+    /// Set a label on the container
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
-    /// File with a label in each line
+    /// File with one label per line
     #[arg(long, value_name = "FILE")]
     pub(crate) label_file: Vec<PathBuf>,
-    /// Note for the container runtime, as KEY=VALUE
+    /// Annotation for the container runtime, as KEY=VALUE
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     annotation: Vec<(String, String)>,
     /// Program to run instead of the image's entrypoint; empty: none
@@ -53,28 +53,28 @@ pub(crate) struct StandaloneFlags {
     /// Additional group of the user, by name or number
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
-    /// Host name of the container [default: the beginning of its id]
+    /// Host name of the container [default: its short ID]
     #[arg(short = 'h', long, value_name = "NAME", default_value = "", hide_default_value = true)]
     hostname: String,
     /// Domain name of the container
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     domainname: String,
-    /// Keep standard input open, and send yours to the program
+    /// Keep standard input open and attach it to the container
     #[arg(short, long)]
     pub(crate) interactive: bool,
-    /// Give the program a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     pub(crate) tty: bool,
     /// Run an init process in the container that forwards signals and reaps orphaned processes
     #[arg(long)]
     init: bool,
-    /// Restart the container when it ends: no, on-failure[:N], always or unless-stopped [default: no]
+    /// Restart the container when it exits: no, on-failure[:N], always or unless-stopped [default: no]
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     restart: Option<Restart>,
-    /// Remove the container and its volumes without a name when it ends
+    /// Remove the container and its anonymous volumes when it exits
     #[arg(long)]
     pub(crate) rm: bool,
-    /// Signal that ends the program [default: the image's, else SIGTERM]
+    /// Signal that stops the container [default: the image's, else SIGTERM]
     #[arg(long, value_name = "SIGNAL", default_value = "", hide_default_value = true)]
     stop_signal: String,
     /// Seconds between this signal and SIGKILL; -1: no limit [default: 10]
@@ -83,7 +83,7 @@ pub(crate) struct StandaloneFlags {
     /// Log driver: json-file, local, journald, syslog or none [default: json-file]
     #[arg(long, value_name = "DRIVER", default_value = "", hide_default_value = true)]
     log_driver: String,
-    /// Option of the log driver, e.g. max-size=10m
+    /// Log driver option, e.g. max-size=10m
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     log_opt: Vec<(String, String)>,
     #[command(flatten)]
@@ -120,7 +120,7 @@ pub(crate) fn restart(text: &str) -> Result<Restart, String> {
     let (name, most) = text.split_once(':').unwrap_or((text, ""));
     let count = match most {
         "" if !text.ends_with(':') => 0,
-        most => most.parse::<u32>().map_err(|_| format!("`{most}` is not a number of restarts"))?,
+        most => most.parse::<u32>().map_err(|_| format!("invalid restart count `{most}`"))?,
     };
     match name {
         "on-failure" => {}

@@ -23,7 +23,7 @@ pub(crate) fn parse(text: &str) -> Option<u64> {
 pub(crate) fn last(second_of_day: u64, zone: &TimeZone, now: Timestamp) -> Result<Timestamp, String> {
     let start = zone.last_shown(second_of_day, now);
     let missing =
-        || "the clock has not shown this time lately: add the date, as in 2026-01-02T15:04:05Z".to_owned();
+        || "this time of day has not occurred recently: add the date, as in 2026-01-02T15:04:05Z".to_owned();
     start.map(|start| Timestamp(start.0 + 999)).ok_or_else(missing)
 }
 

@@ -4,7 +4,7 @@ use crate::error::{Failure, Outcome};
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct TrustFlag {
-    /// Accept images without a signature; =false is refused, because signatures are not checked
+    /// Accept images without a signature; =false is rejected, because signatures are not checked
     #[arg(long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_short_help = true)]
     disable_content_trust: bool,
 }
@@ -15,7 +15,7 @@ impl TrustFlag {
         match self.disable_content_trust {
             true => Ok(()),
             false => Err(Failure::Usage(
-                "--disable-content-trust=false: signatures of images are not checked here. Name images by their digest, \
+                "--disable-content-trust=false: signatures of images are not checked here. Reference images by digest, \
                  IMAGE@sha256:…, which pins the content"
                     .into(),
             )),

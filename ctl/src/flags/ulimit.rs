@@ -9,9 +9,9 @@ pub(crate) fn parse(text: &str) -> Result<Ulimit, String> {
         .ok_or_else(|| format!("`{text}` is not NAME=SOFT[:HARD], e.g. nofile=1024:4096"))?;
     let number = |text: &str| match text.trim() {
         "-1" | "unlimited" => Ok(u64::MAX),
-        digits => {
-            digits.parse::<u64>().map_err(|_| format!("`{text}` is no limit: use a number, or -1 for none"))
-        }
+        digits => digits
+            .parse::<u64>()
+            .map_err(|_| format!("invalid limit `{text}`: use a number, or -1 for unlimited")),
     };
     let (soft, hard) = match limits.split_once(':') {
         Some((soft, hard)) => (number(soft)?, number(hard)?),

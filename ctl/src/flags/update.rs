@@ -71,17 +71,17 @@ pub(crate) struct UpdateFlags {
     /// Remove the published ports with this target port
     #[arg(long, value_name = "TARGET[/PROTOCOL]", value_parser = publish::removal)]
     publish_rm: Vec<Removal>,
-    /// Add a name under which every node serves the service by HTTPS, or change the port of one; same format as --domain
-    /// of `service create`
+    /// Add a domain at which every node serves the service over HTTPS, or change its port; same format as --domain of `service
+    /// create`
     #[arg(long, value_name = "DOMAIN")]
     domain_add: Vec<Domain>,
     /// Remove the domain with this name and path
     #[arg(long, value_name = "NAME[/PATH]")]
     domain_rm: Vec<Domain>,
-    /// Use the certificate in a secret for one of the names; same format as --domain-cert of `service create`
+    /// Use the certificate in a secret for one of the domains; same format as --domain-cert of `service create`
     #[arg(long, value_name = "NAME=SECRET", value_parser = own_certificate)]
     domain_cert_add: Vec<(String, String)>,
-    /// Use no certificate of your own for this name any more
+    /// Stop using your own certificate for this domain
     #[arg(long, value_name = "NAME")]
     domain_cert_rm: Vec<Domain>,
     /// Add a line to the containers' /etc/hosts
@@ -249,8 +249,8 @@ mod tests {
         assert_eq!((spec.task.networks.len(), spec.endpoint.ports.len()), (0, 1));
         let in_vain = |text| publish::removal(text).unwrap().in_vain(&publish::parse("8080:80").unwrap().0);
         assert_eq!(in_vain("80"), None);
-        assert_eq!(in_vain("81").unwrap(), "no published port fits --publish-rm 81");
-        assert!(in_vain("8080").unwrap().ends_with("(it names the target port: for 8080 that is 80)"));
+        assert_eq!(in_vain("81").unwrap(), "no published port matches --publish-rm 81");
+        assert!(in_vain("8080").unwrap().ends_with("(the flag takes the target port: for 8080 that is 80)"));
         assert_eq!(update(&spec, &["--publish-rm=81"]).unwrap().endpoint.ports, []);
         // A port with a number assigned by the managers stays published too.
         let chosen = update(&base(), &["--publish-add=80"]).unwrap();

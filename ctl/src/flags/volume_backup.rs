@@ -6,17 +6,17 @@ use crate::error::{Failure, Outcome};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct BackupFlags {
-    /// Save the volume hourly, daily, weekly, monthly, or at the times of a cron line such as "30 2 * * *"; in UTC, or as in
+    /// Back up the volume hourly, daily, weekly, monthly, or on a cron schedule such as "30 2 * * *"; in UTC, or as in
     /// "CRON_TZ=Europe/Berlin daily"; off: only on request
     #[arg(long, value_name = "SCHEDULE")]
     pub(crate) backup: Option<String>,
-    /// Backups to keep: the last one of each of so many hours, days, weeks, months or years; or all [default: 7d,4w,6m]
+    /// Backups to keep: the latest one for each of the given number of hours, days, weeks, months or years; or all [default: 7d,4w,6m]
     #[arg(long, value_name = "7d,4w,6m")]
     pub(crate) keep: Option<String>,
-    /// Treatment of the tasks while the last changes are read: freeze or stop [default: freeze]
+    /// What to do with the tasks while the last changes are read: freeze or stop [default: freeze]
     #[arg(long, value_name = "METHOD")]
     pub(crate) backup_method: Option<String>,
-    /// Command for a shell in a task, whose output is the backup
+    /// Shell command to run in a task; its output is the backup
     #[arg(long, value_name = "COMMAND", conflicts_with = "backup_method")]
     pub(crate) dump: Option<String>,
 }

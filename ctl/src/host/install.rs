@@ -45,12 +45,12 @@ pub(crate) enum Installed {
 impl Programs {
     /// Reads the programs that lie beside `swarmctl`.
     pub(crate) fn beside() -> Outcome<Programs> {
-        let own = std::env::current_exe().map_err(|e| Failure::io("find this program", &e))?;
+        let own = std::env::current_exe().map_err(|e| Failure::io("find the swarmctl binary", &e))?;
         let folder = own.parent().unwrap_or(Path::new("/"));
         let read = |name: &'static str| match std::fs::read(folder.join(name)) {
             Ok(bytes) => Ok((name, bytes)),
             Err(e) => Err(Failure::Refused(format!(
-                "read {name} beside swarmctl, to install it there: {e}. Name a package of `cargo xtask dist` with --package"
+                "read {name} next to swarmctl, to install it there: {e}. Specify a package from `cargo xtask dist` with --package"
             ))),
         };
         PROGRAMS.into_iter().map(read).collect::<Outcome<_>>().map(Programs::Beside)
@@ -82,7 +82,7 @@ impl Programs {
         let own = programs.first().and_then(|(_, bytes)| machine_of(bytes)).unwrap_or("unknown");
         if own != host.facts.machine() {
             return Err(Failure::Refused(format!(
-                "{} is of the architecture {}, and the programs beside swarmctl are for {own}: name a package for it with \
+                "{} has architecture {}, but the binaries next to swarmctl are for {own}: specify a matching package with \
                  --package",
                 host.name,
                 host.facts.machine()

@@ -150,34 +150,34 @@ pub(crate) fn troubles(facts: &Facts) -> Vec<String> {
     for module in facts.ending("lacks_") {
         let kernel = facts.get("kernel");
         found.push(format!(
-            "its kernel {kernel} has no {module}: load the module `{module}`, or install the distribution's usual kernel"
+            "its kernel {kernel} has no {module}: load the module `{module}`, or install the distribution's standard kernel"
         ));
     }
     if facts.clock_apart_ms > CLOCK_LIMIT_MS {
         let apart = human::duration(std::time::Duration::from_millis(facts.clock_apart_ms)).to_lowercase();
         found.push(format!(
-            "its clock and this machine's are {apart} apart, so certificates would not be valid: set the wrong one right \
+            "its clock and this machine's are {apart} apart, so certificates would not be valid: correct the wrong clock \
              (`timedatectl set-ntp true`)"
         ));
     }
     let free = facts.get("free_kb").parse::<u64>().unwrap_or(u64::MAX / 1024).saturating_mul(1024);
     if free < LEAST_FREE {
         let (free, least) = (human::size(free), human::size(LEAST_FREE));
-        found.push(format!("{free} of disk space are free, {least} are needed in /var/lib, /usr/local and /var/tmp: make room"));
+        found.push(format!("{free} of disk space is free, but {least} is required in /var/lib, /usr/local and /var/tmp: free up space"));
     }
     let held: Vec<String> =
         facts.ending("port_").map(|port| format!("{port}/{}", facts.get(&format!("port_{port}")))).collect();
     if !held.is_empty() {
         let whose = match facts.has("docker") {
-            true => "Docker runs there, and its swarm mode uses them: `docker swarm leave` ends that",
+            true => "Docker is running there, and its swarm mode uses these ports: run `docker swarm leave`",
             false => "`ss -lntup` shows the programs: stop them",
         };
-        found.push(format!("port {} is taken by another program. {whose}", held.join(", ")));
+        found.push(format!("port {} is in use by another program. {whose}", held.join(", ")));
     }
     for manager in facts.ending("far_") {
         let ports = (defaults::LISTEN_PORT, defaults::DATA_PATH_PORT + 1);
         found.push(format!(
-            "it does not reach the manager {manager}: let the firewalls pass TCP port {} to managers, and UDP port {} \
+            "it cannot reach the manager {manager}: configure the firewalls to allow TCP port {} to managers, and UDP port {} \
              between all nodes",
             ports.0, ports.1
         ));
@@ -214,9 +214,9 @@ mod tests {
     fn each_trouble_has_a_remedy() {
         for (fact, problem, remedy) in [
             ("rights=none", "not root", "root@HOST"),
-            ("lacks_overlay=yes", "no overlay", "usual kernel"),
+            ("lacks_overlay=yes", "no overlay", "standard kernel"),
             ("seconds=1795221723", "3 hours apart", "timedatectl"),
-            ("free_kb=204800", "210MB of disk space", "make room"),
+            ("free_kb=204800", "210MB of disk space", "free up space"),
             ("port_2377=tcp", "port 2377/tcp", "ss -lntup"),
             ("far_10.0.0.1:2377=yes", "10.0.0.1:2377", "UDP port 4790"),
             ("os=Darwin", "Darwin", "another machine"),

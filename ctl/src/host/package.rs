@@ -108,7 +108,7 @@ impl Release {
         };
         found.ok_or_else(|| {
             Failure::Refused(format!(
-                "there is no {ending} of version {} for {machine} beside the others: `cargo xtask dist` makes all of them",
+                "there is no {ending} of version {} for {machine} next to the other packages: `cargo xtask dist` builds all of them",
                 self.version
             ))
         })
@@ -127,7 +127,7 @@ impl Release {
         let digest = Digest::of(&bytes).to_string();
         match self.sums.get(file) {
             Some(sum) if digest.strip_prefix("sha256:") != Some(sum) => Err(Failure::Refused(format!(
-                "{file} is not the file of {SUMS}: it is incomplete or was changed. Get it again"
+                "{file} does not match its checksum in {SUMS}: it is incomplete or was modified. Download it again"
             ))),
             Some(_) => Ok(bytes),
             None => {
@@ -142,7 +142,7 @@ impl Release {
         let files = self.packages.iter().map(|package| package.file.as_str());
         let files: Vec<&str> = files.filter(|file| !self.sums.contains_key(*file)).collect();
         let warning = format!(
-            "not checked, because no {SUMS} in the same folder has a digest: {}. Put the {SUMS} of the release there",
+            "not verified, because no {SUMS} in the same directory has a checksum for: {}. Put the {SUMS} of the release there",
             files.join(", ")
         );
         output::warnings(std::slice::from_ref(&warning));
@@ -162,7 +162,7 @@ fn local(path: &Path) -> Outcome<(Source, Option<String>)> {
 
 fn served(url: &str) -> (Source, Option<String>) {
     if url.starts_with("http://") {
-        output::warnings(&["http:// does not protect the programs on their way: prefer https://".into()]);
+        output::warnings(&["http:// does not protect the binaries in transit: prefer https://".into()]);
     }
     let (base, last) = url.rsplit_once('/').unwrap_or((url, ""));
     match Package::named(last) {
@@ -213,15 +213,15 @@ fn one_version(place: &str, named: Option<&str>, files: &[String]) -> Outcome<(S
     let version = match named {
         Some(file) => Package::named(file).map(|package| package.version).ok_or_else(|| {
             Failure::Refused(format!(
-                "{file} is no package of swarmd: expected a name such as swarmd_0.2.0_amd64.deb, as `cargo xtask dist` gives"
+                "{file} is not a swarmd package: expected a name such as swarmd_0.2.0_amd64.deb, as built by `cargo xtask dist`"
             ))
         })?,
         None => {
             let Some(first) = packages.first() else {
-                return Err(Failure::NotFound(format!("{place} has no package of swarmd: `cargo xtask dist` makes them")));
+                return Err(Failure::NotFound(format!("{place} contains no swarmd package: build one with `cargo xtask dist`")));
             };
             if packages.iter().any(|package| package.version != first.version) {
-                return Err(Failure::Usage(format!("{place} has packages of several versions: name one of them")));
+                return Err(Failure::Usage(format!("{place} has packages of several versions: specify one of them")));
             }
             first.version.clone()
         }
@@ -276,7 +276,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         let place = dir.path().display().to_string();
-        assert!(Release::open(&place).await.unwrap_err().to_string().contains("no package of swarmd"));
+        assert!(Release::open(&place).await.unwrap_err().to_string().contains("no swarmd package"));
         write("swarmd_0.2.0_amd64.deb", "deb");
         write("swarmd-0.2.0-x86_64-linux.tar.xz", "cut off");
         let tar = format!("{}  swarmd-0.2.0-x86_64-linux.tar.xz", "0".repeat(64));
@@ -287,7 +287,7 @@ mod tests {
         assert_eq!(release.warning.get(), None);
         assert_eq!(release.read(deb).await.unwrap(), b"deb");
         let warning = release.warning.get().unwrap();
-        assert!(warning.contains("has a digest: swarmd_0.2.0_amd64.deb. "), "{warning}");
+        assert!(warning.contains("has a checksum for: swarmd_0.2.0_amd64.deb. "), "{warning}");
         let tar = release.package(Kind::Script, "x86_64").unwrap();
         assert!(release.read(tar).await.unwrap_err().to_string().contains("incomplete"));
         assert!(release.package(Kind::Rpm, "x86_64").unwrap_err().to_string().contains(".rpm"));

@@ -35,7 +35,7 @@ pub(crate) struct Format {
     /// table, json, a Go template of fields ({{.Name}}), or `table TEMPLATE`
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<String>,
-    /// Print only ids
+    /// Print only IDs
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }

@@ -209,7 +209,7 @@ impl Watcher {
             }
             Verdict::Failed(trouble) => Ok(End::Failed(trouble)),
             Verdict::Stuck(why) => Err(Failure::Refused(format!(
-                "{why}. The service waits for a node that fits; `swarmctl service ps {}` shows how it goes on.",
+                "{why}. The service is waiting for a suitable node; `swarmctl service ps {}` shows its progress.",
                 self.progress.service_name().unwrap_or(&self.service)
             ))),
             Verdict::Waiting => Ok(End::Not),

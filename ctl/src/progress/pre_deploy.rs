@@ -32,7 +32,7 @@ impl Progress {
         let name = &service.spec.annotations.name;
         let message = match pending {
             Some(pending) if pending.is_first => format!("{name} has no tasks: {}", failure.message),
-            Some(_) => format!("{name} runs as before: {}", failure.message),
+            Some(_) => format!("{name} keeps running unchanged: {}", failure.message),
             None => format!("{name}: {}", failure.message),
         };
         self.failed(What::Step { message, task: failure.task.to_string() }, None)

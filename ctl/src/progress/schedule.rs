@@ -15,6 +15,6 @@ impl Progress {
         // After a change, the managers determine the result.
         let restart = &service.spec.task.restart;
         (restart.is_periodic() && self.wait.unchanged_at.is_some())
-            .then(|| format!("runs {} after each end", output::human::go_duration(restart.delay)))
+            .then(|| format!("runs {} after each exit", output::human::go_duration(restart.delay)))
     }
 }

@@ -120,7 +120,7 @@ fn failures_end_the_wait() {
         p.take(updated(Object::Task(task(&s, id, 1, TaskState::Rejected, "No such image")))).unwrap();
     }
     let why = failure(p.verdict());
-    assert!(why.starts_with("web.1 failed 3 times, and is tried again: No such image. More: "), "{why}");
+    assert!(why.starts_with("web.1 failed 3 times and will be retried: No such image. More: "), "{why}");
 }
 
 /// Regression: the command gave up and advised a rollback, which the managers did by themselves ten seconds later.
@@ -149,7 +149,7 @@ fn a_registry_that_is_not_reached_ends_the_wait() {
     }
     p.take(updated(Object::Task(task(&s, "a", 1, TaskState::Preparing, "not reached (try 3 of 4)"))))
         .unwrap();
-    let why = "web.1 could not be prepared 3 times, and is tried again: not reached (try 3 of 4)";
+    let why = "web.1 could not be prepared 3 times and will be retried: not reached (try 3 of 4)";
     assert!(failure(p.verdict()).starts_with(why), "{}", failure(p.verdict()));
 }
 
@@ -165,7 +165,7 @@ fn spent_restarts_end_the_wait() {
     last.meta.get_or_insert_default().created_at_ms = 1;
     p.take(updated(Object::Task(last))).unwrap();
     let why = failure(p.verdict());
-    assert!(why.starts_with("web.1 failed and will not be tried again: exit 1. "), "{why}");
+    assert!(why.starts_with("web.1 failed and will not be retried: exit 1. "), "{why}");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_paused_update_fails_unless_it_is_an_older_one() {
     let unknown = "update paused: failure or early termination of task x";
     assert_eq!(failure(p.verdict()), format!("{unknown}. {undo}"));
     p.take(updated(Object::Task(task(&s, "x", 1, TaskState::Failed, "task: non-zero exit (1)")))).unwrap();
-    assert_eq!(failure(p.verdict()), format!("update paused: web.1 ended with code 1. {undo}"));
+    assert_eq!(failure(p.verdict()), format!("update paused: web.1 exited with code 1. {undo}"));
     assert_eq!(started(&s, Wait { before: Some(status), ..Wait::default() }).verdict(), Verdict::Waiting);
 }
 
@@ -221,7 +221,7 @@ fn a_rollback_under_way_is_no_success() {
     s.update_status =
         status(UpdateState::RollbackCompleted).map(|s| UpdateStatus { message: "completed".into(), ..s });
     p.take(updated(Object::Service((&s).into()))).unwrap();
-    let why = "the change of web failed (web.1, code 3); it runs as before again";
+    let why = "the update of web failed (web.1, code 3); rolled back";
     assert_eq!(failure(p.verdict()), why);
 }
 
@@ -327,10 +327,7 @@ fn the_result_of_the_managers_counts_whatever_the_tasks_show() {
     let rolled_back =
         RolloutFailure { cause: Cause::RolledBack, task: "a".into(), attempts: 1, message: String::new() };
     p.take(result(&Rollout::Failed(rolled_back))).unwrap();
-    assert_eq!(
-        failure(p.verdict()),
-        "the change of web failed (web.1, No such image); it runs as before again"
-    );
+    assert_eq!(failure(p.verdict()), "the update of web failed (web.1, No such image); rolled back");
     p.take(result(&Rollout::Succeeded)).unwrap();
     assert_eq!(p.verdict(), Verdict::Converged);
 }

@@ -127,7 +127,7 @@ impl Trouble {
                 Some(task) => {
                     let on = details.node.as_ref().filter(|_| !task.is_global);
                     let on = on.map(|node| format!(" on {node}")).unwrap_or_default();
-                    let ended = if task.exit.is_some() { "ended with" } else { "failed:" };
+                    let ended = if task.exit.is_some() { "exited with" } else { "failed:" };
                     format!("{word} paused: {name}{on} {ended} {cause}{undo}")
                 }
                 None => {
@@ -139,23 +139,23 @@ impl Trouble {
                 let why = self.task.as_ref().map(|_| format!(" ({name}, {cause})")).unwrap_or_default();
                 match plain(&task.image) {
                     new if !new.is_empty() && new != plain(image) => {
-                        format!("{new} failed{why}; {service} runs {} again", plain(image))
+                        format!("{new} failed{why}; {service} rolled back to {}", plain(image))
                     }
-                    _ => format!("the change of {service} failed{why}; it runs as before again"),
+                    _ => format!("the update of {service} failed{why}; rolled back"),
                 }
             }
-            What::Failed { times: 1 } => format!("{name} failed, and is tried again: {cause}. {more}{undo}"),
+            What::Failed { times: 1 } => format!("{name} failed and will be retried: {cause}. {more}{undo}"),
             What::Failed { times } => {
-                format!("{name} failed {times} times, and is tried again: {cause}. {more}{undo}")
+                format!("{name} failed {times} times and will be retried: {cause}. {more}{undo}")
             }
-            What::GivenUp => format!("{name} failed and will not be tried again: {cause}. {more}{undo}"),
+            What::GivenUp => format!("{name} failed and will not be retried: {cause}. {more}{undo}"),
             What::NotPrepared { times } => {
                 format!(
-                    "{name} could not be prepared {times} times, and is tried again: {cause}. {more}{undo}"
+                    "{name} could not be prepared {times} times and will be retried: {cause}. {more}{undo}"
                 )
             }
             What::Completed { times } => format!(
-                "{name} ended {times} times with exit code 0, and is started again: a service's program shall not end (or \
+                "{name} exited {times} times with code 0 and will be restarted: a service's process must keep running (or \
                  use --restart-condition on-failure){undo}"
             ),
         }
@@ -200,7 +200,7 @@ mod tests {
         for (trouble, text) in [
             (
                 trouble(paused(), exit),
-                "update paused: app.1 on m3 ended with code 3: \"SECRET_KEY missing\". Undo: swarmctl service rollback app",
+                "update paused: app.1 on m3 exited with code 3: \"SECRET_KEY missing\". Undo: swarmctl service rollback app",
             ),
             (
                 trouble(paused(), "No such image: app:3"),
@@ -221,18 +221,18 @@ mod tests {
             ),
             (
                 trouble(back("app:1@sha256:b"), exit),
-                "app:3 failed (app.1, code 3: \"SECRET_KEY missing\"); app runs app:1 again",
+                "app:3 failed (app.1, code 3: \"SECRET_KEY missing\"); app rolled back to app:1",
             ),
             (
                 trouble(back("app:3"), exit),
-                "the change of app failed (app.1, code 3: \"SECRET_KEY missing\"); it runs as before again",
+                "the update of app failed (app.1, code 3: \"SECRET_KEY missing\"); rolled back",
             ),
             (
                 Trouble {
                     is_new: true,
                     ..trouble(What::Failed { times: 3 }, "task: non-zero exit (137): OOM killed")
                 },
-                "app.1 failed 3 times, and is tried again: code 137 (OOM killed): \"SECRET_KEY missing\". \
+                "app.1 failed 3 times and will be retried: code 137 (OOM killed): \"SECRET_KEY missing\". \
                  More: swarmctl service logs app. Undo: swarmctl service rm app",
             ),
         ] {
@@ -248,9 +248,9 @@ mod tests {
         let first = Trouble { has_previous: false, ..trouble(What::Failed { times: 3 }, exit) };
         assert!(first.text(&details).ends_with("More: swarmctl service logs app"), "nothing to roll back to");
         let silent = trouble(What::GivenUp, exit).text(&Details::default());
-        assert!(silent.starts_with("app.1 failed and will not be tried again: code 3. More"), "{silent}");
+        assert!(silent.starts_with("app.1 failed and will not be retried: code 3. More"), "{silent}");
         let mut global = trouble(paused(), exit);
         global.task = global.task.map(|task| FailedTask { name: "app".into(), is_global: true, ..task });
-        assert!(global.text(&details).starts_with("update paused: app.m3 ended with code 3"));
+        assert!(global.text(&details).starts_with("update paused: app.m3 exited with code 3"));
     }
 }

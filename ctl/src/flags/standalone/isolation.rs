@@ -33,7 +33,7 @@ pub(crate) struct IsolationFlags {
     /// GPUs of the node: all, a number, or device=0,1 with numbers or UUIDs
     #[arg(long, value_name = "REQUEST", value_parser = device_request::gpus, allow_negative_numbers = true)]
     gpus: Vec<DeviceRequest>,
-    /// Processes that the container sees: host, or container:NAME
+    /// PID namespace to use: host, or container:NAME
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     pid: String,
     /// System V IPC: private, shareable, none, host or container:NAME
@@ -42,19 +42,19 @@ pub(crate) struct IsolationFlags {
     /// host: use the node's host name
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     uts: String,
-    /// host: no user namespace of its own, as for programs that create device files
+    /// host: use the host's user namespace, e.g. for programs that create device files
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     userns: String,
-    /// Control groups that the container sees: private or host
+    /// Cgroup namespace to use: private or host
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     cgroupns: String,
-    /// Control group below which the container's is made
+    /// Parent cgroup of the container
     #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
     cgroup_parent: String,
-    /// Kind of isolation: default
+    /// Isolation technology: only default is supported
     #[arg(long, value_name = "KIND", default_value = "", hide_default_value = true, hide_short_help = true)]
     isolation: String,
-    /// Container runtime: runc stands for the only one
+    /// Container runtime: only runc is accepted, and selects the node's runtime
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true, hide_short_help = true)]
     runtime: String,
 }

@@ -9,25 +9,25 @@ use crate::flags::{decimal, label, size, ulimit};
 /// Limits that can be changed later.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LimitFlags {
-    /// Number of processors, e.g. 1.5
+    /// Number of CPUs, e.g. 1.5
     #[arg(long, value_name = "N", value_parser = decimal::cpus)]
     cpus: Option<u64>,
-    /// Share of the processors when they are busy, relative to other containers [default: 1024]
+    /// CPU shares (relative weight) [default: 1024]
     #[arg(short, long, value_name = "N")]
     cpu_shares: Option<u64>,
     /// Period of --cpu-quota in microseconds [default: 100000]
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_period: Option<u64>,
-    /// Time on the processors in each period, in microseconds
+    /// CPU time per period, in microseconds
     #[arg(long, value_name = "MICROSECONDS", allow_hyphen_values = true)]
     cpu_quota: Option<u64>,
     /// Period of --cpu-rt-runtime in microseconds
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_rt_period: Option<u64>,
-    /// Time of real-time processes in each period, in microseconds
+    /// Real-time CPU time per period, in microseconds
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_rt_runtime: Option<u64>,
-    /// Processors to use, e.g. 0-3 or 0,1
+    /// CPUs to use, e.g. 0-3 or 0,1
     #[arg(long, value_name = "LIST", default_value = "", hide_default_value = true)]
     cpuset_cpus: String,
     /// Memory nodes to use, e.g. 0-1
@@ -36,16 +36,16 @@ pub(crate) struct LimitFlags {
     /// Memory limit, e.g. 512m
     #[arg(short, long, value_name = "BYTES", value_parser = size::parse)]
     memory: Option<u64>,
-    /// Memory that the container keeps when the node runs out of it
+    /// Memory soft limit, which applies when the node is low on memory
     #[arg(long, value_name = "BYTES", value_parser = size::parse)]
     memory_reservation: Option<u64>,
-    /// Limit of memory and swap together; -1: no limit of swap
+    /// Limit of memory plus swap; -1: unlimited swap
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true, value_parser = swap)]
     memory_swap: Option<i64>,
     /// Maximum number of processes; -1: no limit
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     pids_limit: Option<i64>,
-    /// Share of the disks when they are busy, from 10 to 1000
+    /// Block I/O weight (relative), from 10 to 1000
     #[arg(long, value_name = "N")]
     blkio_weight: Option<u16>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct LimitFlags {
 /// Limits that apply from the container's creation on.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct FixedLimitFlags {
-    /// Share of one disk: /dev/DISK:WEIGHT
+    /// Block I/O weight of one device: /dev/DISK:WEIGHT
     #[arg(long, value_name = "DEVICE:N", value_parser = of_device)]
     blkio_weight_device: Vec<(String, u64)>,
     /// Limit the read rate of a device, in bytes per second: /dev/DISK:10m
@@ -68,13 +68,13 @@ pub(crate) struct FixedLimitFlags {
     /// Limit the writes to a device per second
     #[arg(long, value_name = "DEVICE:N", value_parser = of_device)]
     device_write_iops: Vec<(String, u64)>,
-    /// Swappiness of the memory, from 0 to 100
+    /// Memory swappiness, from 0 to 100
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     memory_swappiness: Option<i64>,
-    /// Memory limit of the kernel: no longer in Linux
+    /// Kernel memory limit: no longer supported by Linux
     #[arg(long, value_name = "BYTES", value_parser = size::parse, hide_short_help = true)]
     kernel_memory: Option<u64>,
-    /// Let processes wait for memory instead of killing one
+    /// Disable the OOM killer: processes wait for memory instead
     #[arg(long)]
     oom_kill_disable: bool,
     #[command(flatten)]
@@ -82,22 +82,22 @@ pub(crate) struct FixedLimitFlags {
     /// Ulimit of each process: NAME=SOFT[:HARD], e.g. nofile=65536
     #[arg(long, value_name = "LIMIT", value_parser = ulimit::parse)]
     ulimit: Vec<Ulimit>,
-    /// Kernel setting in the container's namespaces, e.g. net.core.somaxconn=1024
+    /// Kernel parameter in the container's namespaces, e.g. net.core.somaxconn=1024
     #[arg(long, value_name = "NAME=VALUE", value_parser = label::parse)]
     sysctl: Vec<(String, String)>,
-    /// size=BYTES: limit of the files that the container adds to its image. Needs xfs or ext4 with the mount option prjquota
+    /// size=BYTES: size limit of the container's writable layer. Requires xfs or ext4 with the mount option prjquota
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     storage_opt: Vec<(String, String)>,
-    /// For Windows only: refused
+    /// Windows only: not supported
     #[arg(long, value_name = "N", hide_short_help = true)]
     cpu_count: Option<u64>,
-    /// For Windows only: refused
+    /// Windows only: not supported
     #[arg(long, value_name = "N", hide_short_help = true)]
     cpu_percent: Option<u64>,
-    /// For Windows only: refused
+    /// Windows only: not supported
     #[arg(long, value_name = "BYTES", value_parser = size::parse, hide_short_help = true)]
     io_maxbandwidth: Option<u64>,
-    /// For Windows only: refused
+    /// Windows only: not supported
     #[arg(long, value_name = "N", hide_short_help = true)]
     io_maxiops: Option<u64>,
 }
@@ -176,7 +176,9 @@ impl FixedLimitFlags {
             ("io-maxiops", self.io_maxiops),
         ];
         match of_windows.iter().find(|(_, value)| value.is_some()) {
-            Some((name, _)) => Err(format!("--{name} is for Windows, and the node runs Linux: leave it out")),
+            Some((name, _)) => {
+                Err(format!("--{name} is for Windows, and the node runs Linux: remove the flag"))
+            }
             None => Ok(()),
         }
     }

@@ -15,7 +15,7 @@ const SOCKET: &str = "/var/run/docker.sock";
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct MountFlags {
-    /// Mount a volume or a folder of the node: NAME:/PATH[:ro], /FOLDER:/PATH[:ro], or /PATH for a volume without a name
+    /// Mount a volume or a host directory: NAME:/PATH[:ro], /FOLDER:/PATH[:ro], or /PATH for an anonymous volume
     #[arg(short, long, value_name = "VOLUME", value_parser = volume)]
     volume: Vec<Volume>,
     /// Mount, e.g. type=volume,source=data,target=/data, type=bind,source=/srv,target=/srv,readonly or
@@ -31,10 +31,10 @@ pub(crate) struct MountFlags {
     /// Driver of volumes that the container creates: local
     #[arg(long, value_name = "DRIVER", default_value = "", hide_default_value = true)]
     volume_driver: String,
-    /// Mount the container's root read-only
+    /// Mount the container's root file system read-only
     #[arg(long)]
     read_only: bool,
-    /// Mount the socket of Docker's API, which gives the program the rights of a cluster admin
+    /// Mount the Docker API socket, which gives the container cluster admin permissions
     #[arg(long)]
     use_api_socket: bool,
 }

@@ -16,8 +16,8 @@ use crate::flags::publish_source;
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct NetworkFlags {
-    /// Network by name or id, or name=NET,alias=NAME,ip=IP,ip6=IP,mac-address=MAC; also host, none and container:NAME
-    /// [default: bridge]
+    /// Network by name or ID, or name=NET,alias=NAME,ip=IP,ip6=IP,mac-address=MAC; also host, none and container:NAME [default:
+    /// bridge]
     #[arg(long, visible_alias = "net", value_name = "NETWORK", value_parser = place)]
     network: Vec<Place>,
     /// Additional name of the container on the first network
@@ -35,13 +35,13 @@ pub(crate) struct NetworkFlags {
     /// MAC address on the first network
     #[arg(long, value_name = "MAC", default_value = "", hide_default_value = true)]
     mac_address: String,
-    /// Name under which the container finds another one: CONTAINER[:NAME]
+    /// Add a link to another container: CONTAINER[:NAME]
     #[arg(long, value_name = "CONTAINER")]
     link: Vec<String>,
     /// Publish a port on the node: [IP:][published:]target[/tcp|udp|sctp], with ranges
     #[arg(short, long, value_name = "PORT", value_parser = publish_source::without_sources)]
     publish: Vec<Published>,
-    /// Publish all ports that the image and --expose name, on free ports of the node
+    /// Publish all ports exposed by the image or --expose on free ports of the node
     #[arg(short = 'P', long)]
     publish_all: bool,
     /// Port on which the program listens, for --publish-all
@@ -56,7 +56,7 @@ pub(crate) struct NetworkFlags {
     /// Search domain for short names
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Option of resolv.conf, e.g. ndots:2
+    /// DNS option for resolv.conf, e.g. ndots:2
     #[arg(long, visible_alias = "dns-opt", value_name = "OPTION")]
     dns_option: Vec<String>,
 }
@@ -99,7 +99,8 @@ fn place(text: &str) -> Result<Place, String> {
 }
 
 fn addr<A: std::str::FromStr + ToString>(text: &str) -> Result<String, String> {
-    let addr: A = text.parse().map_err(|_| format!("`{text}` is not an IP address of this kind"))?;
+    let addr: A =
+        text.parse().map_err(|_| format!("`{text}` is not an IP address of the expected version"))?;
     Ok(addr.to_string())
 }
 

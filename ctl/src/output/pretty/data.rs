@@ -60,7 +60,7 @@ pub(crate) fn volume(volume: &Volume, nodes: &[String], copies: &[String], servi
     if let Some(BackupPolicy { schedule, keep, method }) = &spec.backup {
         let schedule = schedule.as_ref().map_or_else(|| "on request".to_owned(), ToString::to_string);
         let method = match method {
-            BackupMethod::Labelled => "freeze, unless a label wants stop",
+            BackupMethod::Labelled => "freeze, unless a label requests stop",
             method => method.as_str(),
         };
         out.line("Backup:", format!("{schedule}, keep {keep}, {method}"));

@@ -78,6 +78,6 @@ fn join<'a>(list: &Data<'a>, with: &str, scope: &Json) -> Evaluated<Data<'a>> {
             let all = (0..all.len()).filter_map(|n| list.item(n)).map(|item| item.text(scope));
             joined(all, with).map(Data::new)
         }
-        Some(_) => Reason::Use(format!("join: {} is no list", scope.shown(list))).err(),
+        Some(_) => Reason::Use(format!("join: {} is not a list", scope.shown(list))).err(),
     }
 }
