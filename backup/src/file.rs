@@ -58,7 +58,8 @@ pub enum OpenError {
     NoBackup,
     /// A newer program wrote the file.
     #[error(
-        "{program} wrote the file, in a newer format ({format}) than this program reads ({FORMAT}): use that version"
+        "the file was written by {program} in format {format}, which is newer than this binary supports \
+         ({FORMAT}): use that version"
     )]
     Newer {
         /// Version of the format.
@@ -67,7 +68,7 @@ pub enum OpenError {
         program: String,
     },
     /// None of the keys opens the file.
-    #[error("the key does not open this backup, which was made for the key with the public part {0}")]
+    #[error("the key does not open this backup, which was encrypted for the public key {0}")]
     WrongKey(String),
     /// The file was changed, or its end is missing.
     #[error("{0}")]
@@ -188,7 +189,7 @@ fn first_line(from: &mut impl BufRead) -> Result<(About, Vec<u8>), OpenError> {
         let program = json.and_then(|json| Some(json.get("program")?.as_str()?.to_owned()));
         return Err(OpenError::Newer {
             format,
-            program: program.unwrap_or_else(|| "a newer program".into()),
+            program: program.unwrap_or_else(|| "a newer version".into()),
         });
     }
     let about = serde_json::from_str(json).map_err(|_| damaged())?;
@@ -277,14 +278,14 @@ mod tests {
         );
         let body = file.len() - 200_100;
         for cut in [40, 300, body + 70_000] {
-            assert!(error(&file[..cut], 1).contains("its end is missing"), "cut at {cut}");
+            assert!(error(&file[..cut], 1).contains("is truncated"), "cut at {cut}");
         }
         let mut changed = file.clone();
         changed[body + 70_000] ^= 1;
         assert_eq!(error(&changed, 1), "the file was changed or damaged after it was written");
         let newer = String::from_utf8_lossy(&file).replacen("swarm-backup 1", "swarm-backup 7", 1);
         let newer = error(newer.as_bytes(), 1);
-        assert!(newer.starts_with("swarmd 0.1.0 wrote the file, in a newer format (7)"), "{newer}");
+        assert!(newer.starts_with("the file was written by swarmd 0.1.0 in format 7,"), "{newer}");
     }
 
     /// The file was written by `age` 1.1 with the header line of this program in front.

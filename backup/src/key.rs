@@ -24,7 +24,9 @@ pub enum KeyError {
     #[error("a backup key begins with AGE-SECRET-KEY-1, as `swarmctl backup key` prints it")]
     NoKey,
     /// The text is the public part of a key.
-    #[error("this is the public part of a key, which opens nothing: the key begins with AGE-SECRET-KEY-1")]
+    #[error(
+        "this is a public key, which cannot decrypt a backup: the backup key begins with AGE-SECRET-KEY-1"
+    )]
     Public,
     /// The checksum in the text is wrong, or characters are missing.
     #[error("the backup key has a typo: its checksum does not match")]

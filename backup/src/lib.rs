@@ -19,4 +19,4 @@ pub const NEWER_SERVICE_SUFFIX: &str = " (needs swarmctl 0.3.0)";
 
 /// Warning about a key that is only in the cluster.
 pub const UNSEEN_KEY: &str = "the backups are encrypted, and their key is only in the cluster: `swarmctl backup key` shows it. \
-                              Keep it elsewhere, or they cannot be opened when the cluster is lost";
+    Store it elsewhere, or they cannot be decrypted if the cluster is lost";

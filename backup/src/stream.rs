@@ -27,9 +27,9 @@ pub(crate) enum Damage {
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Damage::Cut => "the file is not complete: its end is missing",
+            Damage::Cut => "the file is truncated",
             Damage::Changed => "the file was changed or damaged after it was written",
-            Damage::Either => "the file was changed or damaged after it was written, or its end is missing",
+            Damage::Either => "the file was changed or damaged after it was written, or is truncated",
         })
     }
 }

@@ -48,7 +48,7 @@ pub enum RootError {
     #[error("create root certificate")]
     Create(#[source] rcgen::Error),
     /// The system's random generator failed.
-    #[error("draw a serial number")]
+    #[error("generate a serial number")]
     Random,
     /// The time cannot be represented in a certificate.
     #[error("time {0} does not fit into a certificate")]
@@ -60,7 +60,7 @@ pub enum RootError {
     #[error("parse root certificate")]
     Parse(#[source] PeerError),
     /// The certificate is not that of an authority.
-    #[error("root certificate is not that of an authority")]
+    #[error("root certificate is not a CA certificate")]
     NotAuthority,
     /// The key is damaged or of an unknown kind.
     #[error("parse root key")]
@@ -86,7 +86,7 @@ pub enum IssueError {
     #[error("time {0} does not fit into a certificate")]
     Time(Timestamp),
     /// The system's random generator failed.
-    #[error("draw a serial number")]
+    #[error("generate a serial number")]
     Random,
     /// The signature failed.
     #[error("sign certificate of {node}")]

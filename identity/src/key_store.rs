@@ -45,10 +45,10 @@ pub enum KeyStoreError {
         source: io::Error,
     },
     /// Group or others have access to the file or directory.
-    #[error("refuse {}: group or others can access it (mode {mode:04o}, wanted {wanted:04o})", path.display())]
+    #[error("refusing to use {}: group or others can access it (mode {mode:04o}, expected {wanted:04o})", path.display())]
     Exposed { path: PathBuf, mode: u32, wanted: u32 },
     /// The path is a link or a device, or the file is far too large.
-    #[error("refuse {}: not a regular file of at most 1 MiB", path.display())]
+    #[error("refusing to use {}: not a regular file of at most 1 MiB", path.display())]
     NotRegular { path: PathBuf },
     /// The file could not be read.
     #[error("read {}", path.display())]
@@ -82,7 +82,7 @@ pub enum KeyStoreError {
     #[error("malformed secret name `{0}`")]
     Name(String),
     /// The secret does not have the requested length.
-    #[error("{} holds {found} bytes, wanted {wanted}", path.display())]
+    #[error("{} has {found} bytes, expected {wanted}", path.display())]
     Length { path: PathBuf, found: usize, wanted: usize },
     /// The system's random generator failed.
     #[error("generate a key")]
@@ -91,7 +91,7 @@ pub enum KeyStoreError {
     #[error("read {}: the swarm is locked", path.display())]
     Locked { path: PathBuf },
     /// The file cannot be decrypted with the data key.
-    #[error("decrypt {}: the file is damaged, or its key raft.key is another one", path.display())]
+    #[error("decrypt {}: the file is damaged, or raft.key is the wrong key", path.display())]
     Undecipherable { path: PathBuf },
     /// The unlock key of the cluster is malformed.
     #[error("encrypt the keys")]

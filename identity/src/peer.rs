@@ -49,7 +49,7 @@ pub enum PeerError {
     #[error("certificate subject has more than one {attribute}")]
     Repeated { attribute: &'static str },
     /// The subject has an attribute besides CN, OU and O.
-    #[error("certificate subject has an attribute that no node has: {oid}")]
+    #[error("certificate subject has an unexpected attribute: {oid}")]
     Foreign { oid: String },
     /// An attribute is not text.
     #[error("read {attribute} of the certificate subject")]
@@ -61,7 +61,7 @@ pub enum PeerError {
     #[error("certificate has a malformed {attribute}: `{value}`")]
     Id { attribute: &'static str, value: String },
     /// The certificate is that of an authority, which does not name a node.
-    #[error("certificate belongs to an authority, not to a node")]
+    #[error("certificate belongs to a CA, not to a node")]
     Authority,
     /// A date is before 1970.
     #[error("certificate has dates that are out of range")]

@@ -37,7 +37,7 @@ pub enum PinError {
     #[error("remote is not a manager: its certificate is for a {role}")]
     NotManager { role: Role },
     /// The server's certificate does not name a node.
-    #[error("remote certificate is not that of a node")]
+    #[error("remote certificate is not a node certificate")]
     Peer(#[source] PeerError),
 }
 

@@ -32,19 +32,19 @@ pub struct ServerCertificate {
 #[derive(Debug, thiserror::Error)]
 pub enum ServerCertificateError {
     /// The text is not PEM.
-    #[error("it is not a PEM text, with -----BEGIN CERTIFICATE----- and -----BEGIN PRIVATE KEY-----")]
+    #[error("it is not in PEM format: expected -----BEGIN CERTIFICATE----- and -----BEGIN PRIVATE KEY-----")]
     Pem,
     /// There is no certificate.
     #[error("it has no certificate: put the certificate, its chain and the private key into one file")]
     NoCertificate,
     /// There is no private key, or more than one.
-    #[error("it has {0} private keys: put the certificate, its chain and the one key into one file")]
+    #[error("it has {0} private keys: put the certificate, its chain and exactly one key into one file")]
     Keys(usize),
     /// The private key needs a password.
-    #[error("its private key is encrypted: remove the password, with `openssl pkey -in KEY -out PLAIN`")]
+    #[error("its private key is encrypted: remove the passphrase with `openssl pkey -in KEY -out PLAIN`")]
     Encrypted,
     /// The private key is damaged, or of a kind that is not supported.
-    #[error("its private key cannot be used: RSA with 2048 bits or more, P-256, P-384 and Ed25519 can")]
+    #[error("its private key is not supported: use RSA with at least 2048 bits, P-256, P-384 or Ed25519")]
     Key,
     /// A certificate is damaged.
     #[error("read certificate")]
@@ -56,10 +56,10 @@ pub enum ServerCertificateError {
     #[error("the certificate is for {1}, not for {0}")]
     Name(String, String),
     /// The certificate has ended.
-    #[error("the certificate ended at {0}")]
+    #[error("the certificate expired at {0}")]
     Ended(Timestamp),
     /// The certificate is not valid yet.
-    #[error("the certificate begins at {0}")]
+    #[error("the certificate is not valid before {0}")]
     NotYet(Timestamp),
 }
 
@@ -237,15 +237,15 @@ mod tests {
         cert.check("*.a.example", NOW).unwrap();
         let refused = |name: &str, now| cert.check(name, now).unwrap_err().to_string();
         assert_eq!(refused("a.example", NOW), "the certificate is for *.a.example, not for a.example");
-        assert!(refused("x.a.example", cert.expires).starts_with("the certificate ended at"));
-        assert!(refused("x.a.example", Timestamp(1)).starts_with("the certificate begins at"));
+        assert!(refused("x.a.example", cert.expires).starts_with("the certificate expired at"));
+        assert!(refused("x.a.example", Timestamp(1)).starts_with("the certificate is not valid before"));
     }
 
     #[test]
     fn refusals_name_the_part_that_is_wrong() {
         let ((chain, key), (_, other)) = (issue("a.example"), issue("a.example"));
         let refused = |text: &str| ServerCertificate::from_pem(text.as_bytes()).unwrap_err().to_string();
-        assert!(refused("hello").contains("not a PEM text"));
+        assert!(refused("hello").contains("not in PEM format"));
         assert!(refused(&key).contains("no certificate"));
         assert!(refused(&chain).contains("0 private keys"));
         assert!(refused(&format!("{chain}{key}{other}")).contains("2 private keys"));

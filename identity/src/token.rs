@@ -30,7 +30,7 @@ pub enum TokenError {
     #[error("invalid join token: expected SWMTKN-1-, 50 characters, a dash and 25 characters")]
     Shape,
     /// The text has characters that come with a copy from a file or a page.
-    #[error("invalid join token: it contains {0}: remove that")]
+    #[error("invalid join token: it contains {0}: remove it")]
     Stray(&'static str),
     /// A part has other characters than 0-9 and a-z, or its value is too large.
     #[error("invalid join token: malformed {0}")]
@@ -39,7 +39,7 @@ pub enum TokenError {
 
 /// Error: the system's random generator failed.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-#[error("draw the secret of a join token")]
+#[error("generate the join token secret")]
 pub struct NoRandom;
 
 impl JoinToken {
@@ -89,7 +89,7 @@ impl FromStr for JoinToken {
 /// Returns the name of a character that is easily copied with a token.
 fn stray(c: char) -> Option<&'static str> {
     match c {
-        '\r' => Some("a carriage return, as lines of Windows end"),
+        '\r' => Some("a carriage return (Windows line ending)"),
         '"' | '\'' | '“' | '”' | '‘' | '’' => Some("a quotation mark"),
         _ => c.is_whitespace().then_some("a space or a line break"),
     }

@@ -182,16 +182,17 @@ pub fn check(path: &str, rights: &Rights) -> Result<InStacks, String> {
     let row = RIGHTS.iter().find(|(known, ..)| *known == path);
     let (right, in_stacks) = row.map_or((Admin, Refused), |(_, right, in_stacks)| (*right, *in_stacks));
     let needs = match (right, in_stacks) {
-        (Admin, _) if !rights.has(right) => "the role admin",
-        (Exec, _) if !rights.has(right) => "the role operator, without --no-exec",
-        _ if !rights.has(right) => "the role operator",
+        (Admin, _) if !rights.has(right) => "the admin role",
+        (Exec, _) if !rights.has(right) => "the operator role, without --no-exec",
+        _ if !rights.has(right) => "the operator role",
         _ if rights.stacks().is_empty() => return Ok(Open),
         (_, Refused) => "a certificate that is not limited to stacks",
         _ => return Ok(in_stacks),
     };
     let call = path.rsplit('/').next().unwrap_or(path);
     Err(format!(
-        "a user with the rights `{rights}` may not call {call}: it needs {needs} (`swarmctl admin-cert`)"
+        "a user with the permissions `{rights}` may not call {call}: it needs {needs} (`swarmctl \
+         admin-cert`)"
     ))
 }
 

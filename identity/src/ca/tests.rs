@@ -131,7 +131,7 @@ fn a_root_needs_its_own_key() {
     let (leaf, key) = issue(&ca, "n1", Role::Manager);
     let pem = credentials::certs_to_pem(&[leaf]);
     let key = pem::encode(&pem::Pem::new("PRIVATE KEY", key.to_pkcs8()));
-    assert_eq!(load(&pem, &key), "root certificate is not that of an authority");
+    assert_eq!(load(&pem, &key), "root certificate is not a CA certificate");
 }
 
 #[test]

@@ -157,7 +157,7 @@ fn the_data_key_is_generated_once() {
     assert_eq!(mode(&store.dir.join("raft.key")), 0o600);
     store.save_secret("raft.key", &first[..16]).unwrap();
     let error = store.data_key().unwrap_err().to_string();
-    assert!(error.ends_with("raft.key holds 16 bytes, wanted 32"), "{error}");
+    assert!(error.ends_with("raft.key has 16 bytes, expected 32"), "{error}");
     store.remove_secret("raft.key").unwrap();
     store.remove_secret("raft.key").unwrap();
     assert_eq!(store.load_secret("raft.key").unwrap(), None);

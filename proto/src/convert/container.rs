@@ -169,7 +169,7 @@ impl TryFrom<v1::Mount> for Mount {
         let kind = match super::required(m.kind, "kind")? {
             Kind::Bind(b) => MountKind::Bind {
                 propagation: Propagation::parse(&b.propagation).ok_or_else(|| {
-                    Malformed::new("propagation", format!("unknown word `{}`", b.propagation))
+                    Malformed::new("propagation", format!("unknown value `{}`", b.propagation))
                 })?,
                 recursive: !b.non_recursive,
                 writable_below: b.writable_below,

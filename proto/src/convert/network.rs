@@ -44,7 +44,7 @@ pub(super) fn texts<T: ToString>(values: &[T]) -> Vec<String> {
 
 /// Converts a number to 16 bits.
 pub(super) fn short(number: u32, field: &str) -> Result<u16, Malformed> {
-    u16::try_from(number).map_err(|_| Malformed::new(field, format!("{number} is more than 65535")))
+    u16::try_from(number).map_err(|_| Malformed::new(field, format!("{number} is greater than 65535")))
 }
 
 pub(super) fn maybe_text(addr: Option<IpAddr>) -> String {

@@ -154,7 +154,7 @@ impl TryFrom<v1::Placement> for Placement {
         let parse = |text: &String| Constraint::parse(text).map_err(|e| Malformed::new("constraints", e));
         let spread = |text: &String| {
             Subject::parse_label(text)
-                .ok_or_else(|| Malformed::new("spread", format!("`{text}` is no label")))
+                .ok_or_else(|| Malformed::new("spread", format!("invalid label `{text}`")))
         };
         Ok(Placement {
             spread: p.spread.iter().map(spread).collect::<Result<_, _>>()?,
@@ -235,7 +235,8 @@ fn attachments(all: Vec<v1::Attachment>) -> Result<Vec<Attachment>, Malformed> {
 }
 
 fn state(number: u32, field: &str) -> Result<TaskState, Malformed> {
-    TaskState::from_number(number).ok_or_else(|| Malformed::new(field, format!("{number} is no task state")))
+    TaskState::from_number(number)
+        .ok_or_else(|| Malformed::new(field, format!("invalid task state {number}")))
 }
 
 impl From<&TaskStatus> for v1::TaskStatus {
