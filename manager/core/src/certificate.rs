@@ -284,7 +284,7 @@ fn change(
 ) -> Result<(), Denied> {
     let mut cluster = cluster::get(draft)?;
     if cluster.acme.as_ref().is_none_or(|acme| acme.thumbprint != account) {
-        return Err(Denied::Precondition("the authority for domains was changed meanwhile".into()));
+        return Err(Denied::Precondition("the CA for domains was changed in the meantime".into()));
     }
     change(cluster.certificates.entry(name.to_owned()).or_default());
     draft.put_cluster(cluster);

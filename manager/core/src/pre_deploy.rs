@@ -127,7 +127,7 @@ fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) {
                 return follow_labels(plan.draft_mut());
             }
             Err(denied) => {
-                let why = format!("the release cannot take effect any more: {denied}");
+                let why = format!("the release cannot take effect anymore: {denied}");
                 abandon(&mut service, RunState::Failed, why, ctx.now);
             }
         },
@@ -190,7 +190,7 @@ fn awaited(view: &View, pending: &PendingRelease) -> Result<Option<String>, Stri
         match other.pending.as_ref().map(|pending| pending.run.state) {
             None | Some(RunState::Succeeded) => {}
             Some(RunState::Waiting | RunState::Running) => {
-                waits.get_or_insert_with(|| format!("waits for the pre-deploy step of {name}"));
+                waits.get_or_insert_with(|| format!("waiting for the pre-deploy step of {name}"));
             }
             Some(RunState::Failed | RunState::Cancelled) => {
                 return Err(format!("the release of {name} in the same deploy has not taken effect"));
@@ -204,7 +204,7 @@ fn awaited(view: &View, pending: &PendingRelease) -> Result<Option<String>, Stri
 fn obstacle(view: &View, service: &Service, spec: &ServiceSpec) -> Option<String> {
     let is_undoing = service.undo_run().is_some_and(|run| run.state == RunState::Running);
     if is_undoing || task::is_any_alive(view, &service.id) {
-        return Some("the pre-deploy step waits for an earlier step to end".into());
+        return Some("the pre-deploy step is waiting for an earlier step to finish".into());
     }
     let released = Service { spec: spec.clone(), ..Service::default() };
     dependency::not_ready(view, &released).map(|why| format!("the pre-deploy step {why}"))

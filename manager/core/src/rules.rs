@@ -55,7 +55,7 @@ impl fmt::Display for Unfit {
             Unfit::Constraints => "assigned node no longer meets constraints",
             Unfit::Resources => "assigned node no longer has the reserved resources",
             Unfit::VolumeMoves => "its volume is being moved, saved or restored",
-            Unfit::NoLease => "its volume has got a standby copy, so it needs a lease",
+            Unfit::NoLease => "its volume now has a standby copy, so it needs a lease",
             Unfit::FailedOver => "node was lost, and its volume has failed over to the standby copy",
             Unfit::Restored => {
                 "the cluster was restored, and its volume may have failed over since the backup"

@@ -314,7 +314,7 @@ fn fail(
             }
             // A network was removed, or a port belongs to another service now: new tasks would wait for it forever, and
             // the running ones would be stopped.
-            Err(denied) => why = format!("{why}; what was before cannot be had any more: {denied}"),
+            Err(denied) => why = format!("{why}; the previous spec can no longer be restored: {denied}"),
         }
     }
     // If an update has created a task beside another, the old one stays, because it is known to work.

@@ -101,7 +101,7 @@ impl Gate {
             }
             () if old.url != new.url => Some(format!("now checks logins at another URL of {}", name(new))),
             () if new.is_insecure && !old.is_insecure => {
-                Some("no longer verifies the certificate of its login service".to_owned())
+                Some("no longer verifies the certificate of its authentication service".to_owned())
             }
             () => None,
         }

@@ -260,7 +260,8 @@ fn a_site_closes_when_its_login_service_loses_its_domain() {
     assert!(is_served(&world));
     let warnings = remove(&mut world, "auth");
     assert!(
-        warnings[0].starts_with("wiki.test of service wiki is no longer served: its login service auth"),
+        warnings[0]
+            .starts_with("wiki.test of service wiki is no longer served: its authentication service auth"),
         "{warnings:?}"
     );
     assert!(!is_served(&world));

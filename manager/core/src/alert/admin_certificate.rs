@@ -29,8 +29,8 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
         let flags = if one.is_for_docker { "--docker DIR" } else { "-o FILE" };
         let rights = one.rights.parse::<swarm_types::rights::Rights>().unwrap_or_default().flags();
         let text = format!(
-            "a certificate of admin {name} ends on {end} and does not renew itself: make another with `swarmctl \
-             admin-cert {name}{rights} {flags}`"
+            "a certificate of admin {name} expires on {end} and does not renew automatically: issue a new \
+             one with `swarmctl admin-cert {name}{rights} {flags}`"
         );
         let key = AlertKey { kind: AlertKind::AdminCertificateEnds, subject: name.clone() };
         (key, Condition { name, text, ..Condition::default() })
@@ -88,7 +88,7 @@ mod tests {
         assert_eq!(
             on(76, std::slice::from_ref(&ci)),
             [
-                "a certificate of admin ci ends on 2026-12-20 and does not renew itself: make another with `swarmctl admin-cert ci \
+                "a certificate of admin ci expires on 2026-12-20 and does not renew automatically: issue a new one with `swarmctl admin-cert ci \
               --docker DIR`"
             ]
         );

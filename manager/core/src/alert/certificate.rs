@@ -75,7 +75,7 @@ fn of_user(certificate: &OwnCertificate, now: Timestamp) -> Option<String> {
         () if left <= OWN_LEFT => {
             let days = left.as_secs() / 86_400;
             let when = if days > 1 { format!("{days} days") } else { format!("{} h", left.as_secs() / 3600) };
-            Some(format!("its certificate, in secret {secret}, ends in {when}: {remedy}"))
+            Some(format!("its certificate, in secret {secret}, expires in {when}: {remedy}"))
         }
         () => None,
     }
@@ -98,7 +98,7 @@ pub fn outdated(view: &View, measured: &Measured) -> BTreeMap<String, String> {
         }
     }
     let text = |(name, nodes): (&String, Vec<String>)| {
-        let text = format!("these nodes do not serve its present certificate: {}", nodes.join(", "));
+        let text = format!("these nodes do not serve its current certificate: {}", nodes.join(", "));
         (name.clone(), text)
     };
     nodes.into_iter().map(text).collect()
@@ -123,14 +123,14 @@ fn fault(order: &CertificateOrder, now: Timestamp) -> Option<String> {
     let why = if order.error.is_empty() { String::new() } else { format!(": {}", order.error) };
     if order.expires.is_zero() {
         let is_failing = order.failures > 0 && now.since(order.failing_since) >= FAILING;
-        return is_failing.then(|| format!("the authority has issued no certificate for it{why}"));
+        return is_failing.then(|| format!("the CA has not issued a certificate for it{why}"));
     }
     // Authorities issue certificates for 6 to 90 days, so the limit is a share of the time that is left for the renewal.
     let left = order.expires.since(now);
     let is_late = left <= order.expires.since(order.renew_at) / 2;
     is_late.then(|| match left.as_secs() / 3600 {
-        0 if left.is_zero() => format!("its certificate has ended{why}"),
-        hours => format!("its certificate ends in {hours} h and is not renewed{why}"),
+        0 if left.is_zero() => format!("its certificate has expired{why}"),
+        hours => format!("its certificate expires in {hours} h and has not been renewed{why}"),
     })
 }
 
@@ -148,7 +148,7 @@ mod tests {
             of_user(&OwnCertificate { secret, expires, problem: String::new() }, NOW)
         };
         assert_eq!(ends_in(DAY * 14 + Duration::from_secs(1)), None);
-        let text = "its certificate, in secret shop-tls, ends in 13 days: replace it with `swarmctl secret update shop-tls FILE`";
+        let text = "its certificate, in secret shop-tls, expires in 13 days: replace it with `swarmctl secret update shop-tls FILE`";
         assert_eq!(ends_in(DAY * 14 - Duration::from_secs(1)).as_deref(), Some(text));
         let ended = OwnCertificate { problem: "it has ended".into(), ..OwnCertificate::default() };
         assert!(of_user(&ended, NOW).unwrap().contains("it has ended"));
@@ -162,10 +162,10 @@ mod tests {
             fault(&CertificateOrder { expires, renew_at, ..CertificateOrder::default() }, NOW)
         };
         assert_eq!(issued(DAY * 16, DAY * 90), None);
-        let text = "its certificate ends in 336 h and is not renewed";
+        let text = "its certificate expires in 336 h and has not been renewed";
         assert_eq!(issued(DAY * 14, DAY * 90).as_deref(), Some(text));
         assert_eq!(issued(DAY * 2, DAY * 6), None);
         assert!(issued(DAY / 2, DAY * 6).is_some());
-        assert_eq!(issued(Duration::ZERO, DAY * 6).as_deref(), Some("its certificate has ended"));
+        assert_eq!(issued(Duration::ZERO, DAY * 6).as_deref(), Some("its certificate has expired"));
     }
 }

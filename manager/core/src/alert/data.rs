@@ -85,7 +85,7 @@ fn describe(view: &View, volume: &Volume, since: Timestamp) -> String {
     };
     let mut choices = Vec::new();
     if view.node(&node).is_some() {
-        choices.push(format!("start {place} again, and nothing is lost"));
+        choices.push(format!("start {place} again to recover all data"));
     }
     let older = |at: Timestamp| format!("of {}, {} older", minute(at), span(last.since(at)));
     let backup = volume.backups.newest;
@@ -96,9 +96,10 @@ fn describe(view: &View, volume: &Volume, since: Timestamp) -> String {
         let (other, age) = (view.node_name(&other), older(copy.used_at()));
         choices.push(format!("the copy on {other} {age}: `swarmctl volume use --node {other} {name}`"));
     }
-    choices.push(format!("begin empty: `swarmctl volume use --empty {name}`"));
+    choices.push(format!("start empty: `swarmctl volume use --empty {name}`"));
     format!(
-        "it waits since {} for the data of volume {name}, which is on {place}, last written {}. That node {state}. Choices: {}",
+        "it has been waiting since {} for the data of volume {name}, which is on {place}, last written {}. \
+         That node {state}. Options: {}",
         minute(since),
         minute(last),
         choices.join("; ")

@@ -41,7 +41,7 @@ pub(super) fn conditions(view: &View, service: &Service, now: Timestamp, add: Ad
     }
     if let Some(run) = runs.open().next().filter(|_| runs.skipped_in_a_row >= MOST_SKIPPED) {
         let text = format!(
-            "{} runs were skipped: that of {} has not ended",
+            "{} runs were skipped: the run of {} has not finished",
             runs.skipped_in_a_row,
             zone.format(run.due)
         );
@@ -61,7 +61,7 @@ fn late(
     let (times, zone) = (&schedule.times, schedule.times.zone());
     if runs.is_last_missed {
         return Some(format!(
-            "its run of {} was missed: no manager led in time",
+            "its run of {} was missed: the cluster had no leader at the time",
             zone.format(runs.decided_until)
         ));
     }

@@ -40,7 +40,7 @@ pub(super) fn conditions(
         add(
             AlertKind::DiskErrors,
             Duration::ZERO,
-            format!("its disk fails, so it takes no new tasks: {error}"),
+            format!("its disk is failing, so it accepts no new tasks: {error}"),
         );
     }
     let Some(machine) = measured.machines.get(&node.id) else { return };
@@ -49,7 +49,7 @@ pub(super) fn conditions(
     let life = if machine.cert_life.is_zero() { life } else { machine.cert_life };
     of_machine(machine, life, now, add);
     if let Some(hours) = watcher.disks.get(&node.id).and_then(|disk| full_in_hours(disk)) {
-        add(AlertKind::DiskFullSoon, MINUTE * 5, format!("at this rate its disk is full in {hours} h"));
+        add(AlertKind::DiskFullSoon, MINUTE * 5, format!("at this rate its disk will be full in {hours} h"));
     }
 }
 
@@ -71,13 +71,12 @@ fn of_machine(machine: &Machine, cert_life: Duration, now: Timestamp, add: Add<'
         add(AlertKind::MemoryLow, MINUTE * 2, format!("it has {memory} % of its memory left"));
     }
     if machine.clock_off > CLOCK_OFF {
-        let text =
-            format!("its clock differs by {} ms from that of the leader", machine.clock_off.as_millis());
+        let text = format!("its clock differs by {} ms from the leader's", machine.clock_off.as_millis());
         add(AlertKind::ClockDiffers, MINUTE * 5, text);
     }
     let left = machine.cert_ends.since(now);
     if !machine.cert_ends.is_zero() && left < CERTIFICATE_LEFT.min(cert_life / CERTIFICATE_PART) {
-        let text = format!("its certificate ends in {} h and is not renewed", left.as_secs() / 3600);
+        let text = format!("its certificate expires in {} h and has not been renewed", left.as_secs() / 3600);
         add(AlertKind::CertificateEnds, MINUTE * 5, text);
     }
 }

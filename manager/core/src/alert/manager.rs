@@ -24,7 +24,7 @@ pub(super) fn conditions(view: &View, measured: &Measured, found: &mut Found) {
     let (total, away) = (measured.managers.len(), measured.managers.iter().filter(|(_, answers)| !**answers));
     let away: Vec<NodeId> = away.map(|(node, _)| *node).collect();
     for id in away.iter().filter(|id| view.node(id).is_some()) {
-        let (name, text) = (view.node_name(id), "this manager does not answer the leader".to_owned());
+        let (name, text) = (view.node_name(id), "this manager does not respond to the leader".to_owned());
         let key = AlertKey { kind: AlertKind::ManagerAway, subject: id.to_string() };
         found.insert(key, Condition { name, text, patience: MINUTE, tasks: 0 });
     }
@@ -33,7 +33,8 @@ pub(super) fn conditions(view: &View, measured: &Measured, found: &mut Found) {
     if is_risk(away.len()) {
         let names: Vec<String> = away.iter().map(|id| view.node_name(id)).collect();
         let text = format!(
-            "{} of {total} managers answer, {needed} are needed: the loss of one more stops all changes. Away: {}",
+            "{} of {total} managers are reachable, {needed} are needed: losing one more blocks all changes. \
+             Unreachable: {}",
             total - away.len(),
             names.join(", ")
         );
@@ -60,7 +61,7 @@ pub(super) fn of_node(view: &View, node: &Node, add: Add<'_>) {
             add(AlertKind::NodeDown, Duration::ZERO, text);
         }
         NodeState::Unknown if node.status.reason == NodeReason::DaemonSilent => {
-            let text = "the daemon of the node is silent, but its host answers";
+            let text = "the node's daemon is not responding, but its host is reachable";
             add(AlertKind::DaemonSilent, MINUTE * 2, text.into());
         }
         NodeState::Down | NodeState::Unknown | NodeState::Ready => {}

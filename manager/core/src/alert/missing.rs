@@ -165,7 +165,7 @@ pub(super) fn condition(
     }
     Some(Condition {
         name: service.spec.annotations.name.clone(),
-        text: format!("{running} of {total} tasks run{}", reason(view, service)),
+        text: format!("{running} of {total} tasks running{}", reason(view, service)),
         patience: if is_updating { UPDATE_PATIENCE } else { PATIENCE },
         tasks: total - running,
     })
@@ -193,7 +193,7 @@ fn of_job(view: &View, service: &Arc<Service>) -> Option<Condition> {
     let has_failed = |task: &&Arc<Task>| !task.is_wanted() && is_failure(task);
     let lacking: Vec<&Arc<Task>> = current.filter(|task| is_stuck(task) || has_failed(task)).collect();
     let first = lacking.first()?;
-    let what = if first.is_wanted() { "get no node" } else { "failed and are not started again" };
+    let what = if first.is_wanted() { "cannot be scheduled" } else { "failed and will not be restarted" };
     Some(Condition {
         name: service.spec.annotations.name.clone(),
         text: format!("{} tasks of this job {what}: {}", lacking.len(), first.status.err),

@@ -64,7 +64,7 @@ impl Requests {
         let (all, errors) =
             recent.fold((0, 0), |(all, errors), (_, one)| (all + one.all, errors + one.errors));
         let is_fault = all >= FEWEST && errors.saturating_mul(ONE_IN) > all;
-        is_fault.then(|| format!("{errors} of {all} requests within 2 min got an answer 5xx"))
+        is_fault.then(|| format!("{errors} of {all} requests within 2 min got a 5xx response"))
     }
 }
 
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn more_than_one_in_twenty_of_a_hundred() {
-        let text = "6 of 100 requests within 2 min got an answer 5xx";
+        let text = "6 of 100 requests within 2 min got a 5xx response";
         assert_eq!(fault(&[(500, 300), (550, 303), (600, 306)]).as_deref(), Some(text));
         assert_eq!(fault(&[(500, 300), (600, 305)]), None, "one in twenty");
         assert_eq!(fault(&[(500, 300), (599, 399)]), None, "too few requests");

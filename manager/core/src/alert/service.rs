@@ -40,7 +40,7 @@ pub(super) fn is_failure(task: &Task) -> bool {
 /// Returns how the update of a service has failed; none if it has not, or if a user has rolled it back.
 fn failed_update(service: &Service, status: &UpdateStatus, now: Timestamp) -> Option<&'static str> {
     match status.state {
-        UpdateState::Paused | UpdateState::RollbackPaused => Some("has stopped"),
+        UpdateState::Paused | UpdateState::RollbackPaused => Some("is paused"),
         // After a rollback by a user, the spec that was replaced is the previous one; after one by the managers there is none.
         UpdateState::RollbackStarted | UpdateState::RollbackCompleted if service.previous_spec.is_some() => {
             None
@@ -78,7 +78,11 @@ pub(super) fn conditions(view: &View, service: &Arc<Service>, now: Timestamp, ad
     }
     let out_of_memory = |task: &&&Arc<Task>| task.status.container.as_ref().is_some_and(|one| one.oom_killed);
     if let Some(task) = tasks.iter().filter(out_of_memory).find(|task| is_recent(task, now)) {
-        add(AlertKind::OutOfMemory, Duration::ZERO, format!("{} was killed for lack of memory", task.name()));
+        add(
+            AlertKind::OutOfMemory,
+            Duration::ZERO,
+            format!("{} was killed because it ran out of memory", task.name()),
+        );
     }
 }
 
@@ -101,6 +105,6 @@ pub(super) fn unhealthy(
     if let Some(task) = view.tasks_of_service(&service.id).find(is_late) {
         let why = measured.starting.get(&task.id).filter(|why| !why.is_empty());
         let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-        add(AlertKind::Unhealthy, Duration::ZERO, format!("{} does not get healthy{why}", task.name()));
+        add(AlertKind::Unhealthy, Duration::ZERO, format!("{} is not becoming healthy{why}", task.name()));
     }
 }

@@ -63,12 +63,15 @@ pub(super) fn conditions(view: &View, measured: &Measured, now: Timestamp) -> Ve
 
 fn of_pool(pool: &Pool) -> Option<String> {
     if !pool.error.is_empty() {
-        return Some(format!("its pool of volumes is not mounted, or cannot grow: {}", pool.error));
+        return Some(format!("its volume pool is not mounted or cannot grow: {}", pool.error));
     }
     let least = POOL_FREE_BYTES.max(pool.used_bytes.saturating_add(pool.free_bytes) / 10);
     (pool.free_bytes < least).then(|| {
         let megabytes = pool.free_bytes / 1_000_000;
-        format!("its pool of volumes has {megabytes} MB left, and the oldest snapshots go first: free room on its disk")
+        format!(
+            "its volume pool has {megabytes} MB left, and the oldest snapshots are deleted first: free up \
+             disk space"
+        )
     })
 }
 
@@ -82,7 +85,9 @@ fn late(view: &View, volume: &Volume, now: Timestamp) -> Option<String> {
         Some(lag) => {
             format!("its standby copy on {} is {} s old", view.node_name(&standby.node), seconds(lag))
         }
-        None if standby.node.is_empty() => "it has no standby copy, and no node for one".to_owned(),
+        None if standby.node.is_empty() => {
+            "it has no standby copy, and no node is available for one".to_owned()
+        }
         None => format!("it has no standby copy on {} yet", view.node_name(&standby.node)),
     };
     Some(if standby.error.is_empty() { state } else { format!("{state}: {}", standby.error) })
@@ -92,7 +97,7 @@ fn failed_over(view: &View, name: &str, from: &NodeId, failover: &Failover) -> S
     let (from, to, missing) = (view.node_name(from), view.node_name(&failover.to), seconds(failover.missing));
     let rest = match failover.kept_as.as_deref() {
         None => {
-            format!(". When {from} returns, `swarmctl volume inspect --pretty {name}` names its newer data")
+            format!(". When {from} returns, `swarmctl volume inspect --pretty {name}` shows its newer data")
         }
         Some("") => String::new(),
         Some(kept) => format!(". The newer data is in volume {kept} on {from}"),

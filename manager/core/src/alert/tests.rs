@@ -160,10 +160,10 @@ fn each_fault_of_a_machine_has_its_alert() {
         ("disk-full w1: its disk is 86 % full", |machine| machine.free_disk_bytes = 14 << 30),
         ("few-files-left w1: its disk has 95 % of its inodes in use", |machine| machine.free_files = 50),
         ("memory-low w1: it has 6 % of its memory left", |machine| machine.free_memory_bytes = 512 << 20),
-        ("clock-differs w1: its clock differs by 70 ms from that of the leader", |machine| {
+        ("clock-differs w1: its clock differs by 70 ms from the leader's", |machine| {
             machine.clock_off = Duration::from_millis(70);
         }),
-        ("certificate-ends w1: its certificate ends in ", |machine| {
+        ("certificate-ends w1: its certificate expires in ", |machine| {
             machine.cert_ends = machine.cert_ends.minus(HOUR * 24 * 70)
         }),
     ];
@@ -194,7 +194,7 @@ fn a_disk_that_fills_up_is_an_alert_hours_before() {
         trial.machine("w1").free_disk_bytes -= 1 << 30;
         trial.pass(Duration::from_secs(300));
     }
-    assert_eq!(trial.sent(), ["disk-full-soon w1: at this rate its disk is full in 3 h"]);
+    assert_eq!(trial.sent(), ["disk-full-soon w1: at this rate its disk will be full in 3 h"]);
 }
 
 #[test]
@@ -212,7 +212,10 @@ fn managers_that_are_away_put_the_quorum_at_risk() {
     trial.measured.managers.insert("m2".into(), false);
     trial.pass(PERIOD);
     let sent = trial.sent();
-    assert!(sent.len() == 1 && sent[0].starts_with("quorum-at-risk : 2 of 3 managers answer"), "{sent:?}");
+    assert!(
+        sent.len() == 1 && sent[0].starts_with("quorum-at-risk : 2 of 3 managers are reachable"),
+        "{sent:?}"
+    );
     trial.world.set_state("m2", NodeState::Down);
     trial.pass(HOUR);
     assert_eq!(trial.sent(), [""; 0], "its node is in the text");
@@ -238,7 +241,7 @@ fn one_of_five_managers_is_no_risk() {
         (node.status.state, node.status.reason) = (NodeState::Unknown, NodeReason::DaemonSilent);
     });
     trial.pass(HOUR);
-    assert_eq!(trial.sent(), ["manager-away m2: this manager does not answer the leader"]);
+    assert_eq!(trial.sent(), ["manager-away m2: this manager does not respond to the leader"]);
     // Its host is lost as well.
     trial.world.set_state("m2", NodeState::Down);
     trial.pass(HOUR);
@@ -270,7 +273,7 @@ fn each_fault_of_a_service_has_its_alert() {
     trial.world.service(spec("bad"));
     trial.pass(Duration::from_secs(300));
     let sent = trial.sent();
-    let text = "update-failed web: its update has stopped";
+    let text = "update-failed web: its update is paused";
     assert!(sent.len() == 1 && sent[0].starts_with(text), "one cause: {sent:?}");
     let task = trial
         .world
@@ -304,7 +307,7 @@ fn a_task_that_does_not_get_healthy_is_an_alert() {
     trial.pass(Duration::from_secs(285));
     assert_eq!(trial.sent(), [""; 0], "too early");
     trial.pass(PERIOD * 3);
-    assert_eq!(trial.sent(), ["unhealthy web: web.1 does not get healthy: port 80 does not answer"]);
+    assert_eq!(trial.sent(), ["unhealthy web: web.1 is not becoming healthy: port 80 does not answer"]);
     trial.measured.starting.clear();
     trial.pass(Duration::from_secs(90));
     assert!(trial.sent()[0].starts_with("over: unhealthy web"));
@@ -323,9 +326,9 @@ fn tasks_that_replace_each_other_before_they_are_healthy_are_one_alert() {
         trial.measured.starting.clear();
         trial.pass(Duration::from_secs(30));
     }
-    assert_eq!(trial.sent(), ["unhealthy web: web.1 does not get healthy"]);
+    assert_eq!(trial.sent(), ["unhealthy web: web.1 is not becoming healthy"]);
     trial.pass(Duration::from_secs(60));
-    assert_eq!(trial.sent(), ["over: unhealthy web: web.1 does not get healthy"]);
+    assert_eq!(trial.sent(), ["over: unhealthy web: web.1 is not becoming healthy"]);
 }
 
 #[test]
@@ -363,7 +366,7 @@ fn a_domain_without_a_certificate_is_an_alert() {
     trial.pass(Duration::from_secs(600));
     assert_eq!(trial.sent(), [""; 0], "DNS needs time");
     trial.pass(Duration::from_secs(600));
-    let text = "certificate-ends a.example: the authority has issued no certificate for it: no such host";
+    let text = "certificate-ends a.example: the CA has not issued a certificate for it: no such host";
     assert_eq!(trial.sent(), [text]);
     let (expires, renew_at) = (trial.world.now.plus(HOUR * 24 * 90), trial.world.now.plus(HOUR * 24 * 60));
     put(&mut trial, CertificateOrder { expires, renew_at, ..CertificateOrder::default() });
@@ -470,7 +473,7 @@ fn requests_that_fail_are_an_alert() {
     };
     answered(&mut trial, 0, 0);
     answered(&mut trial, 150, 50);
-    assert_eq!(trial.sent(), ["server-errors web: 50 of 150 requests within 2 min got an answer 5xx"]);
+    assert_eq!(trial.sent(), ["server-errors web: 50 of 150 requests within 2 min got a 5xx response"]);
     answered(&mut trial, 100_000, 51);
     trial.pass(Duration::from_secs(90));
     assert_eq!(trial.sent().len(), 1, "it is over");
@@ -580,7 +583,7 @@ fn a_node_with_a_failing_disk_is_an_alert_and_keeps_only_its_tasks() {
     trial.world.edit_node("w1", |node| node.description.disk_error = "I/O error".into());
     let new = trial.world.service(spec("new"));
     trial.pass(PERIOD);
-    assert_eq!(trial.sent(), ["disk-errors w1: its disk fails, so it takes no new tasks: I/O error"]);
+    assert_eq!(trial.sent(), ["disk-errors w1: its disk is failing, so it accepts no new tasks: I/O error"]);
     assert!(trial.world.spread(&old).contains("w1:1") && trial.world.spread(&new).contains("w1:0"));
     trial.world.edit_node("w1", |node| node.description.disk_error.clear());
     trial.pass(HOUR);

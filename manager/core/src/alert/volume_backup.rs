@@ -36,8 +36,8 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
         let count = view.volumes().filter(|volume| has_data(volume)).count();
         if count > 0 && !target.is_refused {
             let text = format!(
-                "{count} volumes have data, and a node that is lost takes its own along: set a place for backups with `swarmctl \
-                 backup target set URL`, or go without with `swarmctl backup target none`"
+                "{count} volumes have data that would be lost with their node: set a backup target with \
+                 `swarmctl backup target set URL`, or opt out with `swarmctl backup target none`"
             );
             add(AlertKind::NoBackupTarget, String::new(), "", text);
         }
@@ -48,7 +48,7 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
         let backups = &volume.backups;
         let newest = match backups.newest.is_zero() {
             true => "it has no backup".to_owned(),
-            false => format!("its newest backup is of {last}"),
+            false => format!("its newest backup is from {last}"),
         };
         let why = if backups.error.is_empty() { String::new() } else { format!(": {}", backups.error) };
         let name = &volume.spec.annotations.name;
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn a_backup_is_late_after_two_periods() {
         assert_eq!(alerts("/b", false, HOUR), []);
-        let text = format!("its newest backup is of {START}: disk full");
+        let text = format!("its newest backup is from {START}: disk full");
         assert_eq!(alerts("/b", false, HOUR * 3), [(AlertKind::BackupLate, text)]);
     }
 

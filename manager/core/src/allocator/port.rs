@@ -101,11 +101,11 @@ pub fn whose(view: &View, port: &Port) -> Option<&'static str> {
     };
     let data_path = view.cluster().map_or(defaults::DATA_PATH_PORT, |c| c.spec.data_path_port);
     match port.protocol {
-        Protocol::Tcp if of_managers(port.published) => Some("managers are reached"),
+        Protocol::Tcp if of_managers(port.published) => Some("manager traffic"),
         Protocol::Udp if port.published == defaults::tunnel_port(data_path) => {
-            Some("nodes reach each other's encrypted networks")
+            Some("encrypted overlay network traffic")
         }
-        Protocol::Udp if port.published == data_path => Some("nodes reach each other's networks"),
+        Protocol::Udp if port.published == data_path => Some("overlay network traffic"),
         Protocol::Tcp | Protocol::Udp | Protocol::Sctp => None,
     }
 }
@@ -240,7 +240,7 @@ mod tests {
     fn the_clusters_own_ports_are_not_chosen() {
         let view = View::default();
         let own =
-            |port: &Port| whose(&view, port).or((port.published == 30_000).then_some("managers are reached"));
+            |port: &Port| whose(&view, port).or((port.published == 30_000).then_some("manager traffic"));
         let chosen = choose(&Ports::default(), own, &"a".into(), &[], &[port(0, 53)]);
         assert_eq!(chosen.ports, [port(30_001, 53)]);
     }

@@ -95,7 +95,7 @@ impl Allocator {
             return Err(format!("network {name} is for tasks only: it was not created with --attachable"));
         }
         if network.spec.driver == NetworkDriver::Macvlan {
-            return Err(format!("network {name} is of driver macvlan, which only tasks can be on"));
+            return Err(format!("network {name} uses the macvlan driver, which only tasks can attach to"));
         }
         if let Some(other) = namesake(view, node, network, &request.name) {
             return Err(format!("the name `{}` is in use on network {name} by {other}", request.name));
@@ -108,7 +108,7 @@ impl Allocator {
         let name = &network.spec.annotations.name;
         let inside = |addr: &IpAddr| network.subnets.iter().any(|subnet| subnet.net.contains(addr));
         if let Some(outside) = requested.iter().find(|addr| !inside(addr)) {
-            return Err(format!("address {outside} is in no subnet of network {name}"));
+            return Err(format!("address {outside} is not in any subnet of network {name}"));
         }
         let mut addrs = Vec::new();
         for subnet in &network.subnets {
@@ -116,7 +116,7 @@ impl Allocator {
             addrs.push(match (of_it.next(), of_it.next()) {
                 (Some(addr), None) if self.addresses.may_be_requested(network, subnet, *addr) => *addr,
                 (Some(addr), None) => return Err(format!("address {addr} of network {name} is in use")),
-                (Some(_), Some(_)) => return Err(format!("two addresses of {} are asked for", subnet.net)),
+                (Some(_), Some(_)) => return Err(format!("two addresses of {} were requested", subnet.net)),
                 (None, _) => {
                     self.addresses.free_of(network, subnet).ok_or_else(|| exhausted(network, &subnet.net))?
                 }

@@ -30,8 +30,8 @@ const LAST_VNI: u32 = (1 << 24) - 1;
 pub enum NoSubnet {
     /// The requested subnet is not free.
     #[error(
-        "subnet {requested} overlaps with subnet {other} of network {network}: give another one, or --opt overlap if no \
-         service is to be on both"
+        "subnet {requested} overlaps with subnet {other} of network {network}: choose a different subnet, \
+         or pass --opt overlap if no service will use both"
     )]
     Overlaps {
         /// Requested subnet.
@@ -46,7 +46,7 @@ pub enum NoSubnet {
     NoNumber,
     /// No subnet is left in the pools.
     #[error(
-        "no free subnet of {size} bits in the address pools ({pools}): give --subnet, or remove networks"
+        "no free subnet of {size} bits in the address pools ({pools}): specify --subnet, or remove networks"
     )]
     Exhausted {
         /// Prefix length.

@@ -62,8 +62,8 @@ fn networks(view: &View, task: &Task) -> Result<Vec<Wanted>, (Blocker, String)> 
         }
         // Such a task has no other network: without this one it would be isolated.
         None if task.spec.container.network == ContainerNetwork::Bridge => {
-            let why = "the network `bridge` leads out through the ingress network, and there is none: \
-                       `network create --ingress`";
+            let why = "the network `bridge` needs an ingress network for outbound access, and there is \
+                       none: run `network create --ingress`";
             return Err((Blocker::Ingress, why.into()));
         }
         None => {}

@@ -261,7 +261,7 @@ fn another_account_begins_anew_and_own_certificates_go_first() {
     assert_eq!(world.due(), obtain());
     assert_eq!(for_nodes(&world.view).stored, issued.stored, "used until there is another");
     let late = world.write(|draft, _| ordered(draft, PRINT, NAME, &placed(&Content::default())));
-    assert!(late.unwrap_err().to_string().contains("was changed meanwhile"));
+    assert!(late.unwrap_err().to_string().contains("was changed in the meantime"));
 
     let spec = DataSpec {
         annotations: Annotations { name: "tls".into(), ..Annotations::default() },

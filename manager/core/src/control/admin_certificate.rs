@@ -51,7 +51,7 @@ pub fn renew(
         |why: &str| Err(Denied::Precondition(format!("the certificate of admin {} {why}", next.name)));
     let old = cluster.admin_certificates.get(&next.renews);
     if old.map_or_else(|| is_temporary(&cluster, validity), |old| old.is_temporary) {
-        return denied("was made for a limited time: it is not renewed");
+        return denied("was issued for a limited time and cannot be renewed");
     }
     let is_renewed = |other: &AdminCertificate| {
         other.renews == next.renews
@@ -59,7 +59,7 @@ pub fn renew(
     };
     // Copies of a file, for example in a job of CI that starts with the same one each day.
     if cluster.admin_certificates.values().any(is_renewed) {
-        return denied("was renewed already, by another copy of its file");
+        return denied("was already renewed from another copy of its file");
     }
     put(&mut cluster.admin_certificates, serial, next, draft.now());
     draft.put_cluster(cluster);
@@ -186,7 +186,7 @@ mod tests {
         let mut draft = at(world(), START.plus(DAY * 61));
         renewed(&mut draft, "a", "b", 90).unwrap();
         let refused = renewed(&mut draft, "a", "c", 90).unwrap_err().to_string();
-        assert!(refused.ends_with("was renewed already, by another copy of its file"), "{refused}");
+        assert!(refused.ends_with("was already renewed from another copy of its file"), "{refused}");
         let mut draft = at(draft, START.plus(DAY * 62));
         renewed(&mut draft, "a", "c", 90).unwrap();
         note_use(&mut draft, "c", certificate(START, 90)).unwrap();

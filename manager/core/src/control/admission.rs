@@ -114,7 +114,7 @@ fn refer(draft: &mut Draft, spec: &mut ServiceSpec) -> Result<(), Denied> {
 fn reserved(view: &View, port: &Port) -> Option<String> {
     let (number, protocol) = (port.published, port.protocol.as_str());
     let whose = port::whose(view, port)?;
-    Some(format!("port {number}/{protocol} is the one by which {whose}: publish another"))
+    Some(format!("port {number}/{protocol} is reserved for {whose}: publish a different port"))
 }
 
 /// Denies a service whose name or alias is in use by a standalone container on one of its networks.
@@ -164,7 +164,7 @@ fn apart(networks: &[Arc<Network>]) -> Result<(), Denied> {
             if nets(network).iter().any(|a| nets(other).iter().any(|b| overlap(a, b))) {
                 let (a, b) = (&other.spec.annotations.name, &network.spec.annotations.name);
                 return Err(Denied::Precondition(format!(
-                    "service cannot be on networks {a} and {b}: they have the same addresses"
+                    "service cannot be on networks {a} and {b}: their subnets overlap"
                 )));
             }
         }
@@ -224,7 +224,7 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
         && replicas > nodes
     {
         warnings.push(format!(
-            "host-mode port {} can be open once on each node: {} of {replicas} tasks must wait",
+            "host-mode port {} can be published only once per node: {} of {replicas} tasks must wait",
             port.published,
             replicas - nodes
         ));
@@ -250,8 +250,8 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
     warnings.extend(domain::access_warnings(view, spec));
     if view.ingress_network().is_none() && gateway(spec, &networks) {
         warnings.push(
-            "there is no ingress network, which is the way out of tasks: those of this service have none, also when one is \
-             made later, until `swarmctl service restart`"
+            "there is no ingress network, so the tasks of this service have no outbound access: after you \
+             create one, run `swarmctl service restart`"
                 .into(),
         );
     }

@@ -242,7 +242,7 @@ pub fn put_receiver(draft: &mut Draft, name: &str, receiver: Receiver) -> Result
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if name.is_empty() || name.len() > 63 || !name.chars().all(is_name) {
         return Err(refused(format!(
-            "`{name}` is no name for a receiver: use letters, digits, `.`, `_` and `-`"
+            "invalid receiver name `{name}`: use letters, digits, `.`, `_` and `-`"
         )));
     }
     check(&receiver).map_err(refused)?;
@@ -266,7 +266,9 @@ fn check(receiver: &Receiver) -> Result<(), String> {
     let is_line =
         |text: &str| text.len() <= 2000 && !text.chars().any(|letter| letter.is_control() || letter == ' ');
     if !is_line(&receiver.url) || !is_line(&receiver.smtp) {
-        return Err("the address of a receiver is one line without spaces, of at most 2000 letters".into());
+        return Err(
+            "a receiver address must be a single line of at most 2000 characters, without spaces".into()
+        );
     }
     match receiver.format {
         MessageFormat::Mail => {
@@ -281,7 +283,7 @@ fn check(receiver: &Receiver) -> Result<(), String> {
         | MessageFormat::Ntfy
         | MessageFormat::Heartbeat => {
             if !has_scheme(&receiver.url, &["https://", "http://"]) {
-                return Err("the address of a receiver begins with https://, http:// or mailto:".into());
+                return Err("a receiver address must begin with https://, http:// or mailto:".into());
             }
         }
     }

@@ -160,7 +160,8 @@ fn all_nodes_apply_firewalls(draft: &Draft) -> Result<(), Denied> {
     match older {
         None => Ok(()),
         Some(node) => Err(Denied::Precondition(format!(
-            "node {} runs swarmd {}, which leaves published ports open whatever its firewall has: upgrade or remove it first",
+            "node {} runs swarmd {}, which does not apply the host's firewall rules to published ports: \
+             upgrade or remove it first",
             node.display_name(),
             node.description.engine_version
         ))),
@@ -200,7 +201,8 @@ pub fn rotate_root(draft: &mut Draft, next: NextRoot) -> Result<(), Denied> {
     let mut cluster = get(draft)?;
     if let Some(node) = draft.nodes().find(|node| node.description.container_level < FOLLOWS_ROOT) {
         return Err(Denied::Precondition(format!(
-            "node {} would be cut off, because its version of swarmd keeps the first authority: upgrade it before",
+            "node {} would be disconnected, because its version of swarmd does not support CA rotation: \
+             upgrade it first",
             node.display_name()
         )));
     }

@@ -20,7 +20,7 @@ pub(super) fn warning(spec: &ServiceSpec) -> Option<String> {
             && (DOCKER_SOCKETS.contains(&source) || OWN_SOCKETS.contains(&source))
     })?;
     Some(format!(
-        "service {} gets an admin's rights by {}{}: over its node, and on a manager over the cluster",
+        "service {} gets admin access through {}{}: to its node and, on a manager, to the cluster",
         spec.annotations.name,
         mount.source,
         if mount.read_only { ", though it is mounted read-only" } else { "" }
@@ -51,10 +51,11 @@ mod tests {
     fn a_deploy_names_the_service_that_mounts_the_socket() {
         assert_eq!(
             of("/var/run/docker.sock", false),
-            "service proxy gets an admin's rights by /var/run/docker.sock: over its node, and on a manager over the cluster"
+            "service proxy gets admin access through /var/run/docker.sock: to its node and, on a manager, to the cluster"
         );
         assert!(
-            of("/run/swarmd.sock", true).contains("by /run/swarmd.sock, though it is mounted read-only: ")
+            of("/run/swarmd.sock", true)
+                .contains("through /run/swarmd.sock, though it is mounted read-only: ")
         );
         assert_eq!(of("/srv/data", false), "");
     }

@@ -119,15 +119,16 @@ pub fn remove(draft: &mut Draft, id: &DataId) -> Result<(), Denied> {
         let (kind, name) = (data.kind.as_str(), &data.spec.annotations.name);
         let (are, them) = if users.len() == 1 { ("service", "it") } else { ("services", "them") };
         return Err(Denied::InUse(format!(
-            "{kind} {name} is in use by {are} {}: take it from {them} first (`service update --{kind}-rm {name}`)",
+            "{kind} {name} is in use by {are} {}: remove it from {them} first (`service update --{kind}-rm \
+             {name}`)",
             users.join(", ")
         )));
     }
     let secret = &data.spec.annotations.name;
     if let Some((name, service)) = user_of(draft, secret).filter(|_| data.kind == DataKind::Secret) {
         return Err(Denied::InUse(format!(
-            "secret {secret} is the certificate of {name}: take it from service {service} first (`service update \
-             --domain-cert-rm {name} {service}`)"
+            "secret {secret} is the certificate of {name}: remove it from service {service} first (`service \
+             update --domain-cert-rm {name} {service}`)"
         )));
     }
     for version in versions {

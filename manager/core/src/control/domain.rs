@@ -28,7 +28,7 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(
             && is_name_of_manager(view, domain)
         {
             return denied(format!(
-                "domain {}: names below {} belong to the managers",
+                "domain {}: names under {} are reserved for the managers",
                 domain.name, cluster.id
             ));
         }
@@ -37,25 +37,25 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(
             let place = format!("{}{}", domain.name, domain.path);
             if other.spec.domains.iter().any(|theirs| theirs.clashes(domain) && theirs.is_from_label) {
                 return denied(format!(
-                    "domain {place} leads to service {name} by its Traefik labels: free it with `swarmctl service update \
-                     --label-add traefik.enable=false {name}`"
+                    "domain {place} is routed to service {name} by its Traefik labels: free it with \
+                     `swarmctl service update --label-add traefik.enable=false {name}`"
                 ));
             }
             return denied(format!(
-                "domain {place} leads to service {name}: free it with `swarmctl service update --domain-rm {place} {name}`, \
-                 or add a path, as in {}/api",
+                "domain {place} is routed to service {name}: free it with `swarmctl service update \
+                 --domain-rm {place} {name}`, or add a path, as in {}/api",
                 domain.name
             ));
         }
     }
     if let Some(domain) = own().find(|domain| domain.rules.redirect == domain.name) {
         return denied(format!(
-            "domain {0} would lead clients from {0} to {0} for ever: name another host after redirect=",
+            "domain {0} would redirect from {0} to {0} in a loop: specify a different host after redirect=",
             domain.name
         ));
     }
     if let Some(names) = circle(&spec.domains, &spec.domains).filter(|_| circle(before, before).is_none()) {
-        return denied(format!("domains would lead clients from {names} for ever: remove one redirect="));
+        return denied(format!("domains would redirect in a loop from {names}: remove one redirect="));
     }
     if own().next().is_none() {
         return Ok(());
@@ -70,7 +70,8 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(
         None => Ok(()),
         Some((port, name)) if *name == spec.annotations.name && view.service(id).is_none() => {
             denied(format!(
-                "port {} belongs to the domains of all services: leave it out, the domain leads to the service without it",
+                "port {} is shared by the domains of all services: do not publish it, the domain reaches \
+                 the service without it",
                 port.published
             ))
         }
@@ -90,7 +91,7 @@ pub(super) fn warning(view: &View, spec: &ServiceSpec) -> Option<String> {
     }
     let all: Vec<Domain> = view.services().flat_map(|service| &service.spec.domains).cloned().collect();
     let names = circle(&spec.domains, &all)?;
-    Some(format!("domains lead clients from {names} for ever: remove one redirect="))
+    Some(format!("domains redirect in a loop from {names}: remove one redirect="))
 }
 
 /// Returns a warning for each reason why a domain would admit no client: nodes do not reach its login service, or are too old.
@@ -104,7 +105,8 @@ pub(super) fn access_warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
         });
         if !is_reached {
             warnings.push(format!(
-                "domain {domain} admits no client until its login service {name} exists and has a domain or a published port"
+                "domain {domain} rejects all clients until its authentication service {name} exists and has \
+                 a domain or a published port"
             ));
         }
     }
@@ -117,7 +119,7 @@ pub(super) fn access_warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
         })
     {
         warnings.push(format!(
-            "node {} runs swarmd {}, which admits no client to {domain}: upgrade all nodes",
+            "node {} runs swarmd {}, which rejects all clients of {domain}: upgrade all nodes",
             node.display_name(),
             node.description.engine_version
         ));

@@ -31,7 +31,8 @@ pub fn request(draft: &mut Draft, id: &ServiceId) -> Result<Timestamp, Denied> {
     let skips = service.spec.schedule.as_ref().is_none_or(|schedule| schedule.overlap == Overlap::Skip);
     if skips && is_busy(draft, &service, &runs) {
         return Err(Denied::Precondition(format!(
-            "run {name}: an earlier run has not ended: wait for it, or choose `--schedule-overlap allow` or `replace`"
+            "run {name}: an earlier run has not finished: wait for it, or choose `--schedule-overlap allow` \
+             or `replace`"
         )));
     }
     let mut due = draft.now();

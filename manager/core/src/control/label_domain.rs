@@ -325,7 +325,7 @@ fn of_labels(
         }
         let other = view.other_with_domain(id, domain).map(|other| &other.spec.annotations.name);
         if let Some(name) = other {
-            read.remarks.push(format!("{domain} leads to service {name}, so the label has no effect"));
+            read.remarks.push(format!("{domain} is routed to service {name}, so the label has no effect"));
         }
         other.is_none() && !domain::is_name_of_manager(view, domain)
     });

@@ -24,11 +24,11 @@ impl<'a> Mailto<'a> {
         let to: Vec<&str> = list.split(',').collect();
         match to.iter().copied().chain(from).all(is_address) {
             true => Ok(Mailto { to, from }),
-            false => Err(
-                "write the address of a mail as mailto:ops@example.com, with commas between several, and \
-                          ?from=alerts@example.com after them for a sender"
-                    .into(),
-            ),
+            false => {
+                Err("invalid mail address: use mailto:ops@example.com, separate multiple recipients with \
+                 commas, and append ?from=alerts@example.com to set the sender"
+                    .into())
+            }
         }
     }
 }

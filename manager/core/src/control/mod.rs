@@ -150,7 +150,7 @@ pub(crate) fn all_managers_know(view: &View, level: u32) -> Result<(), Denied> {
     match view.nodes().find(is_older) {
         None => Ok(()),
         Some(node) => Err(Denied::Precondition(format!(
-            "manager {} runs swarmd {}, which does not know this yet: upgrade all managers first",
+            "manager {} runs swarmd {}, which does not support this: upgrade all managers first",
             node.display_name(),
             node.description.engine_version
         ))),

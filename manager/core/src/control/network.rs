@@ -65,7 +65,7 @@ pub fn remove(draft: &mut Draft, id: &NetworkId) -> Result<(), Denied> {
     let tasks: Vec<&Arc<Task>> = tasks_on(draft, id).collect();
     if !tasks.is_empty() {
         let why = match network.spec.ingress && tasks.iter().any(|task| task.is_wanted()) {
-            true => "; tasks reach the world by it: remove their services first, or scale them to 0",
+            true => "; tasks use it for outbound access: remove their services first, or scale them to 0",
             false => "",
         };
         let by = still_there(draft, &tasks);
@@ -74,7 +74,8 @@ pub fn remove(draft: &mut Draft, id: &NetworkId) -> Result<(), Denied> {
     if let Some((container, node)) = containers_on(draft, id).next() {
         let (container, node) = (&container.name, node.display_name());
         return Err(Denied::InUse(format!(
-            "network {name} is in use by container {container} on node {node}: `swarmctl network disconnect` there"
+            "network {name} is in use by container {container} on node {node}: run `swarmctl network \
+             disconnect` on that node"
         )));
     }
     draft.delete_network(id);
@@ -100,7 +101,7 @@ fn still_there(view: &View, tasks: &[&Arc<Task>]) -> String {
     }
     let hang = tasks.iter().any(|t| view.node(&t.node).is_some_and(|n| n.status.state == NodeState::Down));
     let then = match hang {
-        true => "they end when their node is back, or is removed (`node rm`)",
+        true => "they stop when their node is back or is removed (`node rm`)",
         false => "try again in a moment",
     };
     match (tasks.iter().any(|task| task.is_wanted()), tasks.len()) {
@@ -142,8 +143,8 @@ pub fn warnings(view: &View, network: &Network) -> Vec<String> {
     }
     if network.spec.ingress && !network.subnets.iter().any(|subnet| subnet.net.addr().is_ipv6()) {
         warnings.push(
-            "the ingress network has no IPv6: services see clients that use it under their nodes' addresses; \
-             add --ipv6 to keep them apart"
+            "the ingress network has no IPv6: services see node addresses instead of the addresses of IPv6 \
+             clients; add --ipv6 to tell clients apart"
                 .into(),
         );
     }
@@ -155,7 +156,8 @@ pub fn warnings(view: &View, network: &Network) -> Vec<String> {
         let names: Vec<&str> = names.collect();
         if !names.is_empty() {
             warnings.push(format!(
-                "tasks that were started without an ingress network have no way out until `swarmctl service restart`: {}",
+                "tasks that were started without an ingress network have no outbound access until `swarmctl \
+                 service restart`: {}",
                 names.join(", ")
             ));
         }

@@ -52,7 +52,7 @@ pub fn update(
 pub(super) fn admit_manager(draft: &mut Draft) -> Result<(), Denied> {
     let managers = draft.nodes().filter(|n| n.spec.role == Role::Manager).count();
     if managers >= defaults::MAX_MANAGERS {
-        let text = format!("the swarm has {managers} managers, and that is the most there may be");
+        let text = format!("the swarm already has the maximum of {managers} managers");
         return Err(Denied::Precondition(text));
     }
     if let Some(cluster) = draft.cluster() {
@@ -96,7 +96,7 @@ pub fn remove(draft: &mut Draft, id: &NodeId, force: bool) -> Result<(), Denied>
     let node = get(draft, id)?;
     if node.spec.role == Role::Worker && (node.role == Role::Manager || node.manager.is_some()) {
         return Err(Denied::Precondition(format!(
-            "node {id} was demoted and is still on its way out of the managers: try again in a moment"
+            "node {id} was demoted and is still leaving the raft cluster: try again in a moment"
         )));
     }
     // A manager that joined but never registered cannot be demoted.

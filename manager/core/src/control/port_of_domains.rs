@@ -49,9 +49,9 @@ pub(super) fn refusal(draft: &Draft, id: &ServiceId, spec: &ServiceSpec, new: &[
     };
     let number = port.published;
     Some(format!(
-        "port {number} is the one on which every node serves {}{more}, by their Traefik labels: they would not be reached any \
-         more. Publish another port, or none and give this service a domain too (--domain). To give up a site first: `swarmctl \
-         service update --label-add traefik.enable=false {first}`",
+        "every node serves {}{more} on port {number}, based on their Traefik labels: they would become \
+         unreachable. Publish another port, or none and give this service a domain too (--domain). To \
+         disable a site first: `swarmctl service update --label-add traefik.enable=false {first}`",
         shown.join(", ")
     ))
 }

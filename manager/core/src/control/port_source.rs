@@ -32,7 +32,8 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) -> Resu
     match view.nodes().find(is_older) {
         None => Ok(()),
         Some(node) => Err(Denied::Precondition(format!(
-            "node {} runs swarmd {}, which cannot limit the sources of a port: upgrade or remove it first",
+            "node {} runs swarmd {}, which cannot restrict a port by source address: upgrade or remove it \
+             first",
             node.display_name(),
             node.description.engine_version
         ))),
@@ -70,6 +71,6 @@ mod tests {
         let mut spec = restricted("first");
         assert!(admit(&view, &first, &mut spec).is_ok() && spec.endpoint.ports[0].is_restricted);
         let denied = admit(&view, &"second".into(), &mut restricted("second")).unwrap_err().to_string();
-        assert!(denied.contains("runs swarmd 0.1.0, which cannot limit the sources"), "{denied}");
+        assert!(denied.contains("runs swarmd 0.1.0, which cannot restrict a port by source"), "{denied}");
     }
 }

@@ -19,7 +19,7 @@ use super::{Denied, admission, label_domain};
 use crate::store::{Draft, View};
 
 fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
-    let run = Run { since: now, message: "waits for the pre-deploy step".into(), ..Run::default() };
+    let run = Run { since: now, message: "waiting for the pre-deploy step".into(), ..Run::default() };
     Box::new(PendingRelease {
         spec,
         is_first,
@@ -238,8 +238,8 @@ fn awaiting(draft: &mut Draft, id: &ServiceId, awaits: Vec<ServiceId>) -> Result
         let Some(before) = before.filter(is_deferred) else { return Ok(None) };
         admission::admit(draft, id, &mut before.spec.clone()).map_err(|denied| {
             Denied::Precondition(format!(
-                "service {} stays as it is until the pre-deploy steps have succeeded, which another change prevents \
-                 ({denied}): make that change in a later deploy",
+                "service {} must stay unchanged until the pre-deploy steps have succeeded, which conflicts \
+                 with another change ({denied}): make that change in a later deploy",
                 before.spec.annotations.name
             ))
         })?;

@@ -51,7 +51,7 @@ pub fn put(
 ) -> Result<(), Denied> {
     if login.username.is_empty() || login.username.contains(':') {
         return Err(Denied::Precondition(format!(
-            "the user name for registry {registry} is empty or has a colon"
+            "the user name for registry {registry} is empty or contains a colon"
         )));
     }
     let registry = plain(registry);

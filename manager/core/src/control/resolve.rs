@@ -90,7 +90,7 @@ pub fn node<'a>(view: &'a View, name: &'a str) -> Result<&'a Arc<Node>, Denied> 
 fn with_ids<'a>(mut denied: Denied, nodes: impl Iterator<Item = &'a Arc<Node>>) -> Denied {
     if let Denied::Ambiguous { choice, .. } = &mut denied {
         let ids = nodes.map(|node| format!("{} ({})", node.id.short(), node.status.state.as_str()));
-        *choice = format!(": use the id, {}", ids.collect::<Vec<_>>().join(" or "));
+        *choice = format!(": use the ID, {}", ids.collect::<Vec<_>>().join(" or "));
     }
     denied
 }
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(node(&world, "alpha").unwrap().id, "node1".into());
         assert_eq!(
             node(&world, "beta").unwrap_err().to_string(),
-            "node beta is ambiguous (2 matches found): use the id, node2 (ready) or node3 (ready)"
+            "node beta is ambiguous (2 matches found): use the ID, node2 (ready) or node3 (ready)"
         );
         assert!(matches!(node(&world, "node"), Err(Denied::Ambiguous { matches: 3, .. })));
     }

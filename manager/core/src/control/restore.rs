@@ -75,7 +75,7 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
             Ok(*own) == node.status.addr.parse() && node.description.network.host_addrs.contains(own)
         });
         let (state, message) = match is_own {
-            true => (NodeState::Down, "its machine has restored the cluster, as another node"),
+            true => (NodeState::Down, "its machine restored the cluster as a new node"),
             false => (NodeState::Unknown, "not seen since the cluster was restored"),
         };
         let status = NodeStatus {
@@ -207,8 +207,8 @@ pub fn valid_certificates(cluster: &Cluster, now: Timestamp) -> Option<String> {
         .collect();
     (!users.is_empty()).then(|| {
         format!(
-            "the certificates of these users are valid, also if they were revoked after the backup: {}. Revoke those again \
-             with `swarmctl admin-cert --revoke NAME`",
+            "the certificates of these users are valid, even if they were revoked after the backup: {}. \
+             Revoke those again with `swarmctl admin-cert --revoke NAME`",
             users.into_iter().collect::<Vec<_>>().join(", ")
         )
     })
@@ -219,7 +219,7 @@ pub fn older_restrictions(view: &View) -> Option<String> {
     let is_exposed =
         view.services().any(|one| !one.spec.domains.is_empty() || !one.spec.endpoint.ports.is_empty());
     is_exposed.then(|| {
-        "ports and domains admit the clients that they did at the time of the backup. Apply later restrictions again".to_owned()
+        "ports and domains have the access rules from the time of the backup. Reapply any later restrictions".to_owned()
     })
 }
 

@@ -24,8 +24,8 @@ pub(super) fn refuse(view: &View, network: &Network) -> Result<(), Denied> {
         if let Some(node) = view.nodes().find(on) {
             let addr = site::own_addrs(node).find(|a| subnet.contains(a)).expect("it was found by it");
             return Err(Denied::Precondition(format!(
-                "subnet {subnet} holds {addr}, the address of node {}: nobody on the network could reach that \
-                 node; choose another --subnet",
+                "subnet {subnet} contains {addr}, the address of node {}: that node would be unreachable \
+                 from the network; choose another --subnet",
                 node.display_name()
             )));
         }
@@ -47,8 +47,8 @@ pub(super) fn warnings(view: &View, network: &Network) -> Vec<String> {
         let (what, name) =
             (site::in_words(&hidden(first, &subnet).collect::<Vec<_>>()), first.display_name());
         Some(format!(
-            "subnet {subnet} hides {what} of node {name}{more}: {}; unless that is meant, remove the network \
-             and choose another --subnet",
+            "subnet {subnet} hides {what} of node {name}{more}: {}; unless this is intended, remove the \
+             network and choose another --subnet",
             who(network, "that node")
         ))
     };
@@ -66,8 +66,8 @@ pub fn problems<'a>(networks: impl Iterator<Item = &'a Network>, node: &Node) ->
             (!hidden.is_empty()).then(|| NetworkProblem {
                 subject: format!("network {name}"),
                 text: format!(
-                    "its subnet {subnet} hides {} of this host: {}; `network rm {name}` and make it anew with \
-                     `network create {flag} …`",
+                    "its subnet {subnet} hides {} of this host: {}; run `network rm {name}` and recreate it \
+                     with `network create {flag} …`",
                     site::in_words(&hidden),
                     who(network, "this host")
                 ),
@@ -81,8 +81,8 @@ pub fn problems<'a>(networks: impl Iterator<Item = &'a Network>, node: &Node) ->
 /// Describes the hosts and tasks that cannot reach the hidden prefixes.
 fn who(network: &Network, host: &str) -> String {
     match network.spec.ingress {
-        true => format!("{host}, and tasks with a way out, cannot reach what is there"),
-        false => "tasks on it cannot reach what is there".to_owned(),
+        true => format!("{host} and tasks with outbound access cannot reach those addresses"),
+        false => "tasks on it cannot reach those addresses".to_owned(),
     }
 }
 
@@ -134,9 +134,8 @@ mod tests {
             texts,
             [
                 "network app: its subnet 10.7.0.0/24 hides address 10.7.0.9/24 of this host: tasks on it cannot \
-                 reach what is there; `network rm app` and make it anew with `network create --subnet …`",
-                "network ingress: its subnet 10.255.0.0/16 hides resolver 10.255.255.53 of this host: this host, \
-                 and tasks with a way out, cannot reach what is there; `network rm ingress` and make it anew with \
+                 reach those addresses; run `network rm app` and recreate it with `network create --subnet …`",
+                "network ingress: its subnet 10.255.0.0/16 hides resolver 10.255.255.53 of this host: this host and tasks with outbound access cannot reach those addresses; run `network rm ingress` and recreate it with \
                  `network create --ingress --subnet …`",
             ]
         );

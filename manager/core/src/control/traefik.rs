@@ -217,7 +217,7 @@ pub(super) fn read(site: &ServiceSpec, own: &Labels, shared: &Shared<'_>, former
     }
     read.domains = std::mem::take(&mut read.found).into_iter().map(|(domain, _)| domain).collect();
     for domain in guard::keep_whole_parts(&mut read.domains, &read.guards) {
-        read.remarks.push(format!("the path of {domain} is compared by whole parts: {reason}"));
+        read.remarks.push(format!("the path of {domain} is matched by whole segments: {reason}"));
     }
     let Read { domains, closed, .. } = &mut read;
     let mut seen = BTreeSet::new();

@@ -102,7 +102,8 @@ fn differs(draft: &Draft, there: &VolumeSpec) -> String {
     };
     let name = &there.annotations.name;
     format!(
-        "volume {name} exists already, with {has}: use it as it is, give the new one another name, or remove it first"
+        "volume {name} already exists with {has}: use it as it is, choose a different name, or remove it \
+         first"
     )
 }
 
@@ -189,8 +190,8 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
         && draft.node(&node).is_none()
     {
         return Err(Denied::Precondition(format!(
-            "node {node} was removed from the cluster, with its copy of volume {name}: choose that of another node, \
-             `swarmctl volume restore {name}`, or `swarmctl volume use --empty {name}`"
+            "node {node} was removed from the cluster, with its copy of volume {name}: choose another \
+             node's copy, `swarmctl volume restore {name}`, or `swarmctl volume use --empty {name}`"
         )));
     }
     if let Choice::Of(node) = choice
@@ -209,7 +210,7 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
     if let Some(task) = users.iter().filter(answers).max_by_key(|task| task.is_wanted()) {
         let remedy = match task.is_wanted() {
             true => "stop it first, e.g. with `service scale`",
-            false => "it is stopping, try again when it has ended",
+            false => "it is stopping, try again when it has stopped",
         };
         return Err(Denied::Precondition(format!(
             "volume {name} is in use by task {} on node {}: {remedy}",

@@ -39,7 +39,7 @@ fn own(draft: &Draft, id: &VolumeId) -> Result<Volume, Denied> {
     }
     let name = &volume.spec.annotations.name;
     Err(Denied::Precondition(format!(
-        "volume {name} is mounted with options: only data that nodes store themselves has backups"
+        "volume {name} is mounted with options: only data stored locally on a node can be backed up"
     )))
 }
 
@@ -203,7 +203,7 @@ pub fn hold(
     let mut held = Vec::new();
     for id in ids {
         if source(draft, id)? != node {
-            return Err(Denied::Precondition("the data has got to another node meanwhile".into()));
+            return Err(Denied::Precondition("the data has moved to another node in the meantime".into()));
         }
         let mut volume = own(draft, id)?;
         let moving = stopped(draft, node, node, Purpose::Save);
@@ -368,7 +368,7 @@ pub fn not_restored(draft: &mut Draft, restore: &Restore) {
 /// Gives up a restore of several volumes, of which some may have their new data. The tasks stay stopped until a user decides.
 pub fn interrupted(draft: &mut Draft, id: &VolumeId, moving: &VolumeMove, why: &str) {
     if let Some(volume) = draft.volume(id).filter(|volume| volume.moving == Some(*moving)).cloned() {
-        let restore_error = format!("a restore of several volumes has failed halfway: {why}");
+        let restore_error = format!("a restore of several volumes failed partway through: {why}");
         draft.put_volume(Volume { restore_error, ..Arc::unwrap_or_clone(volume) });
     }
 }

@@ -68,7 +68,7 @@ pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove,
     let name = &volume.spec.annotations.name;
     let Some((from, _)) = volume.newest() else {
         return Err(Denied::Precondition(format!(
-            "volume {name} has no data to move: no task has run with it since it was made"
+            "volume {name} has no data to move: no task has run with it since it was created"
         )));
     };
     // The move could overwrite newer data.
@@ -77,7 +77,7 @@ pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove,
     }
     if from == to && !needs_reflinks(draft, &volume) {
         return Err(Denied::Precondition(format!(
-            "volume {name} is on node {} already",
+            "volume {name} is already on node {}",
             draft.node_name(&to)
         )));
     }
@@ -86,7 +86,8 @@ pub fn begin(draft: &mut Draft, id: &VolumeId, to: NodeId) -> Result<VolumeMove,
         if state != Some(NodeState::Ready) {
             let (node, state) = (draft.node_name(&node), state.map_or("gone", NodeState::as_str));
             return Err(Denied::Precondition(format!(
-                "volume {name} moves from one node to another, and {node} is {state}: wait until it is ready"
+                "volume {name} can only move between ready nodes, and {node} is {state}: wait until it is \
+                 ready"
             )));
         }
     }
@@ -122,7 +123,8 @@ fn node_accepts(view: &View, volume: &Volume, to: &NodeId) -> Result<(), Denied>
     }
     if volume.failovers.get(to).is_some_and(|failover| failover.kept_as.is_none()) {
         return Err(Denied::Precondition(format!(
-            "node {node} has data of volume {name} from before a failover, which is not set aside yet: try again in some seconds"
+            "node {node} has data of volume {name} from before a failover, which has not been set aside \
+             yet: try again in a few seconds"
         )));
     }
     Ok(())
@@ -182,7 +184,7 @@ fn current(draft: &Draft, id: &VolumeId, moving: &VolumeMove) -> Result<Volume, 
     let volume = draft.volume(id).filter(|volume| volume.moving == Some(*moving));
     volume.map(|volume| Volume::clone(volume)).ok_or_else(|| {
         Denied::Precondition(
-            "the move was ended: `swarmctl volume inspect --pretty` shows where the data is".into(),
+            "the move was aborted: `swarmctl volume inspect --pretty` shows where the data is".into(),
         )
     })
 }
@@ -202,7 +204,7 @@ pub fn stop(draft: &mut Draft, id: &VolumeId, moving: &VolumeMove) -> Result<Vol
     let volume = current(draft, id, moving)?;
     match volume.newest() {
         Some((node, _)) if node == moving.from => Ok(step(draft, volume, moving, MoveStep::Stopped)),
-        _ => Err(Denied::Precondition("its tasks have run with the data of another node meanwhile".into())),
+        _ => Err(Denied::Precondition("its tasks ran with another node's data in the meantime".into())),
     }
 }
 

@@ -32,7 +32,9 @@ pub fn check_node(view: &View, id: &NodeId) -> Result<(), String> {
     }
     if node.description.container_level < LEVEL {
         let version = &node.description.engine_version;
-        return Err(format!("node {name} runs swarmd {version}, which has no snapshots: upgrade it"));
+        return Err(format!(
+            "node {name} runs swarmd {version}, which does not support snapshots: upgrade it"
+        ));
     }
     Ok(())
 }
@@ -43,7 +45,9 @@ pub fn check_node(view: &View, id: &NodeId) -> Result<(), String> {
 /// The reason for users, if the volume can have none now.
 pub fn source(view: &View, volume: &Volume) -> Result<NodeId, String> {
     if !volume.spec.options.is_empty() {
-        return Err("it is mounted with options: only data that nodes store themselves has snapshots".into());
+        return Err(
+            "it is mounted with options: only data stored locally on a node can have snapshots".into()
+        );
     }
     let is_replaced =
         |moving: &VolumeMove| moving.purpose != Purpose::Save && moving.step != MoveStep::Copying;
@@ -65,7 +69,7 @@ pub fn source(view: &View, volume: &Volume) -> Result<NodeId, String> {
 /// Fails if there are none, one does not exist or can have no snapshot now, or a manager is too old.
 pub fn sources(view: &View, references: &[String]) -> Result<BTreeMap<NodeId, Vec<String>>, Denied> {
     if references.is_empty() {
-        return Err(Denied::Unsupported("name at least one volume"));
+        return Err(Denied::Unsupported("specify at least one volume"));
     }
     all_managers_know(view, LEVEL)?;
     let mut by_node: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();

@@ -135,7 +135,7 @@ fn a_volume_that_begins_anew_leaves_its_copies_alone() {
         stopping.put_task(task);
     }
     let refused = use_copy(&mut stopping, &id, Choice::Empty).unwrap_err().to_string();
-    assert!(refused.ends_with("it is stopping, try again when it has ended"), "{refused}");
+    assert!(refused.ends_with("it is stopping, try again when it has stopped"), "{refused}");
     world.set_state(&home, NodeState::Down);
     world.settle(Duration::from_secs(60));
     world.change(|d| use_copy(d, &id, Choice::Empty).unwrap());

@@ -18,7 +18,7 @@ use swarm_types::task::{ContainerStatus, TaskStatus};
 
 /// A field of a message exceeds its limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{field} has {found} {unit}, and managers take {most}")]
+#[error("{field} has {found} {unit}, and the limit is {most}")]
 pub struct TooLarge {
     field: &'static str,
     found: usize,

@@ -33,7 +33,7 @@ pub(crate) fn describe(old: &Service, new: &Service) -> Option<BTreeMap<String, 
     }
     if runs.skipped > before.skipped {
         add("skipped", runs.decided_until.to_string());
-        add("reason", "an earlier run has not ended".to_owned());
+        add("reason", "an earlier run has not finished".to_owned());
     }
     (!attributes.is_empty()).then_some(attributes)
 }
@@ -41,7 +41,7 @@ pub(crate) fn describe(old: &Service, new: &Service) -> Option<BTreeMap<String, 
 fn reason(runs: &Runs, run: &Run) -> String {
     match run.started_at.since(run.due).as_secs() {
         _ if run.is_requested => "requested by a user".to_owned(),
-        0 => format!("due by the schedule {}", runs.times),
-        late => format!("due {late} s ago by the schedule {}", runs.times),
+        0 => format!("scheduled by {}", runs.times),
+        late => format!("scheduled {late} s ago by {}", runs.times),
     }
 }

@@ -114,7 +114,7 @@ fn judge(view: &View, run: &mut Run, tasks: &[Arc<Task>]) {
     let status = others.max_by_key(|task| (task.status.applied_at, task.id)).map(|task| &task.status);
     let err = status.map(|status| status.err.as_str()).filter(|err| !err.is_empty());
     run.result = RunResult::Failed;
-    run.message = err.unwrap_or("a task was stopped before its end").chars().take(MOST_MESSAGE).collect();
+    run.message = err.unwrap_or("a task was stopped before it finished").chars().take(MOST_MESSAGE).collect();
     run.exit_code = status.and_then(|status| status.container.as_ref()).map_or(0, |one| one.exit_code);
 }
 
@@ -177,7 +177,7 @@ pub(super) fn create_tasks(plan: &mut Plan, ctx: &mut Context<'_>, service: &Ser
         if service.spec.mode.is_per_node() {
             run.tasks = run.begun;
             if keys.is_empty() {
-                (run.result, run.message) = (RunResult::Failed, "no node fits".to_owned());
+                (run.result, run.message) = (RunResult::Failed, "no suitable node".to_owned());
             }
         }
     }

@@ -75,7 +75,7 @@ fn a_job_runs_when_it_is_due_and_not_after_a_change() {
     world.settle(HOUR);
     assert_eq!(running(&world)[0].spec.container.env, ["SWARM_SCHEDULED_AT=1970-01-01T01:00:00Z"]);
     let event = describe(before.service(&id).unwrap(), world.view().service(&id).unwrap()).unwrap();
-    assert_eq!(event["reason"], "due by the schedule hourly");
+    assert_eq!(event["reason"], "scheduled by hourly");
     let mut changed = job(|_| {});
     Arc::make_mut(&mut changed.task).container.image = "image:2".into();
     world.service(changed);
@@ -176,7 +176,7 @@ fn a_job_without_its_schedule_runs_only_on_request() {
     assert_eq!(world.view().task_count(), 0);
     world.change(|draft| {
         control::job_run::request(draft, &id).unwrap();
-        assert!(control::job_run::request(draft, &id).unwrap_err().to_string().contains("has not ended"));
+        assert!(control::job_run::request(draft, &id).unwrap_err().to_string().contains("has not finished"));
     });
     world.settle_now();
     end(&mut world, TaskState::Complete);

@@ -128,7 +128,7 @@ pub(super) fn result(view: &View, step: Step, spec: &ServiceSpec, run: &Run, now
             (RunState::Failed, format!("failed: {}", cause(task)))
         }
         Some(task) if now >= run.since.plus(limit) => {
-            (RunState::Failed, format!("has not ended within {} ({})", duration::format(limit), cause(task)))
+            (RunState::Failed, format!("did not finish within {} ({})", duration::format(limit), cause(task)))
         }
         Some(_) => return None,
     };

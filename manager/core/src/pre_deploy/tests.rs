@@ -157,7 +157,7 @@ fn a_step_that_hangs_is_stopped() {
     let mut world = released();
     deploy(&mut world, vec![web("web:2")]).unwrap();
     world.settle(5 * MINUTE);
-    assert!(result(&world, "web").contains("has not ended within 5m"), "{}", result(&world, "web"));
+    assert!(result(&world, "web").contains("did not finish within 5m"), "{}", result(&world, "web"));
     assert_eq!((live_steps(&world).len(), running(&world, "web", "web:1")), (0, 2));
 }
 

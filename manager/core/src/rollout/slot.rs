@@ -101,13 +101,13 @@ fn state(current: &[&Task], has_old: bool, since: Since) -> Option<State> {
         return Some(between_runs(current));
     }
     if has_ended(newest) && decide(newest) == Decision::Never {
-        let what = format!(" failed and will not be tried again: {}", newest.status.err);
+        let what = format!(" failed and will not be retried: {}", newest.status.err);
         return Some(State::Failed(failure(Cause::NotRestarted, newest, 1, &what)));
     }
     if !newest.is_wanted() && !has_old {
         // In a numbered slot the condition `none` also forbids a second start after a stop, as by a drain.
         if (newest.slot != 0 || newest.spec.job) && newest.spec.restart.condition == RestartCondition::None {
-            let what = " was stopped and will not be started again";
+            let what = " was stopped and will not be restarted";
             return Some(State::Failed(failure(Cause::NotRestarted, newest, 1, what)));
         }
         // A global service is complete without this node, a global job is not.
@@ -145,7 +145,7 @@ fn between_runs(current: &[&Task]) -> State {
     let last = current.iter().filter(|task| has_ended(task)).max_by_key(|task| task.status.applied_at);
     match last.filter(|task| task.status.state != TaskState::Complete) {
         Some(task) => {
-            let what = format!(" failed, and is tried again after its restart delay: {}", task.status.err);
+            let what = format!(" failed and will be retried after its restart delay: {}", task.status.err);
             State::Failed(failure(Cause::TasksFail, task, 1, &what))
         }
         None => State::Done { since: Timestamp::ZERO },
@@ -161,8 +161,8 @@ fn repeated_failure(ended: &[&Task]) -> Option<RolloutFailure> {
     let lasted = last.status.applied_at.since(last.meta.created_at.max(last.start_after));
     let was_repeated = last.status.state == TaskState::Rejected && lasted >= PATIENCE;
     let (cause, what) = match last.status.state == TaskState::Complete {
-        true => (Cause::TasksEnd, " ends with exit code 0, and is started again".to_owned()),
-        false => (Cause::TasksFail, format!(" fails, and is tried again: {}", last.status.err)),
+        true => (Cause::TasksEnd, " exits with 0 and is restarted".to_owned()),
+        false => (Cause::TasksFail, format!(" is failing and will be retried: {}", last.status.err)),
     };
     (attempts >= MOST_ATTEMPTS || was_repeated).then(|| failure(cause, last, attempts, &what))
 }

@@ -39,7 +39,7 @@ pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
             return Some(format!("volume {name} is being {}", moving.purpose.as_str()));
         }
         let (from, to) = (view.node_name(&moving.from), view.node_name(&moving.to));
-        return Some(format!("volume {name} is on its way from {from} to {to}"));
+        return Some(format!("volume {name} is being moved from {from} to {to}"));
     }
     if let Some(advice) = restored::advice(view, volume).or_else(|| absence::advice(view, volume)) {
         return Some(advice);
@@ -54,14 +54,14 @@ pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
             Some(format!("the data of volume {name} is on {place}: {}", remedies.join(", or ")))
         }
         Home::NotOn(_) => Some(format!(
-            "volume {name} is to begin empty, and these nodes have older copies: remove one with `swarmctl volume rm \
-             --node NODE {name}`"
+            "volume {name} is set to start empty, and these nodes have older copies: remove one with \
+             `swarmctl volume rm --node NODE {name}`"
         )),
         Home::Unknown(nodes) => {
             let nodes: Vec<String> = nodes.iter().map(|node| view.node_name(node)).collect();
             Some(format!(
-                "which copy of volume {name} is the newest is not known: choose {} with `swarmctl volume use --node NODE \
-                 {name}`, or {empty}",
+                "the newest copy of volume {name} is unknown: choose {} with `swarmctl volume use --node \
+                 NODE {name}`, or {empty}",
                 nodes.join(" or ")
             ))
         }

@@ -244,7 +244,7 @@ impl fmt::Display for FilterReason {
         match self {
             FilterReason::NotReady(state) => write!(f, "not ready: node is {}", state.as_str()),
             FilterReason::ShuttingDown => f.write_str("shutting down"),
-            FilterReason::DiskErrors => f.write_str("its disk fails"),
+            FilterReason::DiskErrors => f.write_str("its disk is failing"),
             FilterReason::OutdatedTag => {
                 f.write_str("its image of this tag is outdated, and is being removed")
             }
@@ -264,10 +264,10 @@ impl fmt::Display for FilterReason {
             FilterReason::MaxReplicas(limit) => write!(f, "max replicas per node reached: {limit}"),
             FilterReason::HostAddr(ip) => write!(f, "no address {ip}, on which a port is published"),
             FilterReason::Outdated(version) => {
-                write!(f, "runs swarmd {version}, which does not know what the service asks for: upgrade it")
+                write!(f, "runs swarmd {version}, which does not support the service's settings: upgrade it")
             }
             FilterReason::HostAccess => f.write_str(
-                "does not allow tasks that reach the host: start its swarmd with --allow-host-access",
+                "does not allow tasks with host access: start its swarmd with --allow-host-access",
             ),
             FilterReason::Volume(name) => {
                 write!(f, "does not have the newest data of volume {name}")

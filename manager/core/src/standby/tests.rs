@@ -311,9 +311,7 @@ fn a_restart_policy_that_may_leave_tasks_stopped_is_named() {
     world.bed.service(with_volumes("few", &["data"]).with(|_, task| task.restart.max_attempts = 3).build());
     let (mut draft, id) = (Draft::new(world.bed.view(), world.bed.now), world.volume().id);
     let warnings = standby::update(&mut draft, &id, Settings { standby: Some(1), snapshots: None }).unwrap();
-    for start in
-        ["service once has the restart condition none", "service few has a limit of restart attempts"]
-    {
+    for start in ["service once has the restart condition none", "service few limits restart attempts"] {
         assert!(warnings.iter().any(|warning| warning.starts_with(start)), "{warnings:?}");
     }
 }

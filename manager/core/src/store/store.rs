@@ -45,7 +45,7 @@ pub enum Refused {
         service: String,
     },
     /// Another service already has a domain of this one.
-    #[error("domain {0} leads to another service")]
+    #[error("domain {0} is routed to another service")]
     DomainTaken(String),
     /// Another service has the name.
     #[error("service {0} already exists")]
@@ -54,7 +54,7 @@ pub enum Refused {
     #[error("network {0} already exists")]
     NetworkNameTaken(String),
     /// Another network overlaps with the subnets, has the same VNI, or is already the ingress network.
-    #[error("network {0} is in the way")]
+    #[error("conflicts with network {0}")]
     NetworkInTheWay(String),
     /// The network to be deleted is in use by a service.
     #[error("network {network} is in use by service {service}")]

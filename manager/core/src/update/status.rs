@@ -40,7 +40,9 @@ pub(super) fn ended(
     };
     let message = match progress.kept {
         0 => word.to_owned(),
-        kept => format!("{word}, but {kept} old tasks continue, because their successors could not start"),
+        kept => {
+            format!("{word}, but {kept} old tasks keep running because their replacements could not start")
+        }
     };
     let message = match service.migration.as_deref().filter(|migration| migration.is_rolled_back) {
         Some(migration) if is_rollback(service) => {

@@ -243,7 +243,7 @@ fn there_is_no_way_back_to_a_port_that_was_given_away() {
     world.service(on("gateway", "g", 80).build());
     world.settle(MINUTE);
     let status = world.update_of(&id);
-    assert!(status.starts_with("paused") && status.contains("cannot be had any more: port"), "{status}");
+    assert!(status.starts_with("paused") && status.contains("can no longer be restored: port"), "{status}");
     assert_eq!(world.view().service(&id).unwrap().endpoint.ports[0].published, 8080);
 }
 

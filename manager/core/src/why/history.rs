@@ -62,12 +62,12 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
     finding.details.extend(memory_limit(task));
     finding.details.extend(next.map(|next| format!("replaced by task {}", next.id.short())));
     if slot.spent().is_some_and(|last| last.id == task.id) {
-        finding.details.push(format!("not started again: {}", policy(task)));
+        finding.details.push(format!("not restarted: {}", policy(task)));
         if task.status.state != TaskState::Complete {
             let again = || {
                 Remedy::new(
                     format!("swarmctl service restart {}", service.spec.annotations.name),
-                    "the service's tasks start anew",
+                    "the service's tasks are recreated",
                 )
             };
             finding.remedies.push(against_repetition(service, task).unwrap_or_else(again));
@@ -111,7 +111,7 @@ fn cause(view: &View, task: &Task, old: Option<&Task>) -> Option<String> {
         (Cause::NodeDrained, _) => format!("{node} was drained"),
         (Cause::NodeShutDown, _) => format!("{node} was shut down"),
         (Cause::NodeRemoved, _) => format!("{node} was removed from the cluster"),
-        (Cause::NodeUnfit, _) => format!("{node} no longer fitted{}", suffix(error)),
+        (Cause::NodeUnfit, _) => format!("{node} was no longer suitable{}", suffix(error)),
         (Cause::VolumeMoved, _) => "its volume was moved, saved or restored".to_owned(),
         (Cause::Unknown, Some(old)) if has_ended(old) => outcome(view, old),
         (Cause::Unknown, Some(_)) => error.unwrap_or_else(|| "the reason was not recorded".to_owned()),
@@ -162,7 +162,7 @@ fn policy(task: &Task) -> String {
     if task.spec.job && task.status.state == TaskState::Complete {
         "the task of a job runs once".to_owned()
     } else if is_used_up {
-        format!("the limit of {} is used up", counted(restart.max_attempts, "restart"))
+        format!("the limit of {} was reached", counted(restart.max_attempts, "restart"))
     } else {
         format!("the restart condition is {}", restart.condition.as_str())
     }
@@ -174,7 +174,7 @@ fn is_out_of_memory(task: &Task) -> bool {
 
 fn memory_limit(task: &Task) -> Option<String> {
     is_out_of_memory(task).then(|| match task.spec.resources.limits.memory_bytes {
-        0 => "it had no memory limit: the memory of its node ran out".to_owned(),
+        0 => "it had no memory limit: its node ran out of memory".to_owned(),
         limit => format!("it was killed at its memory limit of {}", bytes(limit)),
     })
 }

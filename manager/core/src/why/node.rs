@@ -59,7 +59,7 @@ fn state(view: &View, node: &Node) -> Finding {
         steps.push(remedy::command(view, &node.id, &Step::Start));
     }
     if !node.description.disk_error.is_empty() {
-        reasons.push(format!("its disk fails ({})", node.description.disk_error));
+        reasons.push(format!("its disk is failing ({})", node.description.disk_error));
         steps.push(format!("on {name}: repair or replace the disk; dmesg shows its errors"));
     }
     if node.spec.availability != Availability::Active {
@@ -67,14 +67,14 @@ fn state(view: &View, node: &Node) -> Finding {
         steps.push(remedy::command(view, &node.id, &Step::Activate));
     }
     if reasons.is_empty() {
-        let text = "takes new tasks; running ones come only by `swarmctl service restart SERVICE`";
+        let text = "accepts new tasks; running tasks move here only after `swarmctl service restart SERVICE`";
         return Finding::new(Topic::State, &name, text.to_owned());
     }
-    let mut finding = Finding::new(Topic::Waits, &name, format!("takes no tasks: {}", reasons.join("; ")));
+    let mut finding = Finding::new(Topic::Waits, &name, format!("accepts no tasks: {}", reasons.join("; ")));
     if has_left(node) {
         steps = vec![format!("on {name}: join the cluster again: swarmctl join-token worker")];
     }
-    finding.remedies.push(Remedy { steps, effect: "it takes new tasks".to_owned() });
+    finding.remedies.push(Remedy { steps, effect: "it accepts new tasks".to_owned() });
     finding
 }
 

@@ -105,19 +105,21 @@ fn placement(view: &View, task: &Task) -> Option<Finding> {
         return None;
     }
     let Choice { criterion, fitting, chosen, second } = task.origin.choice;
-    let best = |why: String| format!("of {} that fitted, {why}", counted(fitting, "node"));
+    let best = |why: String| format!("of {} that qualified, {why}", counted(fitting, "node"));
     let fewest = |what: &str| best(format!("it had the fewest {what} ({chosen}; the next had {second})"));
     let reason = match criterion {
-        _ if task.slot == 0 => "a global service has a task on each node that fits".to_owned(),
-        Criterion::Unknown => "the reason was not recorded, as a manager was of an older version".to_owned(),
-        Criterion::OnlyNode => "no other node fitted".to_owned(),
+        _ if task.slot == 0 => "a global service has a task on each eligible node".to_owned(),
+        Criterion::Unknown => {
+            "the reason was not recorded, because a manager ran an older version".to_owned()
+        }
+        Criterion::OnlyNode => "no other node qualified".to_owned(),
         Criterion::Failures => best(format!("the next had {second} recent failures of this service")),
         Criterion::Preference => fewest("tasks of the service under its label of the placement preference"),
         Criterion::Data => best("it had the data of the task".to_owned()),
         Criterion::TasksOfService => fewest("tasks of the service"),
         Criterion::Tasks => fewest("tasks"),
         Criterion::NodeId => {
-            best(format!("it had the lowest id of the best ones, with {} each", counted(chosen, "task")))
+            best(format!("it had the lowest ID among the best nodes, with {} each", counted(chosen, "task")))
         }
     };
     let text = format!("placed on {}: {reason}", view.node_name(&task.node));

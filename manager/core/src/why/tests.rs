@@ -250,8 +250,12 @@ fn the_reason_for_a_node_is_that_of_the_time_of_the_placement() {
     run(&mut world, testing::service("busy").replicas(2).constraint("node.hostname==w1"));
     run(&mut world, web().replicas(3));
     run(&mut world, testing::service("later").replicas(9));
-    assert_prints(&world, "busy.1", &["placed on w1: no other node fitted", "constraint: node.hostname==w1"]);
-    assert_prints(&world, "web.1", &["placed on w2: of 3 nodes that fitted, it had the lowest id"]);
+    assert_prints(
+        &world,
+        "busy.1",
+        &["placed on w1: no other node qualified", "constraint: node.hostname==w1"],
+    );
+    assert_prints(&world, "web.1", &["placed on w2: of 3 nodes that qualified, it had the lowest ID"]);
     assert_prints(&world, "web.2", &["placed on w3", "the fewest tasks (0; the next had 2)"]);
     assert_prints(&world, "web.3", &["placed on w1", "the fewest tasks of the service (0; the next had 1)"]);
 }
@@ -300,7 +304,7 @@ fn a_node_shows_its_reservations_and_what_cannot_come() {
     ];
     assert_prints(&world, "w1", &parts);
     assert!(!printed(&world, "w1").contains("active w2"));
-    assert_prints(&world, "w2", &["takes no tasks: its availability is drain", "--availability active w2"]);
+    assert_prints(&world, "w2", &["accepts no tasks: its availability is drain", "--availability active w2"]);
     let view = world.view();
     let query = Query { view: &view, now: world.now, reported: &|_| None };
     assert_eq!(

@@ -127,11 +127,8 @@ pub(super) fn obstacles(trial: &Trial<'_>) -> Vec<String> {
     for info in &trial.nodes {
         let all: Vec<String> =
             trial.obstacles(info).iter().map(|reason| describe(reason, &trial.demand.spec, info)).collect();
-        let text = if all.is_empty() {
-            "fits, once tasks that are stopping have ended".into()
-        } else {
-            all.join("; ")
-        };
+        let text =
+            if all.is_empty() { "fits once the stopping tasks have exited".into() } else { all.join("; ") };
         nodes.entry(text).or_default().push(trial.view.node_name(&info.id()));
     }
     let line = |(text, mut names): (String, Vec<String>)| {

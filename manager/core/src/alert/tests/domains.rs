@@ -23,7 +23,8 @@ fn a_certificate_of_a_user_is_an_alert_before_it_ends() {
     assert_eq!(trial.sent(), [""; 0], "there are more than 14 days");
     trial.pass(HOUR * 2);
     let sent = trial.sent();
-    let text = "certificate-ends a.example: its certificate, in secret tls, ends in 14 days: replace it with";
+    let text =
+        "certificate-ends a.example: its certificate, in secret tls, expires in 14 days: replace it with";
     assert!(sent.len() == 1 && sent[0].starts_with(text), "{sent:?}");
     own.expires = own.expires.plus(DAY * 365);
     trial.measured.own_certificates = [("a.example".into(), own)].into();
@@ -47,7 +48,7 @@ fn a_node_that_goes_on_with_an_old_certificate_is_an_alert() {
     assert_eq!(trial.sent(), [""; 0], "it may be on its way");
     trial.pass(Duration::from_secs(120));
     let sent = trial.sent();
-    let text = "certificate-ends a.example: these nodes do not serve its present certificate: w2 (until ";
+    let text = "certificate-ends a.example: these nodes do not serve its current certificate: w2 (until ";
     assert!(sent.len() == 1 && sent[0].starts_with(text), "{sent:?}");
 }
 

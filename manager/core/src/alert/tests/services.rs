@@ -129,8 +129,11 @@ fn a_job_is_an_alert_only_if_it_cannot_end() {
     let mut sent = trial.sent();
     sent.sort();
     assert_eq!(sent.len(), 2, "{sent:?}");
-    assert!(sent[0].starts_with("tasks-missing failed: 1 tasks of this job failed and are not"), "{sent:?}");
-    assert!(sent[1].starts_with("tasks-missing stuck: 1 tasks of this job get no node: "), "{sent:?}");
+    assert!(sent[0].starts_with("tasks-missing failed: 1 tasks of this job failed and will not"), "{sent:?}");
+    assert!(
+        sent[1].starts_with("tasks-missing stuck: 1 tasks of this job cannot be scheduled: "),
+        "{sent:?}"
+    );
 }
 
 fn with_data(image: &str) -> ServiceSpec {
@@ -161,10 +164,10 @@ fn a_service_that_waits_for_its_data_is_named_with_the_choices() {
     assert_eq!(sent.len(), 2, "{sent:?}");
     let minute = &lost_at.to_string()[..16].replace('T', " ");
     for part in [
-        "waits-for-data db: it waits since ",
+        "waits-for-data db: it has been waiting since ",
         &format!("the data of volume data, which is on {home}, last written {minute} UTC"),
         &format!("start {home} again"),
-        "begin empty: `swarmctl volume use --empty data`",
+        "start empty: `swarmctl volume use --empty data`",
     ] {
         assert!(sent[1].contains(part), "{part}: {sent:?}");
     }

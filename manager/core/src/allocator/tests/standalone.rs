@@ -58,8 +58,8 @@ fn a_container_that_is_no_task_has_an_address_or_a_reason_at_once() {
         (request("c", "x", "back", &["10.1.0.77"]), "address 10.1.0.77 of network back is in use"),
         (request("c", "x", "back", &["10.1.0.1"]), "address 10.1.0.1 of network back is in use"),
         (request("c", "x", "back", &["10.1.0.255"]), "address 10.1.0.255 of network back is in use"),
-        (request("c", "x", "back", &["10.9.0.1"]), "address 10.9.0.1 is in no subnet of network back"),
-        (request("c", "x", "back", &["10.1.0.8", "10.1.0.9"]), "two addresses of 10.1.0.0/24 are asked for"),
+        (request("c", "x", "back", &["10.9.0.1"]), "address 10.9.0.1 is not in any subnet of network back"),
+        (request("c", "x", "back", &["10.1.0.8", "10.1.0.9"]), "two addresses of 10.1.0.0/24 were requested"),
         (request("c", "WEB", "back", &[]), "the name `WEB` is in use on network back by service web"),
         (request("c", "AL", "back", &[]), "the name `AL` is in use on network back by service web"),
         (

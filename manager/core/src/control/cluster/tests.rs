@@ -127,7 +127,7 @@ fn the_authority_changes_when_all_nodes_trust_the_next_one() {
 fn a_node_that_cannot_follow_keeps_the_authority() {
     let mut draft = founded();
     let refused = rotate_root(&mut draft, NextRoot::default()).unwrap_err().to_string();
-    assert!(refused.contains("upgrade it before"), "{refused}");
+    assert!(refused.contains("CA rotation: upgrade it first"), "{refused}");
     assert!(draft.cluster().unwrap().next_root.is_none());
 }
 

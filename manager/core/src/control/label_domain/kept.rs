@@ -104,12 +104,12 @@ pub fn summaries(view: &View) -> Vec<String> {
         }
         let parts = if parts.is_empty() { "its entry points".to_owned() } else { parts.join("; ") };
         let when = match proxy.is_unclear() {
-            true => "when the labels of the services require all that it does",
-            false => "when no name depends on it",
+            true => "once the labels of the services enforce the same restrictions",
+            false => "once no domain depends on them",
         };
         Some(format!(
-            "What held for the removed service {} of Traefik goes on to hold: {parts}. `swarmctl config inspect --pretty {name}` \
-             shows it, `swarmctl config rm {name}` drops it {when}.",
+            "The settings of the removed Traefik service {} still apply: {parts}. View them with `swarmctl \
+             config inspect --pretty {name}`, and remove them with `swarmctl config rm {name}` {when}.",
             kept.service
         ))
     };
@@ -206,8 +206,8 @@ pub(in crate::control) fn may_drop(draft: &Draft, config: &DataObject) -> Result
     }
     let name = &config.spec.annotations.name;
     Err(Denied::InUse(format!(
-        "config {name} decides who may enter by names of service {}: first give the services the labels that it contains \
-         (`swarmctl config inspect --pretty {name}`), or traefik.enable=false",
+        "config {name} controls access to the domains of service {}: first give the services the labels \
+         that it contains (`swarmctl config inspect --pretty {name}`), or traefik.enable=false",
         names.join(", ")
     )))
 }

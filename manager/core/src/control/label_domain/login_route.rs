@@ -52,8 +52,9 @@ impl<'a> Routes<'a> {
         match covering.max_by_key(|(_, domain)| domain.path.len()) {
             Some((service, domain)) if domain.rules.login.is_some() || !domain.rules.redirect.is_empty() => {
                 Err(format!(
-                    "the address of its login service leads to {domain} of service {service}, which has a redirect or a \
-                     login service itself: give the login service a domain of its own"
+                    "the address of its authentication service points to {domain} of service {service}, \
+                     which has a redirect or an authentication service itself: give the authentication \
+                     service its own domain"
                 ))
             }
             found => Ok(found.map(|(service, domain)| LoginRoute {
@@ -72,8 +73,8 @@ impl<'a> Routes<'a> {
         let found = self.find(host, path)?;
         match service.login_routes.get(&format!("{host}{path}")) {
             Some(meant) if !found.is_some_and(|found| replaces(&found, meant)) => Err(format!(
-                "its login service {} no longer has the domain {host}{}: restore that, or give the site the address of \
-                 another one, such as http://SERVICE:PORT{path}",
+                "its authentication service {} no longer has the domain {host}{}: restore the domain, or \
+                 give the site a different address, such as http://SERVICE:PORT{path}",
                 meant.service, meant.path
             )),
             Some(_) | None => Ok(domain),

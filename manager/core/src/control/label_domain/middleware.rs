@@ -94,7 +94,7 @@ fn changed(present: &Labels, change: &Change) -> Result<Middlewares, Denied> {
     let (mut added, mut parts) = (Labels::new(), BTreeSet::new());
     for (text, value) in &change.add.0 {
         let malformed =
-            || Denied::Precondition(format!("{text} is no option of a middleware or servers transport"));
+            || Denied::Precondition(format!("{text} is not an option of a middleware or servers transport"));
         let key = Key::parse(text).ok_or_else(malformed)?;
         let is_chain = key.section == MIDDLEWARES && key.option == "chain.middlewares";
         added.insert(text.clone(), if is_chain { with_provider(value) } else { value.clone() });
@@ -107,8 +107,8 @@ fn changed(present: &Labels, change: &Change) -> Result<Middlewares, Denied> {
     let bytes: usize = labels.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > LARGEST_BYTES {
         return Err(Denied::Precondition(format!(
-            "the middlewares of the cluster would have {bytes} bytes, and may have {LARGEST_BYTES}: leave out or remove those \
-             that no site uses"
+            "the cluster's middlewares would take {bytes} bytes, and the limit is {LARGEST_BYTES}: omit or \
+             remove those that no site uses"
         )));
     }
     Ok(Middlewares(labels))

@@ -124,7 +124,7 @@ fn a_site_is_served_while_its_login_service_exists() {
     assert_eq!(domain::access_warnings(&world.store.view(), &web), [""; 0]);
     world.remove("sso");
     assert_eq!(world.domains("web"), "");
-    assert!(domain::access_warnings(&world.store.view(), &web)[0].contains("login service sso"));
+    assert!(domain::access_warnings(&world.store.view(), &web)[0].contains("authentication service sso"));
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn services_may_be_made_in_any_order() {
     let mut world = Testbed::new();
     world.create(site("api", "auth", &[]));
     assert_eq!(world.domains("api"), "");
-    assert_eq!(world.unserved(), "api.example of api: no label describes the middleware auth");
+    assert_eq!(world.unserved(), "api.example of api: no label defines the middleware auth");
     world.create(site("web", "auth", &[(USERS, BOB)]));
     assert_eq!(world.domains("api"), format!("api.example,user={BOB}"));
     assert_eq!(world.unserved(), "");
@@ -197,7 +197,7 @@ fn what_held_for_a_removed_traefik_goes_on_to_hold() {
     );
 
     let denied = world.remove_config("traefik.traefik").unwrap_err().to_string();
-    assert!(denied.contains("decides who may enter by names of service"), "{denied}");
+    assert!(denied.contains("controls access to the domains of service"), "{denied}");
     world.create(traefik(&[], &[]));
     assert_eq!(summaries(&world.store.view()), [""; 0], "the new one holds");
 }

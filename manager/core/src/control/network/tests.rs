@@ -120,8 +120,7 @@ fn subnets_may_not_overlap() {
     assert_eq!(world.subnets(id), ["10.5.0.0/16", "fd01::/64"]);
     assert_eq!(
         text(world.create(spec("b", &["10.5.7.0/24"]))),
-        "subnet 10.5.7.0/24 overlaps with subnet 10.5.0.0/16 of network a: give another one, or --opt overlap if no \
-         service is to be on both"
+        "subnet 10.5.7.0/24 overlaps with subnet 10.5.0.0/16 of network a: choose a different subnet, or pass --opt overlap if no service will use both"
     );
     let overlapping = |name: &str, net: &str| NetworkSpec { overlap: true, ..spec(name, &[net]) };
     let id = world.create(overlapping("b", "10.5.7.0/24")).unwrap();
@@ -277,7 +276,7 @@ fn networks_in_use_cannot_be_removed() {
     assert_eq!(
         text(world.remove(id)),
         format!(
-            "network net is in use by 7 tasks that are still stopping: {} and 2 more; they end when their node is back, or is \
+            "network net is in use by 7 tasks that are still stopping: {} and 2 more; they stop when their node is back or is \
              removed (`node rm`)",
             (1..=5).map(hangs).collect::<Vec<_>>().join(", ")
         )
@@ -334,12 +333,10 @@ fn ports_of_the_cluster_itself_are_not_published() {
         created.err().map(|e| e.to_string()).unwrap_or_default()
     };
     for mode in [PublishMode::Ingress, PublishMode::Host] {
-        assert!(
-            publish(2377, Protocol::Tcp, mode).contains("2377/tcp is the one by which managers are reached")
-        );
-        assert!(publish(3377, Protocol::Tcp, mode).contains("managers are reached"), "they listen there");
-        assert!(publish(7778, Protocol::Udp, mode).contains("encrypted networks"));
-        assert!(publish(7777, Protocol::Udp, mode).contains("each other's networks"));
+        assert!(publish(2377, Protocol::Tcp, mode).contains("2377/tcp is reserved for manager traffic"));
+        assert!(publish(3377, Protocol::Tcp, mode).contains("manager traffic"), "they listen there");
+        assert!(publish(7778, Protocol::Udp, mode).contains("encrypted overlay network"));
+        assert!(publish(7777, Protocol::Udp, mode).contains("for overlay network traffic"));
     }
     for (port, protocol) in [(2377, Protocol::Udp), (7778, Protocol::Tcp), (4790, Protocol::Udp)] {
         assert_eq!(publish(port, protocol, PublishMode::Ingress), "", "{port}");
@@ -350,7 +347,7 @@ fn ports_of_the_cluster_itself_are_not_published() {
     let mut node = Node::clone(world.store.view().node(&"m".into()).unwrap());
     node.manager = Some(ManagerMembership { raft_id: 1, addr: "[fd00::1]:5377".into() });
     world.run(|d, _| Ok(d.put_node(node))).unwrap();
-    assert!(text(world.service(publishing("new", port))).contains("managers are reached"));
+    assert!(text(world.service(publishing("new", port))).contains("manager traffic"));
     let mut changed = Service::clone(world.store.view().service(&old).unwrap());
     changed.spec.annotations.labels.insert("a".into(), "b".into());
     let version = changed.meta.version;
@@ -460,7 +457,7 @@ fn warnings_name_what_will_not_work() {
         .unwrap();
     assert_eq!(
         text(world.create(spec("a", &["10.7.0.0/24"]))),
-        "subnet 10.7.0.0/24 holds 10.7.0.9, the address of node n1: nobody on the network could reach that node; \
+        "subnet 10.7.0.0/24 contains 10.7.0.9, the address of node n1: that node would be unreachable from the network; \
          choose another --subnet"
     );
     let id = world.create(spec("a", &["10.8.4.0/24"])).unwrap();
@@ -468,13 +465,13 @@ fn warnings_name_what_will_not_work() {
     let lines = warnings(&view, view.network(&id).unwrap());
     assert_eq!(
         lines[0],
-        "subnet 10.8.4.0/24 hides route 10.8.0.0/16 of node n1: tasks on it cannot reach what is there; unless \
-         that is meant, remove the network and choose another --subnet"
+        "subnet 10.8.4.0/24 hides route 10.8.0.0/16 of node n1: tasks on it cannot reach those addresses; unless \
+         this is intended, remove the network and choose another --subnet"
     );
     assert!(lines[1].contains("cannot encrypt"), "{lines:?}");
     let mut many =
         publishing("web", Port { published: 80, target: 80, mode: PublishMode::Host, ..Port::default() });
     many.mode = swarm_types::service::Mode::Replicated { replicas: 3 };
     let lines = crate::control::admission::warnings(&view, &many);
-    assert_eq!(lines, ["host-mode port 80 can be open once on each node: 1 of 3 tasks must wait"]);
+    assert_eq!(lines, ["host-mode port 80 can be published only once per node: 1 of 3 tasks must wait"]);
 }

@@ -221,7 +221,7 @@ fn a_domain_leads_to_one_service() {
     assert!(world.get(id).spec.task.gateway, "nodes reach its tasks");
     let denied = world.create(with_domains("api", &["c.example", "a.example:81"])).unwrap_err().to_string();
     assert!(
-        denied.contains("a.example leads to service web") && denied.contains("--domain-rm a.example web")
+        denied.contains("a.example is routed to service web") && denied.contains("--domain-rm a.example web")
     );
     let api = world.create(with_domains("api", &["a.example/api"])).unwrap();
     world.update(id, with_domains("web", &["b.example", "a.example:81"])).unwrap();
@@ -229,7 +229,7 @@ fn a_domain_leads_to_one_service() {
     world.update(id, with_domains("web", &["a.example"])).unwrap();
     world.update(api, with_domains("api", &["b.example"])).unwrap();
     let denied = world.create(with_domains("www", &["www.b.example/x,redirect=www.b.example"])).unwrap_err();
-    assert!(denied.to_string().contains("name another host"), "{denied}");
+    assert!(denied.to_string().contains("specify a different host"), "{denied}");
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn redirects_in_a_circle_are_refused_or_named() {
     let mut world = with_ingress();
     let (there, back) = ("a.example,redirect=b.example", "b.example,redirect=a.example");
     let denied = world.create(with_domains("web", &[there, back])).unwrap_err().to_string();
-    assert!(denied.contains("from a.example to b.example to a.example for ever"), "{denied}");
+    assert!(denied.contains("in a loop from a.example to b.example to a.example:"), "{denied}");
     let paths = ["c.example/old,redirect=d.example", "d.example,redirect=c.example", "d.example/old"];
     world.create(with_domains("paths", &paths)).unwrap();
 
@@ -245,7 +245,7 @@ fn redirects_in_a_circle_are_refused_or_named() {
         let id = world.create(with_domains(name, &[domain])).unwrap();
         let view = world.store.view();
         let warnings = admission::warnings(&view, &view.service(&id).unwrap().spec);
-        warnings.iter().any(|text| text.contains("for ever"))
+        warnings.iter().any(|text| text.contains("in a loop"))
     };
     assert!(!is_named("one", there));
     assert!(is_named("two", back));
@@ -275,7 +275,7 @@ fn domains_and_published_ports_exclude_each_other() {
     let mut both = with_domains("both", &["b.example"]);
     both.endpoint.ports = vec![port(443, 443)];
     let denied = with_ingress().create(both).unwrap_err().to_string();
-    assert!(denied.contains("port 443 belongs to the domains") && !denied.contains("update"), "{denied}");
+    assert!(denied.contains("port 443 is shared by the domains") && !denied.contains("update"), "{denied}");
 }
 
 fn labelled(name: &str, image: &str, host: &str, ports: &[u16]) -> ServiceSpec {
@@ -313,12 +313,12 @@ fn traefik_s_labels_are_domains_until_a_traefik_is_there() {
     );
     let second = world.create(labelled("second", "web:1", "a.example", &[])).unwrap();
     assert_eq!(domains(&world, second), "", "the first service keeps the name");
-    assert!(warnings(&world, second)[0].contains("a.example leads to service web"));
+    assert!(warnings(&world, second)[0].contains("a.example is routed to service web"));
 
     let nginx = world.create(labelled("nginx", "nginx:1", "", &[8080])).unwrap();
     let denied = world.create(labelled("other", "nginx:1", "", &[80])).unwrap_err().to_string();
     assert!(
-        denied.starts_with("port 80 is the one on which every node serves a.example (service web), by their"),
+        denied.starts_with("every node serves a.example (service web) on port 80, based on their"),
         "{denied}"
     );
     assert_eq!(world.update(nginx, labelled("nginx", "nginx:1", "", &[80])).unwrap_err().to_string(), denied);

@@ -40,8 +40,8 @@ pub fn advice(view: &View, volume: &Volume) -> Option<String> {
     };
     let (name, node) = (&volume.spec.annotations.name, view.node_name(&node));
     Some(format!(
-        "the tasks of volume {name} stay stopped, because {error}. Repeat `swarmctl {command}`, or take the data as it is \
-         with `swarmctl volume use --node {node} {name}`"
+        "the tasks of volume {name} stay stopped, because {error}. Repeat `swarmctl {command}`, or accept \
+         the current data with `swarmctl volume use --node {node} {name}`"
     ))
 }
 

@@ -95,7 +95,8 @@ fn snapshots(view: &View, request: &Request) -> Result<BTreeMap<String, DeploySn
     let stack = &request.stack;
     let refused = |why: String| {
         Denied::Precondition(format!(
-            "roll back the data of stack {stack}: {why}. Nothing was changed; without --data only the services return"
+            "roll back the data of stack {stack}: {why}. Nothing was changed; without --data only the \
+             services are rolled back"
         ))
     };
     let (own, mut found) = (volumes_of(view, stack), BTreeMap::new());
@@ -136,8 +137,8 @@ fn warnings(view: &View, stack: &str, snapshots: &BTreeMap<String, DeploySnapsho
         let (newest, _) = volume.newest().filter(|(node, _)| *node != snapshot.node)?;
         let (back, newest) = (view.node_name(&snapshot.node), view.node_name(&newest));
         Some(format!(
-            "volume {name} returns to node {back}, which has its snapshot: what was written on {newest} is not counted, \
-             and stays there as an older copy"
+            "volume {name} returns to node {back}, which has its snapshot: what was written on {newest} is \
+             not used, and is kept there as an older copy"
         ))
     };
     volumes_of(view, stack).iter().filter_map(warning).collect()
@@ -167,7 +168,7 @@ fn skip_on_rollback(draft: &mut Draft, stack: &str, taken_at: Timestamp) {
         if !migration.is_rolled_back || migration.at < taken_at {
             continue;
         }
-        let message = "the snapshot from before the deploy takes the place of on_rollback".to_owned();
+        let message = "the snapshot from before the deploy is used instead of on_rollback".to_owned();
         migration.undo =
             Some(Run { state: RunState::Succeeded, since: draft.now(), message, ..Run::default() });
         let notes = stored.migration_note().zip(service.migration_note());
@@ -227,7 +228,7 @@ pub fn finish(
         }
         let deploy_snapshot =
             if let Some((name, why)) = errors.get_key_value(&one.name).or(errors.first_key_value()) {
-                let error = format!("the rollback has failed for volume {name}: {why}");
+                let error = format!("the rollback failed for volume {name}: {why}");
                 Some(Box::new(DeploySnapshot { error, ..one.snapshot.clone() }))
             } else {
                 volume_backup::restored(draft, &one.restore)?;

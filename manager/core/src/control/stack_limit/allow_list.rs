@@ -243,9 +243,9 @@ fn privileges(privileges: &Privileges) -> Option<String> {
     first([
         (*privileged, "all privileges"),
         (!cap_add.is_empty(), "added capabilities"),
-        (!devices.is_empty(), "devices of the host"),
+        (!devices.is_empty(), "host devices"),
         (*no_seccomp || *labels != LabelOptions::default(), "its own security options"),
-        (*host_pid || *host_ipc || host_userns, "a namespace of the host"),
+        (*host_pid || *host_ipc || host_userns, "a host namespace"),
     ])
 }
 
@@ -263,7 +263,7 @@ fn mount(view: &View, rights: &Rights, mount: &Mount) -> Option<String> {
         follow: _,
     } = match kind {
         MountKind::Bind { propagation: _, recursive: _, writable_below: _, make_source: _ } => {
-            return Some(format!("the host's path {source}"));
+            return Some(format!("the host path {source}"));
         }
         MountKind::Tmpfs { size_bytes: _, mode: _, options: _ } => return None,
         MountKind::Volume(volume) => volume,
@@ -316,9 +316,9 @@ pub(super) fn network(rights: &Rights, spec: &NetworkSpec) -> Option<String> {
         config_from,
     } = spec;
     let settings = [
-        (*driver != NetworkDriver::Overlay, "another driver than overlay"),
+        (*driver != NetworkDriver::Overlay, "a driver other than overlay"),
         (*ingress, "--ingress"),
-        (!options.is_empty() || !config_from.is_empty(), "options of a driver"),
+        (!options.is_empty() || !config_from.is_empty(), "driver options"),
     ];
     first(settings).or_else(|| label(rights, None, &annotations.labels))
 }

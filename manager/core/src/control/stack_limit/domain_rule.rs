@@ -45,7 +45,7 @@ pub(super) fn name(
     let is_taken = |name: &&String| {
         taken.iter().any(|theirs| theirs == *name || covers(theirs, name) || covers(name, theirs))
     };
-    added.into_iter().find(is_taken).map(|name| format!("the domain {name}, which another stack has"))
+    added.into_iter().find(is_taken).map(|name| format!("the domain {name}, which belongs to another stack"))
 }
 
 /// Returns the names that other stacks serve or have in routers, and those of the login services that they and the cluster name.
@@ -147,7 +147,7 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
         address(label).is_some_and(|one| one.ok().is_none_or(|one| one.port == url.port))
     };
     let is_chosen = !is_from_label || middlewares(view, rights, true).iter().any(is_its_label);
-    (is_chosen && !is_own).then(|| format!("the login service {url}, which is no service of its stack"))
+    (is_chosen && !is_own).then(|| format!("the authentication service {url}, which is not in its stack"))
 }
 
 /// The rules of a middleware are copied into the spec, which the user can read.

@@ -92,7 +92,7 @@ fn a_service_gets_nothing_of_the_host() {
     };
     assert_eq!(
         mounted("/run/swarmd.sock", bind),
-        "service shop_web may not have the host's path /run/swarmd.sock"
+        "service shop_web may not have the host path /run/swarmd.sock"
     );
     let options = [("device".to_owned(), "/".to_owned())].into();
     let disguised = MountKind::Volume(VolumeMount { options, ..VolumeMount::default() });
@@ -145,7 +145,7 @@ fn a_service_with_privileges_is_only_scaled_and_restarted() {
     Arc::make_mut(&mut after.spec.task).force_update = 1;
     assert_eq!(verdict(Some(before.clone()), |draft| draft.put_service(after.clone())), "");
     Arc::make_mut(&mut after.spec.task).container.image = "other".into();
-    assert!(verdict(Some(before), |draft| draft.put_service(after)).contains("a namespace of the host"));
+    assert!(verdict(Some(before), |draft| draft.put_service(after)).contains("a host namespace"));
 }
 
 /// Returns the plain service of `shop`, with a pending release of this spec.
@@ -174,7 +174,7 @@ fn a_service_with_privileges_gets_no_other_step() {
     let before = web("shop", |task| task.container.privileges.host_pid = true);
     let mut after = before.clone();
     after.spec.pre_deploy = Some(Box::new(PreDeploy::new(vec!["sh".into()])));
-    assert!(verdict(Some(before), |draft| draft.put_service(after)).contains("a namespace of the host"));
+    assert!(verdict(Some(before), |draft| draft.put_service(after)).contains("a host namespace"));
 }
 
 #[test]
@@ -206,10 +206,10 @@ fn a_domain_has_no_login_service_outside_of_the_stack() {
     let put = |service: Service| verdict(None, |draft| draft.put_service(service));
     assert_eq!(put(site("http://shop_login:9091/", false)), "");
     for url in ["http://192.0.2.1:9091/", "http://blog_web:9091/", "https://login.example/"] {
-        assert!(put(site(url, false)).contains("no service of its stack"), "{url}");
+        assert!(put(site(url, false)).contains("is not in its stack"), "{url}");
         assert_eq!(put(site(url, true)), "", "{url} is in no label of the stack");
         let labelled = with_middleware(site(url, true), "forwardAuth.address", &format!("'{url}'"));
-        assert!(put(labelled).contains("no service of its stack"), "{url}");
+        assert!(put(labelled).contains("is not in its stack"), "{url}");
     }
     let of_admin = site("http://blog_web:9091/", false);
     let mut updated = of_admin.clone();

@@ -94,7 +94,7 @@ pub fn request(
         draft.put_volume(changed);
     }
     let when = match request {
-        FailoverRequest::AfterLeases => format!("when the leases of {from} have ended"),
+        FailoverRequest::AfterLeases => format!("when the leases of {from} have expired"),
         FailoverRequest::Immediately => "now".to_owned(),
     };
     let names = group.names().collect::<Vec<_>>().join(", ");
@@ -138,7 +138,7 @@ pub(crate) fn advice(view: &View, volume: &Volume) -> Option<String> {
     let end = standby.absence.map(|absence| absence.leases_end_at).filter(|end| !end.is_zero());
     let end = end.map(|end| format!(" at {},", minute(end))).unwrap_or_default();
     Some(format!(
-        "volume {name} fails over to {to}{end} when the leases of {from} have ended; if {from} is powered off, `{command} \
-         --force {name}` fails over now"
+        "volume {name} fails over to {to}{end} when the leases of {from} have expired; if {from} is powered \
+         off, `{command} --force {name}` fails over now"
     ))
 }

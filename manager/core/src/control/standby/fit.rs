@@ -26,10 +26,10 @@ pub(crate) fn misfit(view: &View, group: &Group, node: &Arc<Node>) -> Option<Str
         return Some(reason.to_string());
     }
     if node.description.container_level < LEVEL {
-        return Some(format!("swarmd {} has no snapshots", node.description.engine_version));
+        return Some(format!("swarmd {} does not support snapshots", node.description.engine_version));
     }
     if group.volumes.iter().any(|volume| awaits_return(volume, &node.id)) {
-        return Some("its data from before a failover is not set aside yet".into());
+        return Some("its data from before a failover has not been set aside yet".into());
     }
     if let Some(service) = group.names().find_map(|name| excluded(view, name, &node.id)) {
         return Some(format!("excluded by the constraints of service {service}"));

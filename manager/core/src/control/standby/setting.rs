@@ -68,7 +68,7 @@ fn check_node(view: &View, volume: &Volume) -> Result<(), Denied> {
     let node = newest_node(volume).and_then(|node| view.node(&node));
     let Some(node) = node.filter(|node| node.description.container_level < LEVEL) else { return Ok(()) };
     Err(Denied::Precondition(format!(
-        "volume {} is on node {}, whose swarmd {} has no snapshots: upgrade it first",
+        "volume {} is on node {}, whose swarmd {} does not support snapshots: upgrade it first",
         name_of(volume),
         node.display_name(),
         node.description.engine_version
@@ -94,7 +94,7 @@ fn consequences(view: &View, volume: &Volume) -> Vec<String> {
     let others = view.nodes().filter(|node| alone.fits(view, node));
     // A volume without data needs a node for that too.
     if others.count() < if holder.is_some() { 1 } else { 2 } {
-        warnings.push(format!("no second node can have the standby copy of volume {name} at present"));
+        warnings.push(format!("no second node can hold the standby copy of volume {name} at the moment"));
     }
     let mut lacking = BTreeSet::new();
     for service in services() {
@@ -102,12 +102,12 @@ fn consequences(view: &View, volume: &Volume) -> Vec<String> {
         if !service.spec.mode.is_job() {
             if restart.condition == RestartCondition::None {
                 warnings.push(format!(
-                    "service {service_name} has the restart condition none: its tasks do not fail over, and stay stopped \
-                     after their lease has ended"
+                    "service {service_name} has the restart condition none: its tasks do not fail over, and \
+                     stay stopped after their lease has expired"
                 ));
             } else if restart.max_attempts > 0 {
                 warnings.push(format!(
-                    "service {service_name} has a limit of restart attempts: each end of a lease counts as one"
+                    "service {service_name} limits restart attempts: each lease expiry counts as one"
                 ));
             }
         }

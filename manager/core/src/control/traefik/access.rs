@@ -79,14 +79,14 @@ fn sources(options: &Options<'_>, kind: &str, before: &[IpNet]) -> Result<Vec<Ip
         }
     }
     match nets.is_empty() {
-        true => Err(format!("{kind} admits no address")),
+        true => Err(format!("{kind} allows no addresses")),
         false => Ok(nets),
     }
 }
 
 /// Reason why a list with a strategy is not served: without `--trust-proxy`, it would be compared with a balancer's address.
 pub(super) const STRATEGY: &str =
-    "has an ipstrategy: remove it, and name the balancers with `swarmctl update --trust-proxy`";
+    "has an ipstrategy: remove it, and specify the load balancers with `swarmctl update --trust-proxy`";
 
 fn forward_auth(options: &Options<'_>, origin: Origin, all: &Middlewares<'_>) -> Result<Login, String> {
     let value = |option: &str| options.get(&format!("forwardauth.{option}")).map(|label| label.value);
@@ -113,7 +113,7 @@ fn forward_auth(options: &Options<'_>, origin: Origin, all: &Middlewares<'_>) ->
         |names: Vec<String>| -> Vec<String> { names.iter().map(|name| name.to_ascii_lowercase()).collect() };
     let mut response_headers = lower(names("authresponseheaders")?);
     if let Some(regex) = value("authresponseheadersregex").filter(|regex| !regex.is_empty()) {
-        let unsupported = || format!("`{regex}`: only the beginning of names is supported, such as ^X-Auth-");
+        let unsupported = || format!("`{regex}`: only name prefixes are supported, such as ^X-Auth-");
         response_headers.push(prefix(regex).ok_or_else(unsupported)?);
     }
     Ok(Login {
@@ -176,11 +176,12 @@ fn service(host: &str, address: Label<'_>, origin: Origin, all: &Middlewares<'_>
     let found: Vec<String> = candidates.filter(is_reached).filter(has_alias).map(name).collect();
     match found.as_slice() {
         [] => Err(format!(
-            "no service {host} has a domain or a published port, by which nodes would reach it. An alias counts only on the \
-             networks of the site and of the service with the middleware: otherwise write the whole name in the address"
+            "no service {host} has a domain or a published port through which nodes could reach it. An \
+             alias applies only on the networks of the site and of the service with the middleware: \
+             otherwise use the full name in the address"
         )),
         [only] => Ok(only.clone()),
-        all => Err(format!("{host} may be {}: write the whole name in the address", all.join(" or "))),
+        all => Err(format!("{host} may be {}: use the full name in the address", all.join(" or "))),
     }
 }
 

@@ -65,7 +65,7 @@ impl<'a> File<'a> {
                     let host =
                         host.filter(|host| host.eq_ignore_ascii_case(label.value) && !host.starts_with('*'));
                     transport.server_name =
-                        host.ok_or_else(|| format!("`{}` is no host name", label.value))?;
+                        host.ok_or_else(|| format!("invalid host name `{}`", label.value))?;
                 }
                 "disablehttp2" | "forwardingtimeouts" | "maxidleconnsperhost" => {
                     transport.ignored.push(label.key.to_owned());
@@ -114,7 +114,7 @@ pub(super) fn is_named(name: &str) -> bool {
 pub(in crate::control) fn missing(name: &str) -> String {
     match is_named(name) {
         true => format!("the cluster has no middleware {name} (`swarmctl domain middleware add FILE`)"),
-        false => format!("no label describes the middleware {name}"),
+        false => format!("no label defines the middleware {name}"),
     }
 }
 
@@ -181,7 +181,7 @@ fn of_transport(name: &str, options: &Options<'_>, file: &File<'_>) -> Entry {
                 entry.rules += &format!(",task-tls-name={server_name}");
             }
             let remark = |key: &String| {
-                format!("{} has no effect: there is no such setting here", key.replace(TRANSPORTS, ""))
+                format!("{} has no effect: the setting is not supported", key.replace(TRANSPORTS, ""))
             };
             entry.remarks = ignored.iter().map(remark).collect();
         }

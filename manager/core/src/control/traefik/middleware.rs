@@ -77,7 +77,9 @@ pub(super) fn apply(
         let (options, origin) = all.find(name).ok_or_else(|| Refusal::Missing(name.to_owned()))?;
         *count += 1;
         if *count > MOST {
-            return Err(Refusal::Unsupported(format!("the middleware {name} is in too long a chain")));
+            return Err(Refusal::Unsupported(format!(
+                "the middleware {name} is in a chain that is too long"
+            )));
         }
         let before = std::mem::take(&mut rules.users);
         for (option, label) in options {
@@ -89,7 +91,7 @@ pub(super) fn apply(
                     continue;
                 }
                 Some(Effect::Refused(why)) => return Err(unsupported(format!("{kind} {why}"))),
-                None => return Err(unsupported(format!("label {} is not known here", label.key))),
+                None => return Err(unsupported(format!("label {} is unknown", label.key))),
             }
             read.strips_whole_parts |= option == "stripprefix.prefixes"
                 && label.value.split(',').any(|path| path.trim_end().ends_with('/'));
@@ -104,7 +106,7 @@ pub(super) fn apply(
         add_redirect(options, rules, read);
         let has_users = !rules.users.is_empty();
         if !has_users && options.keys().any(|option| option.starts_with("basicauth")) {
-            return Err(unsupported("basicauth admits no user".into()));
+            return Err(unsupported("basicauth has no users".into()));
         }
         if has_users && !before.is_empty() && rules.users != before {
             return Err(unsupported("a second basicauth is not supported".into()));
@@ -127,7 +129,7 @@ fn one(option: &str, label: Label<'_>, rules: &mut Rules) -> Result<(), String> 
         "addprefix.prefix" => rules.add_path = label.value.trim_end_matches('/').to_owned(),
         "basicauth.users" => {
             for user in label.value.split(',') {
-                rules.users.push(rule::user(user).ok_or("the hash of a password cannot be read")?);
+                rules.users.push(rule::user(user).ok_or("a password hash cannot be parsed")?);
             }
         }
         "basicauth.headerfield" if !label.value.is_empty() => {

@@ -76,7 +76,7 @@ impl Proxy {
                     "constraints" => proxy.constraints.push(value.clone()),
                     "defaultrule" => proxy.default_rule = Some(value.clone()),
                     other if word::find(PROVIDER, other).is_none() => {
-                        proxy.unknown = Some(format!("its setting {name} is not known here"));
+                        proxy.unknown = Some(format!("its setting {name} is unknown"));
                     }
                     _ => {}
                 }
@@ -104,7 +104,7 @@ impl Proxy {
         }
         parts.extend(self.constraints.iter().map(|text| format!("services need {text}")));
         if self.is_insecure {
-            parts.push("certificates of tasks are not checked".into());
+            parts.push("task certificates are not verified".into());
         }
         parts.extend(self.unknown.clone());
         parts
@@ -132,7 +132,7 @@ impl Proxy {
         let enable = labels.iter().find(|(key, _)| strip(key, "traefik.").as_deref() == Some("enable"));
         if self.needs_enable && !enable.is_some_and(|(_, value)| is_yes(unquoted(value))) {
             return Err(NoEntry {
-                reason: format!("Traefik's service {of} leaves out services without traefik.enable=true"),
+                reason: format!("Traefik's service {of} ignores services without traefik.enable=true"),
                 opener: "traefik.enable=true".into(),
                 is_meant: true,
             });
@@ -142,7 +142,7 @@ impl Proxy {
             let is_meant = is_met.is_ok();
             let reason = match is_met {
                 Ok(true) => continue,
-                Ok(false) => format!("Traefik's service {of} leaves it out by its constraint {text}"),
+                Ok(false) => format!("Traefik's service {of} excludes it by its constraint {text}"),
                 Err(why) => format!("the constraint of Traefik's service {of} cannot be read: {why}"),
             };
             return Err(NoEntry { reason, opener: String::new(), is_meant });
@@ -184,7 +184,7 @@ impl EntryPoint {
             _ => match known {
                 Some(Effect::Same | Effect::Ignored(_)) => {}
                 Some(Effect::Refused(why)) => self.refused = Some(format!("{option}={value} {why}")),
-                None => self.refused = Some(format!("{option} is not known here")),
+                None => self.refused = Some(format!("{option} is unknown")),
             },
         }
     }
@@ -267,7 +267,7 @@ fn through(found: &[(&String, &EntryPoint)]) -> Result<Entry, NoEntry> {
     let mut middlewares: Vec<&str> = Vec::new();
     for (name, entry) in used {
         if let Some(why) = &entry.refused {
-            let reason = format!("of its entry point {name}, {why}");
+            let reason = format!("on its entry point {name}, {why}");
             return Err(NoEntry { reason, opener: String::new(), is_meant: false });
         }
         let new = entry.middlewares.iter().map(String::as_str);

@@ -121,7 +121,7 @@ fn router(name: &str, options: &Options<'_>, way: &Entry, context: &Context<'_>,
     let Some(mut places) = places(*rule, &protector, read) else { return };
     let leads_away = |place: &mut Place| leads_to_private(way, place, context.private);
     let away: Vec<Place> = places.extract_if(.., leads_away).collect();
-    note(&away, "HTTP leads to an entry point of HTTPS that is not served to everyone", read);
+    note(&away, "HTTP redirects to an HTTPS entry point that is not public", read);
     if places.is_empty() && !away.is_empty() {
         return;
     }
@@ -206,7 +206,7 @@ fn rules(
         match word::find(word::ROUTER, option) {
             Some(Effect::Same | Effect::Ignored(_)) => {}
             Some(Effect::Refused(why)) => return Err(format!("{option} {why}")),
-            None => return Err(format!("label {} is not known here, and may protect it", label.key)),
+            None => return Err(format!("label {} is unknown and may restrict access", label.key)),
         }
     }
     tls_options(options)?;
@@ -277,6 +277,6 @@ fn tls_options(options: &Options<'_>) -> Result<(), String> {
     let name = options.get("tls.options").map_or("", |label| label.value);
     match name.split('@').next().unwrap_or_default() {
         "" | "default" => Ok(()),
-        _ => Err(format!("the TLS options {name} may require certificates of clients")),
+        _ => Err(format!("the TLS options {name} may require client certificates")),
     }
 }

@@ -273,7 +273,7 @@ fn pattern(text: &str) -> Vec<Case> {
 }
 
 const PATTERNS: &str =
-    "of patterns, only wildcards such as *.example.com and lists such as (app|www) are supported";
+    "the only supported patterns are wildcards such as *.example.com and lists such as (app|www)";
 
 /// True if a pattern stands for any first part of a name.
 fn is_any(pattern: &str) -> bool {

@@ -26,11 +26,11 @@ pub(super) fn port(
     let found = match wanted.as_deref().map(|name| name.split_once('@').unwrap_or((name, "docker"))) {
         Some((_, "internal")) => return Err("it belongs to Traefik itself".into()),
         Some((name, "docker" | "swarm")) => {
-            Some(services.get(name).ok_or_else(|| format!("no label describes service {name}"))?)
+            Some(services.get(name).ok_or_else(|| format!("no label defines service {name}"))?)
         }
         Some((name, place)) => return Err(format!("service {name} is in Traefik's {place}")),
         None if services.len() > 1 => {
-            return Err("several services are described, and the router names none".into());
+            return Err("several services are defined, and the router selects none".into());
         }
         None => services.values().next(),
     };
@@ -40,7 +40,7 @@ pub(super) fn port(
             Some(Effect::Same) => {}
             Some(Effect::Ignored(why)) => read.remark(label.key, why),
             Some(Effect::Refused(why)) => return Err(why.into()),
-            None => return Err(format!("label {} is not known here", label.key)),
+            None => return Err(format!("label {} is unknown", label.key)),
         }
         match (option.as_str(), label.value) {
             ("loadbalancer.server.port", text) => match text.parse() {
@@ -49,13 +49,15 @@ pub(super) fn port(
             },
             ("loadbalancer.server.scheme", "http") => {}
             ("loadbalancer.server.scheme", "h2c") => {
-                read.remark(label.key, "tasks get gRPC by HTTP/2, and the rest by HTTP/1.1");
+                read.remark(label.key, "tasks receive gRPC over HTTP/2 and everything else over HTTP/1.1");
             }
             ("loadbalancer.server.scheme", "https") => is_https = true,
-            ("loadbalancer.server.scheme", _) => return Err("tasks are reached by HTTP or HTTPS only".into()),
+            ("loadbalancer.server.scheme", _) => {
+                return Err("tasks are reached over HTTP or HTTPS only".into());
+            }
             ("loadbalancer.serverstransport", _) => named = Some(*label),
             ("loadbalancer.passhostheader", value) if is_no(value) => {
-                read.remark(label.key, "tasks always get the name that the client has used");
+                read.remark(label.key, "tasks always receive the client's Host header");
             }
             (option, value) if option.starts_with("loadbalancer.sticky") => *sticky |= !is_no(value),
             _ => {}
@@ -65,7 +67,7 @@ pub(super) fn port(
         return Ok((port, Some(transport::tls(named.map(|label| label.value), shared, read)?)));
     }
     if let Some(label) = named {
-        read.remark(label.key, "it counts with the scheme https only");
+        read.remark(label.key, "it applies only to the https scheme");
     }
     Ok((port, None))
 }

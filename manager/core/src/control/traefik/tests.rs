@@ -125,12 +125,12 @@ fn labels_without_effect_are_named() {
         (
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.tls.options=mtls@file",
             "",
-            "the TLS options mtls@file may require certificates of clients, so a is not served",
+            "the TLS options mtls@file may require client certificates, so a is not served",
         ),
         (
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.tls.options=default",
             "a.example",
-            "no certificates of clients are requested",
+            "no client certificates are requested",
         ),
         (
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=in
@@ -165,7 +165,7 @@ fn labels_without_effect_are_named() {
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=x
              traefik.http.middlewares.x.chain.middlewares=x",
             "",
-            "too long a chain",
+            "chain that is too long",
         ),
         (
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.services.a.loadbalancer.server.port=http",
@@ -175,7 +175,7 @@ fn labels_without_effect_are_named() {
         (
             "traefik.http.routers.a.rule=HostRegexp(`^[a-c]+\\.a\\.example$`)",
             "",
-            "only wildcards such as *.example.com and lists such as (app|www) are supported",
+            "only supported patterns are wildcards such as *.example.com and lists such as (app|www)",
         ),
         (
             "traefik.http.routers.a.rule=Host(`a.example`) && (PathPrefix(`/wp-`) || PathPrefix(`/x-/`))",
@@ -185,14 +185,14 @@ fn labels_without_effect_are_named() {
         (
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.midlewares=auth",
             "",
-            "label traefik.http.routers.a.midlewares is not known here, and may protect it, so a is not served",
+            "label traefik.http.routers.a.midlewares is unknown and may restrict access, so a is not served",
         ),
         (
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=auth
              traefik.http.middlewares.auth.basicauth.users=bob:{SHA}x=
              traefik.http.middlewares.auth.basicauth.user=x",
             "",
-            "label traefik.http.middlewares.auth.basicauth.user is not known here",
+            "label traefik.http.middlewares.auth.basicauth.user is unknown",
         ),
         (
             "traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.entrypoints=websecure-int",
@@ -295,7 +295,10 @@ fn a_path_is_compared_by_letters_unless_that_bypasses_a_router() {
         );
         let read = read_with(&labels(&lines), &Shared::default());
         let domain = read.domains.iter().find(|domain| domain.path == "/api").expect("it is served");
-        (domain.ends_within_word, read.remarks.iter().any(|text| text.contains("is compared by whole parts")))
+        (
+            domain.ends_within_word,
+            read.remarks.iter().any(|text| text.contains("is matched by whole segments")),
+        )
     };
     let uses = |middleware: &str| format!("traefik.http.routers.a.middlewares={middleware}\n");
     let other = |path: &str, middleware: &str| {

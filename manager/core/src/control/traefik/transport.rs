@@ -19,7 +19,7 @@ pub(super) fn tls(name: Option<&str>, shared: &Shared<'_>, read: &mut Read) -> R
     };
     let transport = shared.file.transport(name)?;
     for key in &transport.ignored {
-        read.remark(key, "there is no such setting here");
+        read.remark(key, "the setting is not supported");
     }
     let check = if transport.is_insecure { Check::Insecure } else { Check::Authority };
     Ok(Tls { name: transport.server_name, check })
@@ -30,8 +30,8 @@ fn of_command(shared: &Shared<'_>, read: &mut Read) -> Tls {
     if !shared.proxies.is_empty() && shared.proxies.iter().all(|proxy| proxy.is_insecure) {
         return Tls { check: Check::Insecure, ..Tls::default() };
     }
-    let remark = "with the scheme https, tasks need a certificate for their domain from an authority that the nodes trust: \
-                  for another one, use --domain with task-tls=";
+    let remark = "with the https scheme, tasks need a certificate for their domain from a CA that the nodes \
+                  trust: for any other CA, use --domain with task-tls=";
     if !read.remarks.iter().any(|other| other == remark) {
         read.remarks.push(remark.to_owned());
     }

@@ -21,9 +21,9 @@ pub(super) enum Effect {
 /// Words with their effects. In a word, `*` stands for a name that users choose, and `.**` for it and all words below it.
 pub(super) type Table = [(&'static str, Effect)];
 
-const NO_SETTING: Effect = Ignored("there is no such setting here");
+const NO_SETTING: Effect = Ignored("the setting is not supported");
 const NOT_SUPPORTED: Effect = Refused("is not supported");
-const SAFE_TLS: Effect = Refused("may require certificates of clients");
+const SAFE_TLS: Effect = Refused("may require client certificates");
 
 /// Labels that belong to no router, service or middleware.
 pub(super) const GENERAL: &Table = &[
@@ -49,18 +49,16 @@ pub(super) const ROUTER: &Table = &[
     ("middlewares", Same),
     ("middlewares[*]", Same),
     ("service", Same),
-    ("priority", Ignored("the longest path that fits is taken")),
+    ("priority", Ignored("the longest matching path wins")),
     ("tls", Same),
     ("tls.certresolver", Same),
     ("tls.domains.**", Same),
     // Options other than `default` are in a file of Traefik: then the router is not served.
     (
         "tls.options",
-        Ignored(
-            "TLS 1.2 and 1.3 are served with safe settings, and no certificates of clients are requested",
-        ),
+        Ignored("TLS 1.2 and 1.3 are served with safe settings, and no client certificates are requested"),
     ),
-    ("observability.**", Ignored("`swarmctl service logs --http` has the requests")),
+    ("observability.**", Ignored("`swarmctl service logs --http` shows the requests")),
 ];
 
 /// Options of `http.services.*`.
@@ -74,9 +72,9 @@ pub(super) const SERVICE: &Table = &[
     // It counts with the scheme `https` only.
     ("loadbalancer.serverstransport", Same),
     ("loadbalancer.passhostheader", Same),
-    ("loadbalancer.responseforwarding.**", Ignored("responses are passed on as they come")),
-    ("loadbalancer.healthcheck.**", Ignored("use a health check of the container")),
-    ("loadbalancer.passivehealthcheck.**", Ignored("use a health check of the container")),
+    ("loadbalancer.responseforwarding.**", Ignored("responses are forwarded as they arrive")),
+    ("loadbalancer.healthcheck.**", Ignored("use a container health check")),
+    ("loadbalancer.passivehealthcheck.**", Ignored("use a container health check")),
     ("loadbalancer.sticky", Same),
     ("loadbalancer.sticky.cookie", Same),
     (
@@ -92,12 +90,12 @@ pub(super) const MIDDLEWARE: &Table = &[
     ("basicauth.headerfield", Same),
     ("basicauth.removeheader", Same),
     ("basicauth.realm", Ignored("browsers show `restricted`")),
-    ("basicauth.usersfile", Refused("is in a file of Traefik: use basicauth.users")),
+    ("basicauth.usersfile", Refused("is in a Traefik file: use basicauth.users")),
     ("buffering.**", NO_SETTING),
     ("chain.middlewares", Same),
     ("circuitbreaker.**", NO_SETTING),
     ("compress", Same),
-    ("compress.**", Ignored("text is compressed by gzip")),
+    ("compress.**", Ignored("text is compressed with gzip")),
     ("contenttype.**", NO_SETTING),
     ("digestauth.**", NOT_SUPPORTED),
     ("errors.**", NO_SETTING),
@@ -109,16 +107,16 @@ pub(super) const MIDDLEWARE: &Table = &[
     ("forwardauth.authresponseheaders", Same),
     ("forwardauth.authresponseheaders[*]", Same),
     ("forwardauth.authresponseheadersregex", Same),
-    ("forwardauth.authsigninurl", Ignored("a 401 of the login service reaches the client")),
+    ("forwardauth.authsigninurl", Ignored("a 401 from the authentication service reaches the client")),
     // With `true` in one of these two, the router is not served.
     ("forwardauth.forwardbody", Same),
     ("forwardauth.preserverequestmethod", Same),
-    ("forwardauth.headerfield", Ignored("the log of requests has no users")),
-    ("forwardauth.maxbodysize", Ignored("the login service gets no body")),
-    ("forwardauth.maxresponsebodysize", Ignored("responses are passed on as they come")),
+    ("forwardauth.headerfield", Ignored("the access log does not record users")),
+    ("forwardauth.maxbodysize", Ignored("the authentication service receives no request body")),
+    ("forwardauth.maxresponsebodysize", Ignored("responses are forwarded as they arrive")),
     ("forwardauth.preservelocationheader", Same),
     ("forwardauth.tls.insecureskipverify", Same),
-    ("forwardauth.tls.**", Refused("cannot use certificates and keys in files of Traefik")),
+    ("forwardauth.tls.**", Refused("cannot use certificates and keys in Traefik's files")),
     // The login service gets the client that `--trust-proxy` establishes, and nothing that a client has written.
     ("forwardauth.trustforwardheader", Same),
     ("grpcweb.**", NOT_SUPPORTED),
@@ -145,7 +143,7 @@ pub(super) const MIDDLEWARE: &Table = &[
     ("headers.hostsproxyheaders", Ignored("use `swarmctl update --trust-proxy`")),
     ("headers.isdevelopment", NO_SETTING),
     ("headers.permissionspolicy", Same),
-    ("headers.publickey", Ignored("browsers do not read it any more")),
+    ("headers.publickey", Ignored("browsers no longer support it")),
     ("headers.referrerpolicy", Same),
     ("headers.sslforcehost", NO_SETTING),
     ("headers.sslhost", NO_SETTING),
@@ -199,17 +197,17 @@ pub(super) const ENTRY_POINT: &Table = &[
     // HTTP leads to HTTPS in any case.
     ("http.redirections.**", Same),
     ("http", Same),
-    ("http.encodedcharacters.**", Ignored("paths that can be read in two ways are refused")),
-    ("http.encodequerysemicolons", Ignored("queries are passed on as they come")),
+    ("http.encodedcharacters.**", Ignored("ambiguous paths are rejected")),
+    ("http.encodequerysemicolons", Ignored("query strings are forwarded unchanged")),
     ("http.maxheaderbytes", Ignored("the limit is 64 kB")),
-    ("http.sanitizepath", Ignored("paths that can be read in two ways are refused")),
+    ("http.sanitizepath", Ignored("ambiguous paths are rejected")),
     ("http.underscoreheadersstrategy", Ignored("forged headers with `_` are removed")),
     ("http2.**", Ignored("the limits are fixed")),
     ("http3.**", Ignored("clients use HTTP/2")),
-    ("forwardedheaders.**", Ignored("balancers are named with `swarmctl update --trust-proxy`")),
-    ("proxyprotocol.**", Ignored("balancers are named with `swarmctl update --trust-proxy`")),
-    ("allowacmebypass", Ignored("nodes answer authorities")),
-    ("observability.**", Ignored("nodes have numbers and logs of their own")),
+    ("forwardedheaders.**", Ignored("specify load balancers with `swarmctl update --trust-proxy`")),
+    ("proxyprotocol.**", Ignored("specify load balancers with `swarmctl update --trust-proxy`")),
+    ("allowacmebypass", Ignored("nodes respond to ACME challenges")),
+    ("observability.**", Ignored("nodes have their own metrics and logs")),
     ("reuseport", Ignored("nodes open the ports")),
     ("transport.**", Ignored("the limits are fixed")),
     ("udp.**", Ignored("nodes serve HTTP")),
@@ -226,13 +224,13 @@ pub(super) const PROVIDER: &Table = &[
     ("httpclienttimeout", Ignored("managers know the services")),
     ("network", Ignored("nodes reach tasks without it")),
     ("password", Ignored("managers know the services")),
-    ("refreshseconds", Ignored("changes hold at once")),
+    ("refreshseconds", Ignored("changes apply immediately")),
     ("swarmmode", Same),
-    ("swarmmoderefreshseconds", Ignored("changes hold at once")),
+    ("swarmmoderefreshseconds", Ignored("changes apply immediately")),
     ("tls.**", Ignored("managers know the services")),
     ("usebindportip", Ignored("nodes reach tasks by their own addresses")),
     ("username", Ignored("managers know the services")),
-    ("watch", Ignored("changes hold at once")),
+    ("watch", Ignored("changes apply immediately")),
 ];
 
 /// Other settings of Traefik's own command. None decides who may enter by which name, as far as labels describe it.

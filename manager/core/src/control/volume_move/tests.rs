@@ -209,7 +209,7 @@ fn a_new_leader_copies_again_while_tasks_run() {
     assert_eq!((id, moving.step, moving.began_at), (m.id, MoveStep::Copying, m.moving.began_at));
     m.world.change(|d| {
         let stale = stop(d, &id, &m.moving).unwrap_err().to_string();
-        assert!(stale.contains("the move was ended"), "the former leader: {stale}");
+        assert!(stale.contains("the move was aborted"), "the former leader: {stale}");
     });
     m.moving = moving;
     m.world.settle(HOUR);
@@ -316,7 +316,7 @@ fn a_move_is_refused_if_the_node_is_old_or_has_data_from_before_a_failover() {
         let failover = Failover { kept_as, ..Failover::default() };
         begin(&mut m.draft(|volume| volume.failovers = [(to, failover)].into()), &id, to)
     };
-    assert!(after_failover(None).unwrap_err().to_string().contains("not set aside yet"));
+    assert!(after_failover(None).unwrap_err().to_string().contains("not been set aside yet"));
     after_failover(Some("data.before".into())).unwrap();
 }
 

@@ -63,7 +63,7 @@ fn each_field_of_a_description_has_a_limit() {
     let mut sent = testing::node("w1").description;
     sent.hostname = large();
     let refused = description(&sent).unwrap_err().to_string();
-    assert_eq!(refused, "hostname has 7340032 bytes, and managers take 255");
+    assert_eq!(refused, "hostname has 7340032 bytes, and the limit is 255");
 }
 
 #[test]

@@ -37,7 +37,7 @@ impl Sessions {
             if node.description.is_shutting_down {
                 node.status.message = SHUTTING_DOWN.into();
             } else if !node.description.disk_error.is_empty() {
-                node.status.message = format!("its disk fails: {}", node.description.disk_error);
+                node.status.message = format!("its disk is failing: {}", node.description.disk_error);
             }
             node.status.addr.clone_from(&live.addr);
             Reason::NodeRegistered
@@ -82,6 +82,7 @@ fn named(view: &View, node: &Node, sent: &NodeDescription) -> (NodeDescription, 
     if own.is_empty() || own == name || !is_taken() {
         return (sent.clone(), String::new());
     }
-    let message = format!("its host is called {name} now, as another node is: it is still listed as {own}");
+    let message =
+        format!("its host was renamed to {name}, which another node uses: it is still listed as {own}");
     (NodeDescription { hostname: own.clone(), ..sent.clone() }, message)
 }

@@ -286,7 +286,7 @@ fn watch(sessions: &mut Sessions, view: &mut View, until: u64, hosts_live: bool)
     log
 }
 
-const AWAY: &str = "4000 update node n: its daemon does not answer, its host does";
+const AWAY: &str = "4000 update node n: its daemon is not responding, but its host is reachable";
 
 #[test]
 fn a_silent_daemon_is_not_a_dead_host() {
@@ -445,7 +445,7 @@ fn an_address_alone_gives_no_node_up() {
     assert!(sessions.seen("n".into(), "a".into(), at(900)));
     let log = watch_beside(&mut sessions, &mut view, 600_000, false);
     assert_eq!(log.len(), 2, "{log:?}");
-    assert!(log[0].ends_with("its daemon does not answer, its host does"), "{log:?}");
+    assert!(log[0].ends_with("its daemon is not responding, but its host is reachable"), "{log:?}");
     assert!(log[1].ends_with("node did not come back in time"), "{log:?}");
 }
 
@@ -463,7 +463,7 @@ fn a_node_cannot_take_the_name_of_another() {
     };
     let (name, message) = rename(&mut sessions, &mut view, "1", "a");
     assert_eq!(name, "b");
-    assert_eq!(message, "its host is called a now, as another node is: it is still listed as b");
+    assert_eq!(message, "its host was renamed to a, which another node uses: it is still listed as b");
     assert_eq!(rename(&mut sessions, &mut view, "2", "c"), ("c".into(), String::new()));
     assert_eq!(rename(&mut sessions, &mut view, "3", "a").0, "c");
     // When the other node is removed, the name is free.

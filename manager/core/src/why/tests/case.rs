@@ -96,7 +96,7 @@ const MEMORY: &[Case] = &[
         run(w, other().global().reserve(0, 4096));
         run(w, web().reserve(0, 6144));
     }),
-    ("no longer fitted", "--constraint-rm node.hostname==w1", |w| {
+    ("no longer suitable", "--constraint-rm node.hostname==w1", |w| {
         run(w, web().reserve(0, 6144).constraint(ON_W1));
         w.edit_node("w1", |node| node.description.resources.memory_bytes = 4 << 30);
         w.settle(SETTLE);
@@ -192,7 +192,7 @@ const CONSTRAINTS: &[Case] = &[
     }),
     ("no task on 2 nodes", "--label-add zone=a w1", |w| run(w, web().global().constraint(ZONE_A))),
     ("room==a b", "--label-add 'room=a b' w1", |w| run(w, web().constraint("node.labels.room==a b"))),
-    ("node w1 no longer fitted", "--label-add zone=a w1", |w| {
+    ("node w1 was no longer suitable", "--label-add zone=a w1", |w| {
         label(w, "w1", "zone", "a");
         run(w, web().constraint(ZONE_A));
         w.edit_node("w1", |node| node.spec.annotations.labels.clear());
@@ -224,7 +224,7 @@ const REQUIREMENTS: &[Case] = &[
         both(w, |node| node.description.container_level = 0);
         run(w, web().with(|_, task| task.node_bridge = true));
     }),
-    ("does not allow tasks that reach the host", "on w1: restart swarmd with --allow-host-access", |w| {
+    ("does not allow tasks with host access", "on w1: restart swarmd with --allow-host-access", |w| {
         run(w, web().with(|_, task| task.container.privileges.privileged = true));
     }),
     ("unsupported platform: linux/x86_64", "join 1 new node for linux/arm64", |w| {
@@ -259,7 +259,7 @@ const FAILURES: &[Case] = &[
         run(w, web().with(|_, task| task.restart.condition = RestartCondition::None));
         fail(w, false);
     }),
-    ("the limit of 1 restart is used up", "service restart web", |w| {
+    ("the limit of 1 restart was reached", "service restart web", |w| {
         run(w, web().with(|_, task| task.restart.max_attempts = 1));
         fail(w, false);
         w.settle(SETTLE);

@@ -121,7 +121,7 @@ fn too_much_is_refused() {
     let mut world = founded();
     let long = "a".repeat(LARGEST_BYTES);
     let refused = add(&mut world, &[("a.addprefix.prefix", &long)]).unwrap_err().to_string();
-    assert!(refused.contains("may have 128000"), "{refused}");
+    assert!(refused.contains("limit is 128000"), "{refused}");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn the_removal_of_a_service_names_the_sites_that_used_its_middleware() {
     world.remove("web");
     assert_eq!(
         middleware::closing(&before, &world.store.view()),
-        ["api.example of service api is no longer served: no label describes the middleware auth"]
+        ["api.example of service api is no longer served: no label defines the middleware auth"]
     );
 }
 
@@ -164,7 +164,7 @@ fn an_older_node_is_named_for_a_list_in_a_middleware() {
     (old.description.container_level, old.description.engine_version) = (2, "0.1.0".into());
     world.run(|draft, _| Ok(draft.put_node(old))).unwrap();
     let warnings = domain::access_warnings(&world.store.view(), &spec).join("\n");
-    assert!(warnings.contains("admits no client to a.example"), "{warnings}");
+    assert!(warnings.contains("rejects all clients of a.example"), "{warnings}");
 }
 
 #[test]

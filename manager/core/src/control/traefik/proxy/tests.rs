@@ -115,9 +115,7 @@ fn a_traefik_leaves_out_services() {
 
     let chosen = "--providers.docker.constraints=Label(`traefik.constraint-label`,`public`)";
     let all = [proxy(chosen, &[(443, 443)])];
-    assert!(
-        way_to(&all, "websecure", &[enable]).starts_with("closed: Traefik's service proxy leaves it out")
-    );
+    assert!(way_to(&all, "websecure", &[enable]).starts_with("closed: Traefik's service proxy excludes it"));
     assert_eq!(way_to(&all, "websecure", &[enable, public]), "https ");
     // An internal one with the same entry points, which is not open to everyone.
     let internal =
