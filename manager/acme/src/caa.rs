@@ -46,9 +46,11 @@ fn refusal(place: &str, entries: &[CAA], authority: &[String], is_wildcard: bool
     let is_allowed = allowed.is_empty() || authority.iter().any(|own| allowed.contains(&own.to_lowercase()));
     (!is_allowed).then(|| {
         let others: Vec<&str> = allowed.iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
-        let others = if others.is_empty() { "no authority".to_owned() } else { format!("only {}", others.join(", ")) };
+        let others =
+            if others.is_empty() { "no CA".to_owned() } else { format!("only {}", others.join(", ")) };
         format!(
-            "the CAA entry of {place} allows {others} to issue certificates: add `CAA 0 issue \"{}\"`, or remove it",
+            "the CAA record of {place} allows {others} to issue certificates: add `CAA 0 issue \"{}\"`, or \
+             remove it",
             authority[0]
         )
     })
@@ -81,7 +83,7 @@ mod tests {
             text.contains("allows only other.example") && text.contains("issue \"letsencrypt.org\""),
             "{text}"
         );
-        assert!(refused(&[entry("issue", ";")], false).unwrap().contains("allows no authority"));
+        assert!(refused(&[entry("issue", ";")], false).unwrap().contains("allows no CA"));
         let wild = [entry("issue", "letsencrypt.org"), entry("issuewild", ";")];
         assert!(refused(&wild, true).is_some() && refused(&wild, false).is_none());
     }

@@ -30,7 +30,7 @@ pub(crate) struct HookError(String);
 
 impl fmt::Display for HookError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "set an entry in DNS: {}", self.0)
+        write!(f, "set DNS record: {}", self.0)
     }
 }
 
@@ -70,7 +70,7 @@ impl Entry {
                 false => self.post(action).await,
             }
         };
-        let late = |_| HookError(format!("{} has not ended within {PATIENCE:?}", self.place()));
+        let late = |_| HookError(format!("{} timed out after {PATIENCE:?}", self.place()));
         timeout(PATIENCE, called).await.map_err(late)?
     }
 
@@ -84,7 +84,8 @@ impl Entry {
         command.args([action, &self.name, &self.value]).stdin(Stdio::null()).kill_on_drop(true);
         let failed = |why: String| HookError(format!("run {} {action}: {why}", self.hook));
         let ended = command.output().await;
-        let ended = ended.map_err(|e| failed(format!("{e}: every manager needs this program")))?;
+        let ended =
+            ended.map_err(|e| failed(format!("{e}: this program must be installed on every manager")))?;
         if ended.status.success() {
             return Ok(());
         }
@@ -199,7 +200,7 @@ mod tests {
         let refused = Entry::set(hook, "a.localhost", "bad".into()).await.err().unwrap().to_string();
         assert!(refused.ends_with("present: exit status: 3: no zone"), "{refused}");
         let missing = Entry::set("/no/txt", "a.localhost", "v".into()).await.err().unwrap().to_string();
-        assert!(missing.contains("every manager needs this program"), "{missing}");
+        assert!(missing.contains("must be installed on every manager"), "{missing}");
     }
 
     #[tokio::test]

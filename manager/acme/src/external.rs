@@ -24,7 +24,7 @@ impl ExternalAccount {
         // Authorities print both alphabets, with and without the signs at the end.
         let text = self.key.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
         let key = URL_SAFE_NO_PAD.decode(text).ok().filter(|key| !key.is_empty());
-        let key = key.ok_or_else(|| refused("the key of the external account is not in base64".into()))?;
+        let key = key.ok_or_else(|| refused("the external account key is not valid base64".into()))?;
         Ok(Some(ExternalAccountKey::new(self.id.clone(), &key)))
     }
 }

@@ -44,8 +44,7 @@ const STEPS: usize = 8;
 const AGAIN: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(86_400));
 
 /// Remedy for a server whose certificate cannot be verified.
-const ISSUER: &str =
-    ": give the certificate of the authority that has issued the one of this server with --ca FILE";
+const ISSUER: &str = ": pass the certificate of the CA that issued this server's certificate with --ca FILE";
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
@@ -96,19 +95,17 @@ impl Https {
         let requested = lock(&self.retry_after).take().unwrap_or_default();
         let (setback, text, retry_after) = match error {
             Error::Api(problem) => {
-                (setback(problem), format!("the authority answers: {}", words(problem)), requested)
+                (setback(problem), format!("the CA returned an error: {}", words(problem)), requested)
             }
-            Error::Json(e) => (
-                Setback::Unavailable,
-                format!("the authority does not answer as ACME requires: {e}"),
-                requested,
-            ),
+            Error::Json(e) => {
+                (Setback::Unavailable, format!("invalid ACME response from the CA: {e}"), requested)
+            }
             Error::Timeout(until) => {
                 let wait = until.map(|until| until.saturating_duration_since(Instant::now()));
-                (Setback::Unavailable, "the authority has not finished yet".into(), wait.unwrap_or_default())
+                (Setback::Unavailable, "the CA has not finished yet".into(), wait.unwrap_or_default())
             }
             Error::Other(e) if e.is::<HookError>() => (Setback::Unavailable, e.to_string(), requested),
-            other => (Setback::Unavailable, format!("call the authority: {}", chain(other)), requested),
+            other => (Setback::Unavailable, format!("connect to the CA: {}", chain(other)), requested),
         };
         Failure { setback, text, retry_after }
     }
@@ -130,7 +127,7 @@ async fn content(answer: &mut reqwest::Response) -> Result<Vec<u8>, Cause> {
     while let Some(part) = answer.chunk().await? {
         content.extend_from_slice(&part);
         if content.len() > LONGEST {
-            return Err("the answer has more than 1 MB".into());
+            return Err("the response is larger than 1 MB".into());
         }
     }
     Ok(content)
@@ -159,9 +156,7 @@ fn setback(problem: &Problem) -> Setback {
 fn words(problem: &Problem) -> String {
     let text = problem.to_string().trim_start_matches("API error").trim_start_matches(": ").to_owned();
     match is_of_no_account(problem) {
-        true => {
-            text + ": repeat the command `swarmctl domain authority` by which you chose it, which makes another one"
-        }
+        true => text + ": run your `swarmctl domain authority` command again to create a new account",
         false => text,
     }
 }
@@ -198,10 +193,10 @@ pub async fn register(
 ) -> Result<AcmeAccount, Failure> {
     let external = external.key()?;
     if !roots_pem.trim().is_empty() && !roots_pem.contains("-----BEGIN CERTIFICATE-----") {
-        return Err(refused("read the file of --ca: it contains no -----BEGIN CERTIFICATE-----".into()));
+        return Err(refused("read the --ca file: it contains no -----BEGIN CERTIFICATE-----".into()));
     }
     let https = Https::new(roots_pem)
-        .map_err(|e| refused(format!("read the certificates of --ca: {}", chain(&e))))?;
+        .map_err(|e| refused(format!("read the certificates in the --ca file: {}", chain(&e))))?;
     let listed = async {
         let answer = https.client.get(directory).send().await.and_then(reqwest::Response::error_for_status);
         // The text of the failure contains the address already.
@@ -213,17 +208,17 @@ pub async fn register(
         refused(format!("read the directory {directory}: {}{remedy}", chain(&*e)))
     })?;
     if !listed["newOrder"].is_string() {
-        return Err(refused(format!("{directory} is not the directory of an ACME authority")));
+        return Err(refused(format!("{directory} is not an ACME directory")));
     }
     if let Some(terms) = listed["meta"]["termsOfService"].as_str().filter(|_| !accepts_terms) {
         return Err(refused(format!(
-            "read the authority's terms, {terms}, and accept them with --accept-terms"
+            "read the CA's terms of service, {terms}, and accept them with --accept-terms"
         )));
     }
     if listed["meta"]["externalAccountRequired"] == true && external.is_none() {
         return Err(refused(
-            "the authority needs an account of its own: create one there, and give the id of its key with --eab-kid, and \
-             the key with --eab-hmac-key"
+            "the CA requires an external account: create one with the CA, then pass its key ID with \
+             --eab-kid and its key with --eab-hmac-key"
                 .into(),
         ));
     }
@@ -338,7 +333,7 @@ impl Authority {
                 }
                 OrderStatus::Invalid => Err(match &order.state().error {
                     Some(problem) => Error::Api(problem.clone()),
-                    None => Error::Str("the reason why the order has failed"),
+                    None => Error::Str("the order failed without a reason"),
                 }),
             };
             let Err(e) = step else { continue };
@@ -351,12 +346,14 @@ impl Authority {
                 continue;
             }
             return Err(match failed_challenge(&mut order).await {
-                Some(problem) => refused(format!("the authority has checked the name: {}", words(&problem))),
+                Some(problem) => {
+                    refused(format!("the CA could not validate the domain: {}", words(&problem)))
+                }
                 None if order.state().status == OrderStatus::Invalid => refused(failure(e).text),
                 None => failure(e),
             });
         }
-        Err(refused("the order does not end".into()))
+        Err(refused("timed out waiting for the order".into()))
     }
 
     /// Returns the window in which the authority wants the certificate to be renewed, if it has one, and the time until

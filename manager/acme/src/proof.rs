@@ -76,9 +76,9 @@ async fn request_checks(
     entries: &mut Vec<Entry>,
 ) -> Result<(), Error> {
     let (kind, missing) = match method {
-        Method::Http => (ChallengeType::Http01, "a check by HTTP"),
-        Method::Tls => (ChallengeType::TlsAlpn01, "a check by TLS"),
-        Method::Dns(_) => (ChallengeType::Dns01, "a check by DNS"),
+        Method::Http => (ChallengeType::Http01, "an HTTP challenge"),
+        Method::Tls => (ChallengeType::TlsAlpn01, "a TLS challenge"),
+        Method::Dns(_) => (ChallengeType::Dns01, "a DNS challenge"),
     };
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {

@@ -56,7 +56,7 @@ impl Decoder {
     }
     fn take(&mut self, n: usize) -> Result<Bytes, Malformed> {
         if n > self.0.len() {
-            return Err(Malformed("it ends too early"));
+            return Err(Malformed("it is truncated"));
         }
         Ok(self.0.split_to(n))
     }
@@ -81,11 +81,11 @@ impl Decoder {
     }
     /// Reads a length in four bytes and that many bytes of UTF-8.
     pub fn string(&mut self) -> Result<String, Malformed> {
-        String::from_utf8(self.bytes()?.to_vec()).map_err(|_| Malformed("a text is not UTF-8"))
+        String::from_utf8(self.bytes()?.to_vec()).map_err(|_| Malformed("a string is not valid UTF-8"))
     }
     /// Returns an error if bytes are left.
     pub fn end(self) -> Result<(), Malformed> {
-        if self.0.is_empty() { Ok(()) } else { Err(Malformed("it is longer than it says")) }
+        if self.0.is_empty() { Ok(()) } else { Err(Malformed("it is longer than its declared length")) }
     }
 }
 

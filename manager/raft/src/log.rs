@@ -88,7 +88,7 @@ pub enum AppendError {
         source: io::Error,
     },
     /// An earlier append failed.
-    #[error("the raft log failed before and takes nothing more")]
+    #[error("the raft log failed earlier and accepts no more writes")]
     Failed,
 }
 

@@ -57,13 +57,13 @@ pub enum Change {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeRefused {
     /// No manager has this raft id.
-    #[error("no manager has the raft id {0}")]
+    #[error("no manager has the raft ID {0}")]
     Unknown(u64),
     /// The node is a manager already.
     #[error("node {0} is already a manager of this cluster")]
     AlreadyMember(NodeId),
     /// The raft id is not the next free one.
-    #[error("raft id {id} cannot be given: the next free one is {next}")]
+    #[error("raft ID {id} cannot be assigned: the next free one is {next}")]
     IdTaken {
         /// The requested id.
         id: u64,
@@ -74,7 +74,7 @@ pub enum ChangeRefused {
     #[error("a cluster has at most {MAX_MEMBERS} managers")]
     TooMany,
     /// The manager is a voter already.
-    #[error("manager {0} is a voter already")]
+    #[error("manager {0} is already a voter")]
     AlreadyVoter(u64),
     /// The last voter cannot be removed.
     #[error("the last manager cannot be removed")]
@@ -299,7 +299,7 @@ fn encode_member(e: &mut Encoder, m: &Member) {
 fn decode_member(d: &mut Decoder) -> Result<Member, Malformed> {
     Ok(Member {
         raft_id: d.u64()?,
-        node_id: d.string()?.parse().map_err(|_| Malformed("a node id is not one"))?,
+        node_id: d.string()?.parse().map_err(|_| Malformed("invalid node ID"))?,
         address: d.string()?,
         role: match d.u8()? {
             1 => MemberRole::Voter,

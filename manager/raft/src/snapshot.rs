@@ -56,7 +56,7 @@ impl SnapshotMeta {
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The file system returned an error.
-    #[error("the snapshot cannot be kept: {path}")]
+    #[error("the snapshot cannot be stored: {path}")]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -287,7 +287,7 @@ impl SnapshotReader {
         file.read_exact(&mut header).map_err(|e| damaged(e.to_string()))?;
         let salt: FileSalt = header[12..28].try_into().expect("16 bytes");
         if header != file_header(&salt) {
-            return Err(damaged("its header does not verify".into()));
+            return Err(damaged("its header failed verification".into()));
         }
         let mut reader = Self {
             file,
@@ -314,7 +314,7 @@ impl SnapshotReader {
 
     fn record(&mut self) -> io::Result<(u8, Vec<u8>)> {
         let bad = |path: &Path, number: u64| {
-            let text = format!("{}: record {number} does not verify", path.display());
+            let text = format!("{}: record {number} failed verification", path.display());
             io::Error::new(io::ErrorKind::InvalidData, text)
         };
         let mut head = [0; 5];

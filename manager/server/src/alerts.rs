@@ -79,7 +79,7 @@ async fn look(shared: &Arc<Shared>, watcher: &mut Watcher, pauses: &mut Pauses) 
             changes
         }
         Err(e) => {
-            tracing::error!(error = %e, "conditions of alerts were not checked");
+            tracing::error!(error = %e, "alert conditions were not checked");
             return;
         }
     };
@@ -88,14 +88,14 @@ async fn look(shared: &Arc<Shared>, watcher: &mut Watcher, pauses: &mut Pauses) 
     {
         let error = e.message();
         if shared.is_change_of_leader(&e) {
-            tracing::info!(error, "alerts were not stored: the next leader finds them again");
+            tracing::info!(error, "alerts were not stored: the next leader will detect them again");
         } else {
             tracing::warn!(error, "alerts cannot be stored yet, will retry");
         }
         return;
     }
     for (key, (name, text)) in &changes.begun {
-        tracing::info!(alert = key.kind.as_str(), subject = name, text, "alert begins");
+        tracing::info!(alert = key.kind.as_str(), subject = name, text, "alert firing");
     }
     send_all(shared, pauses).await;
 }

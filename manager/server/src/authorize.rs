@@ -107,7 +107,8 @@ pub fn check_certificate(peer: &Peer, members: &dyn Membership) -> Result<(), St
     if peer.caller != Caller::Expired && members.wall() > identity.expires {
         if is_admin {
             return Err(Status::unauthenticated(format!(
-                "the certificate of admin {name} has ended: make another on a manager with `swarmctl admin-cert {name}`"
+                "the certificate of admin {name} has expired: issue a new one on a manager with `swarmctl \
+                 admin-cert {name}`"
             )));
         }
         // A node that is still in the cluster has renewed its certificate since, and may go on using the connection.
@@ -137,7 +138,8 @@ fn refusal(peer: &Peer, path: &str) -> Status {
     match peer.caller {
         Caller::Anyone => Status::unauthenticated(format!("{path} needs a certificate of this cluster")),
         Caller::Expired => Status::unauthenticated(
-            "the certificate of this node has expired: it has to be renewed first, which swarmd does by itself",
+            "the certificate of this node has expired: it must be renewed first, which swarmd does \
+             automatically",
         ),
         Caller::Worker => Status::permission_denied(format!("role worker is not allowed to call {path}")),
         Caller::Manager => Status::permission_denied(format!("role manager is not allowed to call {path}")),

@@ -64,14 +64,14 @@ impl CaApi {
                     domain = name,
                     secret = secret.spec.annotations.name,
                     error = %e,
-                    "certificate of a domain cannot be read, nodes get one of the cluster's authority"
+                    "domain certificate cannot be read, nodes get one from the cluster CA"
                 ),
             }
         }
         let csr = Csr::from_der(&request.csr).map_err(|e| unreadable(&e))?;
         let now = self.shared.now();
         let (cert_pem, end) = issue_domain(&cluster, &csr, name, node, now)?;
-        tracing::info!(node.id = %node, domain = name, "certificate of a domain issued");
+        tracing::info!(node.id = %node, domain = name, "domain certificate issued");
         Ok(v1::IssueDomainCertificateResponse {
             cert_pem,
             expires_ms: end.as_millis(),
@@ -86,7 +86,7 @@ impl CaApi {
         let view = self.shared.state.view();
         let node = view.node(id).ok_or_else(|| {
             Status::not_found(format!(
-                "node {id} is not in the cluster (any more): after `swarmctl leave` on it, it can join again"
+                "node {id} is not a member of the cluster: after `swarmctl leave` on it, it can join again"
             ))
         })?;
         let ttl = cluster.spec.cert_expiry;
@@ -114,7 +114,7 @@ fn shared_by_nodes(certificate: ServerCertificate, id: DataId) -> v1::IssueDomai
 
 fn root(cluster: &Cluster) -> Result<RootCa, Status> {
     let root = RootCa::from_pem(&cluster.root_ca.cert_pem, &cluster.root_ca.key_pem);
-    root.map_err(|e| Status::internal(format!("load the root of the cluster: {e}")))
+    root.map_err(|e| Status::internal(format!("load the cluster's root CA: {e}")))
 }
 
 /// Issues a certificate for a domain, and returns it with its end. As for nodes, certificates that lead to the present
@@ -197,7 +197,11 @@ impl v1::ca_server::Ca for CaApi {
         request: Request<v1::TrustRootRequest>,
     ) -> Result<Response<v1::TrustRootResponse>, Status> {
         let peer = request.extensions().get::<Peer>().and_then(|p| p.identity.clone());
-        let node = peer.ok_or_else(|| Status::unauthenticated("a node confirms for itself"))?.node;
+        let node = peer
+            .ok_or_else(|| {
+                Status::unauthenticated("a node certificate is required to confirm the root certificate")
+            })?
+            .node;
         let cert_pem = request.into_inner().root_cert_pem;
         self.shared.write(|draft, _| control::cluster::trust_root(draft, node, &cert_pem)).await?;
         tracing::info!(node.id = %node, "node trusts the next certificate authority");
@@ -248,7 +252,8 @@ impl v1::ca_server::Ca for CaApi {
         request: Request<v1::RenewCertificateRequest>,
     ) -> Result<Response<v1::RenewCertificateResponse>, Status> {
         let peer = request.extensions().get::<Peer>().and_then(|p| p.identity.clone());
-        let peer = peer.ok_or_else(|| Status::unauthenticated("a node renews with its own certificate"))?;
+        let peer = peer
+            .ok_or_else(|| Status::unauthenticated("a node must present its own certificate to renew it"))?;
         self.renew(&peer.node, &request.into_inner().csr).map(Response::new)
     }
 
@@ -257,7 +262,8 @@ impl v1::ca_server::Ca for CaApi {
         request: Request<v1::IssueDomainCertificateRequest>,
     ) -> Result<Response<v1::IssueDomainCertificateResponse>, Status> {
         let peer = request.extensions().get::<Peer>().and_then(|p| p.identity.clone());
-        let peer = peer.ok_or_else(|| Status::unauthenticated("only nodes get certificates of domains"))?;
+        let peer =
+            peer.ok_or_else(|| Status::unauthenticated("only nodes can request domain certificates"))?;
         self.issue_domain(peer.node, &request.into_inner()).map(Response::new)
     }
 }

@@ -22,7 +22,7 @@ pub enum CodecError {
     #[error("read log entry: {0}")]
     Field(#[from] Malformed),
     /// A oneof has no known value: the message was written by a newer version.
-    #[error("log entry holds an unknown {0}: it was written by a newer version")]
+    #[error("log entry contains an unknown {0}: it was written by a newer version")]
     Unknown(&'static str),
 }
 

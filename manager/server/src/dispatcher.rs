@@ -62,7 +62,7 @@ impl DispatcherApi {
 /// Returns the node that makes this call, from its certificate.
 fn caller<T>(request: &Request<T>) -> Result<NodeId, Status> {
     let peer = request.extensions().get::<Peer>().and_then(|p| p.identity.as_ref());
-    peer.map(|p| p.node).ok_or_else(|| Status::unauthenticated("agents call with their certificate"))
+    peer.map(|p| p.node).ok_or_else(|| Status::unauthenticated("agents must present their certificate"))
 }
 
 /// Reports the end of a session to core when the agent's stream is dropped.
@@ -116,7 +116,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         if let Err(e) = limits::description(&description) {
             let refused = too_large("description", &e);
             if self.shared.sessions.refuse(node, refused.message()) {
-                tracing::warn!(node.id = %node, reason = refused.message(), "node refused: its description is too large");
+                tracing::warn!(node.id = %node, reason = refused.message(), "node rejected: its description is too large");
             }
             return Err(refused);
         }

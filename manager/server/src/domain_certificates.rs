@@ -65,7 +65,7 @@ async fn perform(shared: Arc<Shared>, budget: Arc<Mutex<Budget>>, name: String, 
         tracing::info!(
             domain = name,
             why,
-            "certificate of a domain was not issued: the authority was changed meanwhile"
+            "domain certificate was not issued: the CA was changed in the meantime"
         );
         return;
     }
@@ -77,11 +77,11 @@ async fn perform(shared: Arc<Shared>, budget: Arc<Mutex<Budget>>, name: String, 
             tracing::info!(
                 domain = name,
                 why,
-                "certificate of a domain was not issued: the next leader will retry"
+                "domain certificate was not issued: the next leader will retry"
             );
         }
         Setback::Unavailable | Setback::Refused => {
-            tracing::warn!(domain = name, error = why, "certificate of a domain was not issued, will retry");
+            tracing::warn!(domain = name, error = why, "domain certificate was not issued, will retry");
         }
     }
     let noted =
@@ -113,7 +113,7 @@ async fn obtain(
     let stored =
         shared.write(|draft, ctx| certificate::store(draft, &account.thumbprint, name, &issued, ctx)).await;
     stored.map_err(unwritten)?;
-    tracing::info!(domain = name, issuer = read.issuer, until = %read.expires, "certificate of a domain issued");
+    tracing::info!(domain = name, issuer = read.issuer, until = %read.expires, "domain certificate issued");
     Ok(())
 }
 
@@ -137,7 +137,7 @@ async fn method<'a>(
     };
     let shown = tokio::time::timeout(SHOWN_WITHIN.0, until_shown).await;
     shown.map(|()| Method::Tls).map_err(|_| {
-        let text = "nodes do not answer the authority's challenge on port 443".to_owned();
+        let text = "nodes do not respond to the CA's challenge on port 443".to_owned();
         Failure { setback: Setback::NotReady, text, retry_after: Duration::ZERO }
     })
 }
@@ -164,7 +164,8 @@ async fn place(
     let now = shared.now();
     if !(is_verified || certificate::may_order(before, &found.reach, now) && lock(budget).take(now)) {
         let problem = found.findings.into_iter().find(|finding| !finding.good);
-        let text = problem.map_or_else(|| "the name does not lead here".into(), |finding| finding.text);
+        let text = problem
+            .map_or_else(|| "the domain does not point to this cluster".into(), |finding| finding.text);
         return Err(Failure { setback: Setback::NotReady, text, retry_after: Duration::ZERO });
     }
     let key = NodeKey::generate().map_err(|e| refused(e.to_string()))?;

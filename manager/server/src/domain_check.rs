@@ -45,7 +45,7 @@ pub(crate) async fn check(view: &View, name: &str, token: &str) -> Checked {
     let addrs = match found {
         Ok(addrs) if !addrs.is_empty() => addrs,
         Ok(_) | Err(_) => {
-            let text = format!("{name} has no address in DNS: make an A entry that leads to {nodes}");
+            let text = format!("{name} has no address in DNS: create an A record that points to {nodes}");
             return Checked { reach: Reach::Nowhere, by_tls: false, findings: vec![finding(false, text)] };
         }
     };
@@ -107,10 +107,8 @@ async fn call(
 ) -> Called {
     let entry = if addr.is_ipv6() { "AAAA" } else { "A" };
     let hint = match addr.is_ipv6() {
-        true => format!(
-            "remove the AAAA entry, which authorities and browsers use first, or make it lead to {nodes}"
-        ),
-        false => format!("make the A entry lead to {nodes}"),
+        true => format!("remove the AAAA record, which CAs and browsers try first, or point it to {nodes}"),
+        false => format!("point the A record to {nodes}"),
     };
     let (http, https) = tokio::join!(
         timeout(PATIENCE, answers((addr, HTTP).into(), host, token, expected)),
@@ -118,25 +116,25 @@ async fn call(
     );
     let silent = |port: u16, why: &str| match &node {
         Some(node) => not_served(addr, port, why, node),
-        None => format!("{addr}: port {port} does not answer ({why}): open it in the firewall, or {hint}"),
+        None => format!("{addr}: port {port} is not responding ({why}): open it in the firewall, or {hint}"),
     };
     let by_tls = matches!(https, Ok(Ok(true)));
     let by_http = matches!(http, Ok(Ok(true)));
     let (is_here, text) = match http {
         Ok(Ok(true)) => (true, format!("{addr} ({entry}) is this cluster")),
         _ if by_tls => {
-            let text = "is this cluster on port 443, but not on port 80, which leads browsers to HTTPS";
+            let text = "is this cluster on port 443, but not on port 80, which redirects browsers to HTTPS";
             (true, format!("{addr} ({entry}) {text}"))
         }
-        Ok(Ok(false)) => (false, format!("{addr}: another server answers on port {HTTP}: {hint}")),
+        Ok(Ok(false)) => (false, format!("{addr}: another server responds on port {HTTP}: {hint}")),
         Ok(Err(e)) => (false, silent(HTTP, &e.to_string())),
-        Err(_) => (false, silent(HTTP, "no answer")),
+        Err(_) => (false, silent(HTTP, "no response")),
     };
     let mut findings = vec![finding(is_here, text)];
     let closed = match https {
         Ok(Ok(_)) => None,
         Ok(Err(e)) => Some(e.to_string()),
-        Err(_) => Some("no answer".to_owned()),
+        Err(_) => Some("no response".to_owned()),
     };
     findings.extend(closed.map(|why| finding(false, silent(HTTPS, &why))));
     Called { by_http, by_tls, findings }
@@ -151,8 +149,8 @@ fn node_at<'a>(mut nodes: impl Iterator<Item = &'a Node>, addr: IpAddr) -> Optio
 /// Returns the problem of a node whose port does not answer. For a moment after the first domain, that is none.
 fn not_served(addr: IpAddr, port: u16, why: &str, node: &str) -> String {
     format!(
-        "{addr}: node {node} does not answer on port {port} yet ({why}): if that lasts, open the port in the firewall, and \
-         see `swarmctl node inspect --pretty {node}`"
+        "{addr}: node {node} is not responding on port {port} yet ({why}): if this persists, open the port \
+         in the firewall, and see `swarmctl node inspect --pretty {node}`"
     )
 }
 
@@ -198,7 +196,7 @@ mod tests {
         assert_eq!(found("192.0.2.8"), None);
         assert_eq!(found("127.0.0.1"), None, "every node has it");
         let text = not_served("192.0.2.7".parse().unwrap(), HTTP, "refused", "m1");
-        assert!(text.contains("inspect --pretty m1") && !text.contains("A entry"), "{text}");
+        assert!(text.contains("inspect --pretty m1") && !text.contains("A record"), "{text}");
     }
 
     #[tokio::test]

@@ -128,7 +128,7 @@ pub(crate) fn stream(
             newest.mark_unchanged();
             let (events, complete_after) = history.after(at);
             if at < complete_after && reports_gaps {
-                let text = "events are missing here: this manager does not know them any more";
+                let text = "some events are missing: this manager no longer has them";
                 yield Ok(response(Message::Gap(text.into())));
             }
             let is_end = events.is_empty();

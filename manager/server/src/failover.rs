@@ -142,9 +142,9 @@ async fn fail_over(shared: &Shared, job: &FailoverJob) {
             standby.node.id = %job.to,
             "node is lost: its tasks continue with the standby copy"
         ),
-        Ok(false) => tracing::info!(volume.name = names, node.id = %job.from, "failover is not due any more"),
+        Ok(false) => tracing::info!(volume.name = names, node.id = %job.from, "failover is no longer needed"),
         Err(e) => {
-            tracing::warn!(volume.name = names, error = e.message(), "failover has failed, will retry");
+            tracing::warn!(volume.name = names, error = e.message(), "failover failed, will retry");
             let why =
                 format!("fail over to node {}: {}", shared.state.view().node_name(&job.to), e.message());
             let written = shared.write(|draft, _| {

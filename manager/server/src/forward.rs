@@ -195,7 +195,7 @@ async fn pass_on(channel: &Channel, addr: &str, mut request: Request) -> Result<
     request.extensions_mut().clear();
     channel.clone().oneshot(request).await.map_err(|e| {
         let cause = std::error::Error::source(&e).map(|s| format!(": {s}")).unwrap_or_default();
-        let (text, sent) = (format!("pass the call on to the leader at {addr}: {e}{cause}"), !never_left(&e));
+        let (text, sent) = (format!("forward the call to the leader at {addr}: {e}{cause}"), !never_left(&e));
         let status = if sent { Status::deadline_exceeded(text) } else { Status::unavailable(text) };
         Lost { status, sent }
     })
@@ -219,8 +219,8 @@ fn never_left(error: &(dyn std::error::Error + 'static)) -> bool {
 /// Returns the error for a lost leader. Not `Unavailable`, because that means that nothing was done.
 fn leader_changed() -> Status {
     Status::deadline_exceeded(
-        "the leader changed before it answered: it is not known whether the command was carried out; \
-         look, and give it again if it was not",
+        "the leader changed before it responded, so the command may or may not have been applied: check, \
+         and run it again if needed",
     )
 }
 

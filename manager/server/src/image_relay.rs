@@ -37,7 +37,7 @@ pub(crate) async fn fetch(shared: &Arc<Shared>, node: NodeId, image: &str) -> Re
     let view = shared.state.view();
     check_need(&view, node, image)?;
     let room = Arc::clone(&shared.image_relays).acquire_owned().await;
-    let room = room.map_err(|_| Status::unavailable("this manager stops"))?;
+    let room = room.map_err(|_| Status::unavailable("this manager is stopping"))?;
     for source in image_source::sources(&view, &node, image) {
         let Ok(client) = shared.node_client(source) else { continue };
         let mut pieces = client.copy_image(image.to_owned());

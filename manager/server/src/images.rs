@@ -79,7 +79,7 @@ impl Transfers {
         let transfer = Transfer { id: id.clone(), transfers: self.clone() };
         self.open.lock().expect("no code panics while it holds the list").insert(id, path.clone());
         let io = |e: std::io::Error| {
-            Status::resource_exhausted(format!("keep the archive in {}: {e}", path.display()))
+            Status::resource_exhausted(format!("store the archive in {}: {e}", path.display()))
         };
         let mut file = tokio::fs::File::create(&path).await.map_err(io)?;
         let mut unchecked = LOOK_AFTER;
@@ -95,7 +95,7 @@ impl Transfers {
                 }
                 Some(v1::load_image_request::Message::Header(_)) | None => {
                     return Err(Status::invalid_argument(
-                        "the header of an archive comes once, before its bytes",
+                        "the archive header must be sent once, before its data",
                     ));
                 }
             }
@@ -108,15 +108,15 @@ impl Transfers {
     /// its log cannot lead.
     fn leave_room(&self) -> Result<(), Status> {
         let disk = nix::sys::statvfs::statvfs(&self.dir)
-            .map_err(|e| Status::internal(format!("ask for the room in {}: {e}", self.dir.display())))?;
+            .map_err(|e| Status::internal(format!("check free space in {}: {e}", self.dir.display())))?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
         let (free, whole) = (bytes(disk.blocks_available()), bytes(disk.blocks()));
         if free >= LOG_ROOM.min(whole / 10) {
             return Ok(());
         }
         Err(Status::resource_exhausted(format!(
-            "keep the archive in {}: {} MB are free there, and the managers' log needs them; make room on this manager, or load \
-             it through another one",
+            "store the archive in {}: only {} MB are free, and the raft log needs them; free up space on \
+             this manager, or load the archive through another one",
             self.dir.display(),
             free / 1_000_000
         )))

@@ -93,7 +93,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
             return leads_later(&e, shared.raft.is_stopping());
         },
     }
-    tracing::info!("this manager leads");
+    tracing::info!("this manager is now the leader");
     let (view, events) = shared.state.attach_leader();
     crate::lease::begin(shared, term, &view);
     let inputs = shared.leader.open(term);
@@ -122,7 +122,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     };
     let mut ending = shared.raft.watch();
     tokio::select! {
-        _ = ending.wait_for(over) => tracing::info!("this manager no longer leads"),
+        _ = ending.wait_for(over) => tracing::info!("this manager is no longer the leader"),
         () = driver.run(inputs, events) => {}
         () = crate::domain_certificates::run(shared) => {}
         () = crate::volume_backup::run(shared) => {}
@@ -257,7 +257,8 @@ impl Driver {
             Effect::MostSilent(MostSilent { silent, nodes }) => tracing::info!(
                 silent,
                 nodes,
-                "most nodes do not answer: check this manager's network; their tasks are replaced slowly"
+                "most nodes are not responding: check this manager's network; their tasks are replaced \
+                 slowly"
             ),
             Effect::ProbeHost(node, at) => self.probe_host(node, at),
             Effect::WakeAt(at) => self.alarm.set(at),
@@ -284,10 +285,10 @@ impl Driver {
                     task.name = task,
                     subject,
                     problem = text,
-                    "no task answers at a published port"
+                    "no task responds on a published port"
                 ),
                 None if subject == OPEN_PORTS => {
-                    tracing::info!(node.id = %node, problem = text, "rules of a host do not hold for published ports");
+                    tracing::info!(node.id = %node, problem = text, "host firewall rules do not apply to published ports");
                 }
                 None => {
                     tracing::warn!(node.id = %node, subject, problem = text, "node has a problem with its networks");
@@ -322,7 +323,7 @@ impl Driver {
             // The events of the proposal have not arrived yet.
             Ok((index, Ok(Ok(())))) => self.own = Some(index),
             Ok((_, Ok(Err(Rejected::Refused(why))))) => {
-                tracing::debug!(reason = %why, "transaction refused by the store: planning again");
+                tracing::debug!(reason = %why, "transaction rejected by the store: planning again");
                 self.handle(Input::Refused);
             }
             Ok((_, Ok(Err(e @ Rejected::Unreadable(_))))) => {
@@ -457,7 +458,7 @@ fn diary(proposal: &Proposal) {
                 tracing::warn!(node.id = %node, reason = %reason, "node is down");
             }
             (Key::Node(node), Reason::NodeAway) => {
-                tracing::info!(node.id = %node, "daemon of a node does not answer, but its host does: its tasks stay");
+                tracing::info!(node.id = %node, "node's daemon is not responding, but its host is: keeping its tasks");
             }
             (Key::Node(node), Reason::NodeLeft) => tracing::info!(node.id = %node, "node has left"),
             (Key::Node(node), Reason::NodeShutDown) => tracing::info!(node.id = %node, "node was shut down"),

@@ -96,7 +96,7 @@ fn open_all(shared: &Arc<Shared>, view: &View, selection: &Selection) -> (Vec<So
         let mut source = Source::new(view, node, tasks, selection.again(), &selection.grep);
         match source.open(shared, selection.options) {
             Err(e) if !selection.options.follow => {
-                warnings.push(format!("logs are incomplete: node {} does not answer ({e})", source.name));
+                warnings.push(format!("logs are incomplete: node {} is not responding ({e})", source.name));
             }
             Ok(()) | Err(_) => sources.push(source),
         }
@@ -196,7 +196,7 @@ impl Source {
             Ok(None) => self.running = None,
             Err(_) => {
                 self.running = None;
-                self.warnings.push_back(format!("logs are incomplete: node {} does not answer", self.name));
+                self.warnings.push_back(format!("logs are incomplete: node {} is not responding", self.name));
             }
         }
         true
@@ -231,7 +231,9 @@ impl Source {
             }
             losses += 1;
             if losses > MAX_LOSSES || tokio::time::timeout(RETURN, self.resume(shared)).await.is_err() {
-                return self.warnings.push_back(format!("logs are incomplete: node {} went away", self.name));
+                return self
+                    .warnings
+                    .push_back(format!("logs are incomplete: node {} disconnected", self.name));
             }
         }
     }
@@ -254,7 +256,7 @@ impl Source {
                 }
                 if tokio::time::timeout(UNMENTIONED, source.resume(&shared)).await.is_err() {
                     let name = &source.name;
-                    let text = format!("node {name} is not connected: its lines follow when it is back");
+                    let text = format!("node {name} is not connected: its logs follow when it reconnects");
                     yield Ok(warning(text));
                     source.resume(&shared).await;
                 }

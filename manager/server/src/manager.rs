@@ -87,10 +87,10 @@ pub enum ManagerError {
     #[error("there is no log in {0}")]
     NoLog(PathBuf),
     /// The first entries of a new cluster were not written.
-    #[error("found the cluster")]
+    #[error("initialize the cluster")]
     Found(#[source] ProposeError),
     /// The first objects of a new cluster are not valid.
-    #[error("found the cluster: {0}")]
+    #[error("initialize the cluster: {0}")]
     Refused(String),
     /// The state of the backup was not taken over.
     #[error("restore the cluster: {0}")]
@@ -99,7 +99,7 @@ pub enum ManagerError {
     #[error("continue without the other managers: {0}")]
     Alone(String),
     /// The leader's answer is invalid.
-    #[error("read the leader's answer: {0}")]
+    #[error("read the leader's response: {0}")]
     Answer(String),
 }
 

@@ -116,7 +116,7 @@ impl Shared {
             Ok(Ok(channel)) => Ok((channel.clone().expect("it was waited for"), closed)),
             Ok(Err(_)) | Err(_) => {
                 self.node_calls.forget(&id);
-                Err(Status::unavailable(format!("node {name} does not answer")))
+                Err(Status::unavailable(format!("node {name} is not responding")))
             }
         }
     }
@@ -201,7 +201,9 @@ pub(crate) fn channel(connection: DuplexStream) -> Channel {
     let connection = Arc::new(Mutex::new(Some(connection)));
     let connect = service_fn(move |_| {
         let once = connection.lock().unwrap_or_else(PoisonError::into_inner).take();
-        std::future::ready(once.map(TokioIo::new).ok_or_else(|| std::io::Error::other("the node went away")))
+        std::future::ready(
+            once.map(TokioIo::new).ok_or_else(|| std::io::Error::other("the node disconnected")),
+        )
     });
     Endpoint::from_static("http://node").connect_with_connector_lazy(connect)
 }
@@ -245,7 +247,7 @@ async fn pass_on(shared: &Arc<Shared>, request: http::Request<Body>) -> Result<h
         shared.state.view().node(&node).map_or_else(String::new, |node| node.display_name().to_owned());
     let gone = move || {
         Status::unavailable(format!(
-            "node {name} went away: it is down, cut off, or its daemon has restarted"
+            "node {name} disconnected: it is down or unreachable, or its daemon has restarted"
         ))
     };
     match channel.oneshot(request).await {

@@ -27,7 +27,7 @@ const PROGRESS: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The connection broke off: another attempt may succeed.
-    #[error("the node went away")]
+    #[error("the node disconnected")]
     Gone,
     /// Error of the node.
     #[error("{0}")]

@@ -95,9 +95,9 @@ pub(crate) async fn run(shared: Arc<Shared>, dir: PathBuf, stop: CancellationTok
             }
             Err(e) => {
                 let why = e.to_string();
-                let text = format!("the backup of the cluster cannot be made in {}: {why}", dir.display());
+                let text = format!("the cluster backup cannot be created in {}: {why}", dir.display());
                 shared.backup_trouble.note_making(Some(text));
-                tracing::warn!(dir = %dir.display(), error = why, "backup of the cluster cannot be made, will retry");
+                tracing::warn!(dir = %dir.display(), error = why, "cluster backup failed, will retry");
                 pause = RETRY;
             }
         }
@@ -156,7 +156,7 @@ pub(crate) async fn make(shared: &Shared, dir: &Path) -> io::Result<(PathBuf, Ti
         Err(e) if e.is_cancelled() => std::future::pending().await,
         made => made.map_err(io::Error::other)??,
     };
-    tracing::info!(file = %path.display(), "backup of the cluster made");
+    tracing::info!(file = %path.display(), "cluster backup created");
     Ok((path, now))
 }
 

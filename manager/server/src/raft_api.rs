@@ -27,7 +27,7 @@ impl RaftApi {
     /// Returns the node in the sender's certificate, to compare it with the sender named in the message.
     fn check_sender<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let peer = request.extensions().get::<Peer>().and_then(|p| p.identity.as_ref());
-        peer.map(|p| p.node).ok_or_else(|| Status::unauthenticated("managers call with their certificate"))
+        peer.map(|p| p.node).ok_or_else(|| Status::unauthenticated("managers must present their certificate"))
     }
 
     fn must_be_manager(&self, node: &NodeId) -> Result<(), Status> {
@@ -90,7 +90,9 @@ impl v1::raft_server::Raft for RaftApi {
         let mut chunks = request.into_inner();
         let header = match chunks.message().await?.and_then(|m| m.message) {
             Some(Message::Header(header)) => header,
-            Some(Message::Chunk(_)) | None => return Err(Status::invalid_argument("the header comes first")),
+            Some(Message::Chunk(_)) | None => {
+                return Err(Status::invalid_argument("the header must be sent first"));
+            }
         };
         if !self.is_member(&node, header.from) {
             return Err(Status::permission_denied(format!("node {node} is not manager {:x}", header.from)));
@@ -111,7 +113,7 @@ impl v1::raft_server::Raft for RaftApi {
         let node: NodeId =
             request.node_id.parse().map_err(|_| Status::invalid_argument("node_id: malformed"))?;
         if node != caller && !forwarded {
-            return Err(Status::permission_denied("a node joins for itself"));
+            return Err(Status::permission_denied("a node can only request its own join"));
         }
         self.must_be_manager(&node)?;
         self.shared.check_level(&node, request.level)?;
@@ -135,7 +137,7 @@ impl v1::raft_server::Raft for RaftApi {
         let raft_id = request.into_inner().raft_id;
         let own = status.members.iter().any(|m| m.member.raft_id == raft_id && m.member.node_id == node);
         if !own {
-            return Err(Status::permission_denied("a manager leaves for itself"));
+            return Err(Status::permission_denied("a manager can only request its own removal"));
         }
         self.shared.remove_member(raft_id).await?;
         Ok(Response::new(v1::LeaveGroupResponse {}))

@@ -180,7 +180,7 @@ impl SentImages {
         node: NodeId,
         mut messages: Streaming<v1::SendArchiveRequest>,
     ) -> Result<(), Status> {
-        let unwanted = || Status::cancelled("the image is not needed any more");
+        let unwanted = || Status::cancelled("the image is no longer needed");
         let mut to = None;
         while let Some(message) = messages.message().await? {
             if to.is_none() {

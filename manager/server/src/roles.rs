@@ -106,7 +106,7 @@ async fn try_perform(shared: &Shared, step: &Step) -> Result<(), tonic::Status> 
         }
         Step::Role(RoleStep::RemoveMember { node, raft_id }) => {
             shared.remove_member(*raft_id).await?;
-            tracing::info!(node.id = %node, raft.id = raft_id, "manager removed from the raft group");
+            tracing::info!(node.id = %node, raft.id = raft_id, "manager removed from the raft cluster");
             Ok(())
         }
         Step::Role(RoleStep::TransferLeadership { to }) => {

@@ -124,7 +124,7 @@ impl Shared {
         &self,
         decide: impl Fn(&mut Draft, &mut Context<'_>) -> Result<T, Denied>,
     ) -> Result<T, Status> {
-        let mut last = Status::aborted("the command was not carried out: try it again");
+        let mut last = Status::aborted("the command was not applied: try again");
         for _ in 0..WRITE_ATTEMPTS {
             let mut draft = crate::user_rights::draft(&self.state, self.now());
             let mut ids = IdSource::new(self.new_seed());
@@ -244,12 +244,14 @@ impl Shared {
             // give it.
             self.barrier().await?;
             if self.raft.status().members.iter().all(|m| m.member.node_id != node) {
-                return Err(Status::not_found("this manager was removed from the group: join it again"));
+                return Err(Status::not_found(
+                    "this manager was removed from the raft cluster: join it again",
+                ));
             }
-            return Err(Status::unavailable("the group changes"));
+            return Err(Status::unavailable("a membership change is in progress"));
         }
         let member = self.raft.add_member(node, addr).await.map_err(|e| status::propose(&e))?;
-        tracing::info!(node.id = %node, raft.id = member.raft_id, addr = member.address, "manager joined the group");
+        tracing::info!(node.id = %node, raft.id = member.raft_id, addr = member.address, "manager joined the raft cluster");
         Ok(member.raft_id)
     }
 
@@ -267,11 +269,11 @@ impl Shared {
         header: v1::SnapshotHeader,
         chunks: &mut Streaming<v1::SnapshotRequest>,
     ) -> Result<(), Status> {
-        let refused = |e: &dyn std::error::Error| Status::internal(format!("take in the snapshot: {e}"));
+        let refused = |e: &dyn std::error::Error| Status::internal(format!("receive the snapshot: {e}"));
         let mut incoming = self.raft.receive_snapshot(header.message).map_err(|e| refused(&e))?;
         while let Some(message) = chunks.message().await? {
             let Some(v1::snapshot_request::Message::Chunk(bytes)) = message.message else {
-                return Err(Status::invalid_argument("a snapshot has one header"));
+                return Err(Status::invalid_argument("a snapshot must have exactly one header"));
             };
             // Buffered writes of 256 KiB are short enough for a thread of the runtime.
             std::io::Write::write_all(&mut incoming, &bytes).map_err(|e| refused(&e))?;

@@ -62,7 +62,9 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<(Out
         if !may_record(shared, &one)? {
             let stack = &one.stack;
             if stack_data::is_requested(&shared.state.view(), &one) {
-                warnings.push(format!("stack {stack} gets no snapshots: it has a volume beyond your rights"));
+                warnings.push(format!(
+                    "stack {stack} gets no snapshots: you lack permission for one of its volumes"
+                ));
             }
             continue;
         }
@@ -159,7 +161,7 @@ async fn take_before(shared: &Shared, deploy: &Deploy) -> Snapshots {
 /// Returns the node and the reason if it does not answer at once.
 async fn probe(shared: &Shared, node: NodeId, volumes: &[String]) -> Option<(NodeId, String)> {
     let call = Box::pin(list_on(shared, node, volumes.first()?, None));
-    let late = |_| Err(on_node(shared, node, &Status::deadline_exceeded("it did not answer at once")));
+    let late = |_| Err(on_node(shared, node, &Status::deadline_exceeded("it did not respond immediately")));
     timeout(ANSWERS_WITHIN, call).await.unwrap_or_else(late).err().map(|why| (node, why))
 }
 
@@ -199,7 +201,7 @@ async fn changed_bytes(shared: &Shared, target: &Target, counts_changes: bool) -
     let DeploySnapshot { id, node, .. } = target.snapshot;
     let (snapshots, _) = list_on(shared, node, &target.name, None).await?;
     if snapshots.iter().all(|snapshot| snapshot.id != id) {
-        return Err("its snapshot has expired, or was removed by a user or for lack of room".into());
+        return Err("its snapshot has expired, or was removed by a user or for lack of space".into());
     }
     if !counts_changes {
         return Ok(0);

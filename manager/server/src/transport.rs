@@ -122,7 +122,7 @@ async fn talk(
 ) {
     let mut client = RaftClient::new(channel).max_encoding_message_size(usize::MAX);
     if let Err(status) = client.step(ReceiverStream::new(messages)).await {
-        tracing::debug!(raft.peer = peer, error = %status, "connection to another manager broke");
+        tracing::debug!(raft.peer = peer, error = %status, "connection to another manager lost");
         if let Some(raft) = raft.and_then(|r| r.upgrade()) {
             raft.report_unreachable(peer);
         }

@@ -80,14 +80,15 @@ pub(crate) fn check_changes(draft: &mut Draft) -> Result<(), Status> {
 }
 
 fn beyond(rights: &Rights, why: &str) -> Status {
-    Status::permission_denied(format!("with the rights `{rights}`, {why}"))
+    Status::permission_denied(format!("with the permissions `{rights}`, {why}"))
 }
 
 /// Adds the caller's rights to a call that is forwarded.
 pub(crate) fn pass_on(request: &mut Request) -> Result<(), Status> {
     let Some(rights) = of_call(request.extensions()) else { return Ok(()) };
     let uri = format!("{LIMITED}{rights}{}", request.uri().path()).parse::<Uri>();
-    *request.uri_mut() = uri.map_err(|e| Status::internal(format!("forward the caller's rights: {e}")))?;
+    *request.uri_mut() =
+        uri.map_err(|e| Status::internal(format!("forward the caller's permissions: {e}")))?;
     if request.extensions().get::<KeepsLabels>().is_none() {
         request.headers_mut().insert(REDACT_LABELS, HeaderValue::from_static("1"));
     }

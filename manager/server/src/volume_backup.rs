@@ -139,7 +139,7 @@ fn repository(view: &View) -> Result<v1::Repository, Status> {
     let target = view.cluster().map(|cluster| &cluster.backup_target).filter(|target| !target.url.is_empty());
     let target = target.ok_or_else(|| {
         Status::failed_precondition(
-            "there is no place for the backups of volumes yet: set one with `swarmctl backup target set URL`",
+            "no backup target is set for volumes: set one with `swarmctl backup target set URL`",
         )
     })?;
     let (url, password, login) = (target.url.clone(), target.password.clone(), target.login.clone());
@@ -148,7 +148,8 @@ fn repository(view: &View) -> Result<v1::Repository, Status> {
 
 /// Returns the next message of a node.
 async fn next<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
-    let silent = |_| Status::deadline_exceeded(format!("the node was silent for {} s", PATIENCE.as_secs()));
+    let silent =
+        |_| Status::deadline_exceeded(format!("the node did not respond for {} s", PATIENCE.as_secs()));
     timeout(PATIENCE, messages.message()).await.map_err(silent)?.map_err(lost)
 }
 
@@ -177,7 +178,7 @@ async fn list_on(shared: &Arc<Shared>, node: NodeId) -> Result<v1::ListSavedVolu
     let mut client = NodeApiClient::new(shared.node_channel(node).await?);
     let request = v1::ListSavedVolumesRequest { repository, create: false };
     let answer = timeout(PATIENCE, client.list_saved_volumes(request)).await;
-    let answer = answer.map_err(|_| Status::deadline_exceeded("the node did not answer in time"))?;
+    let answer = answer.map_err(|_| Status::deadline_exceeded("the node did not respond in time"))?;
     Ok(answer.map_err(|e| outdated(shared, node, e, "save volumes"))?.into_inner())
 }
 

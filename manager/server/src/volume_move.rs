@@ -66,7 +66,7 @@ pub(crate) async fn start(
     let is_there = volume.newest().is_some_and(|(node, _)| node == to);
     if is_there && volume_move::needs_reflinks(&view, &volume) && has_reflinks(shared, to, name).await? {
         let node = view.node_name(&to);
-        return Err(Status::failed_precondition(format!("volume {name} is on node {node} already")));
+        return Err(Status::failed_precondition(format!("volume {name} is already on node {node}")));
     }
     let over = shared.leader.over();
     let moving = shared.write(|draft, _| volume_move::begin(draft, &volume.id, to)).await?;
@@ -163,7 +163,7 @@ fn follow(shared: Arc<Shared>, id: VolumeId, began: VolumeMove) -> MoveStream {
                 };
                 if !has_arrived {
                     let place = view.node_name(&began.from);
-                    Err(Status::aborted(format!("the move did not succeed: tasks continue with the data on {place}")))?;
+                    Err(Status::aborted(format!("the move failed: tasks continue with the data on {place}")))?;
                 }
                 yield progress(&view, &began, Step::Done);
                 return;

@@ -65,7 +65,7 @@ async fn within<T>(
             sleep(AGAIN).await;
         }
     };
-    let late = |_| Status::deadline_exceeded(format!("it did not answer within {} s", limit.as_secs()));
+    let late = |_| Status::deadline_exceeded(format!("it did not respond within {} s", limit.as_secs()));
     tokio::select! {
         answer = timeout(limit, call) => answer.map_err(late)?.map_err(lost),
         () = down => Err(Status::failed_precondition("it is down")),

@@ -34,10 +34,10 @@ pub enum StartError {
         last: u64,
     },
     /// This manager was removed from the cluster.
-    #[error("manager {0} is not one of the group any more")]
+    #[error("manager {0} is no longer a member of the raft cluster")]
     NotMember(u64),
     /// The consensus library refused the settings.
-    #[error("consensus core refused its settings: {0}")]
+    #[error("consensus core rejected its settings: {0}")]
     Library(String),
 }
 

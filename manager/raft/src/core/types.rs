@@ -186,10 +186,10 @@ pub enum Refused {
     #[error("a proposal is empty")]
     Empty,
     /// Too many proposals are uncommitted, or leadership is being transferred.
-    #[error("too much is under way")]
+    #[error("too many proposals are in progress")]
     Busy,
     /// Another membership change is under way; only one at a time is possible.
-    #[error("another change of managers is under way")]
+    #[error("another membership change is in progress")]
     ChangePending,
     /// The leader would remove itself; it must transfer leadership first.
     #[error("the leader cannot remove itself: leadership must be handed over first")]

@@ -92,7 +92,7 @@ impl Reading {
                 self.drop_all(found);
                 return Ok(());
             }
-            return Err(damaged(&self.path, 0, "its header does not verify"));
+            return Err(damaged(&self.path, 0, "its header failed verification"));
         };
         let sealer = segment::sealer(key, &salt);
         let (mut offset, mut records, mut max_index) = (HEADER, 0u64, 0);
@@ -139,7 +139,7 @@ impl Reading {
             return if number > 0 { Next::End } else { Next::Bad("it has no records", false) };
         }
         let Some(header) = rest.first_chunk::<RECORD_HEADER>() else {
-            return Next::Bad("a record is cut short", true);
+            return Next::Bad("a record is truncated", true);
         };
         if *header == [0; RECORD_HEADER] {
             let clean = number > 0 && self.last && self.later_record(offset, Some(number)).is_none();
@@ -147,23 +147,23 @@ impl Reading {
         }
         let Some((length, found)) = parse_record_header(*header, self.sequence, offset as u64) else {
             return Next::Bad(
-                "a record's header does not verify",
+                "a record's header failed verification",
                 self.is_unwritten_from(offset + RECORD_HEADER),
             );
         };
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         if found != number || length < TAG + ALIGN {
-            return Next::Bad("a record is not the one that belongs here", false);
+            return Next::Bad("a record is out of sequence", false);
         }
         let size = record_size(length);
         let Some(whole) = rest.get(..size) else {
-            return Next::Bad("a record is cut short", true);
+            return Next::Bad("a record is truncated", true);
         };
         let body = &whole[RECORD_HEADER..RECORD_HEADER + length];
         let place = aad(self.sequence, offset as u64, header);
         let Ok(plain) = sealer.open(number, &place, body.to_vec()) else {
             let torn = whole.ends_with(&[0]) || has_unwritten_sector(&self.data, offset, offset + size);
-            return Next::Bad("a record does not verify (or the key is not the right one)", torn);
+            return Next::Bad("a record failed verification (or the key is wrong)", torn);
         };
         match decode(plain) {
             Some(record) => Next::Record(record, size),

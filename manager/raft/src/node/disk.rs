@@ -142,7 +142,7 @@ pub(super) fn stored_id(dir: &Path) -> Result<Option<u64>, StartError> {
     let path = dir.join("id");
     match fs::read_to_string(&path) {
         Ok(text) => text.trim().parse().map(Some).map_err(|_| {
-            let source = io::Error::new(io::ErrorKind::InvalidData, "it holds no raft id");
+            let source = io::Error::new(io::ErrorKind::InvalidData, "it contains no raft ID");
             StartError::Io { path, source }
         }),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),

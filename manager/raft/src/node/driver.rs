@@ -282,7 +282,7 @@ impl Driver {
                 self.lost_log = Some((self.core.term(), error.to_string()));
             }
             Err(error) => {
-                tracing::debug!(raft.id = self.core.id(), error = %error, "raft message refused");
+                tracing::debug!(raft.id = self.core.id(), error = %error, "raft message rejected");
             }
         }
     }
@@ -437,5 +437,5 @@ impl Driver {
 fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("the consensus core found its contract broken: {}", text.unwrap_or("no message"))
+    format!("the consensus core violated an invariant: {}", text.unwrap_or("no message"))
 }

@@ -46,7 +46,7 @@ pub enum ProposeError {
     #[error("the cluster has no quorum: {0}")]
     QuorumLost(Quorum),
     /// Another leader put a different entry at this index.
-    #[error("leadership was lost and the proposal with it")]
+    #[error("leadership was lost, and the proposal was dropped")]
     LostLeadership,
     /// The proposal may have been committed, or may still be.
     #[error("it is not known whether the proposal was committed: {reason}")]
@@ -97,7 +97,7 @@ impl ProposeError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader answered in time.
-    #[error("no leader answered in time: {0}")]
+    #[error("no leader responded in time: {0}")]
     NoLeader(Quorum),
     /// The driver has ended.
     #[error("this manager has stopped")]
@@ -209,7 +209,7 @@ impl RaftHandle {
         let status = self.status();
         let mut members = status.members.into_iter().map(|m| m.member);
         members.find(|m| m.node_id == node_id).ok_or_else(|| ProposeError::Unknown {
-            reason: "the manager was removed again at once".to_owned(),
+            reason: "the manager was removed immediately after it was added".to_owned(),
         })
     }
 
@@ -324,7 +324,7 @@ impl RaftHandle {
     fn why_late(&self) -> String {
         let quorum = self.status().quorum();
         if quorum.is_there() {
-            format!("no answer within {:?}", self.0.timeout)
+            format!("no response within {:?}", self.0.timeout)
         } else {
             format!("the cluster has no quorum: {quorum}")
         }

@@ -50,7 +50,7 @@ async fn send(marks: &Marks, messages: Vec<Message>) -> Vec<(Message, Option<Set
                 None
             }
             Err(Failure::Unmarked) => {
-                tracing::info!("message about an alert was not sent: another manager may lead");
+                tracing::info!("alert notification was not sent: another manager may be the leader");
                 return results;
             }
             Err(Failure::NotTaken { refusal, is_marked }) => {
@@ -79,9 +79,9 @@ async fn not_taken(shared: &Shared, message: &Message, refusal: &Refusal, is_mar
     let (receiver, error) = (&message.to, &refusal.why);
     let is_final = refusal.setback == Setback::Refused;
     if is_final {
-        tracing::warn!(receiver, error, "message about an alert was refused, and is not sent again");
+        tracing::warn!(receiver, error, "alert notification was rejected and will not be retried");
     } else {
-        tracing::warn!(receiver, error, "message about an alert cannot be sent, will retry");
+        tracing::warn!(receiver, error, "alert notification cannot be sent, will retry");
     }
     let store = shared.write(|draft, _| alert::not_taken(draft, message, error, is_final, is_marked));
     // If this fails, this manager is no longer the leader: a marked message is lost, and the alert stays in the list.
@@ -115,7 +115,7 @@ pub(super) async fn deliver(
         }
     };
     tokio::pin!(sending);
-    let late = || Err(Refusal::from("no answer in time".to_owned()));
+    let late = || Err(Refusal::from("timed out waiting for a response".to_owned()));
     let failed = |is_marked| move |refusal| Failure::NotTaken { refusal, is_marked };
     let beginning = async {
         tokio::select! {
@@ -257,7 +257,7 @@ mod tests {
         let text = Text::default();
         let both = async { tokio::join!(deliver(&receiver, &text, ready(true)), server) };
         let (sent, ()) = timeout(PATIENCE, both).await.unwrap();
-        let why = "the receiver answered 503 Service Unavailable".to_owned();
+        let why = "the receiver responded with 503 Service Unavailable".to_owned();
         let refusal = Refusal { why, setback: Setback::Later };
         assert_eq!(sent, Err(Failure::NotTaken { refusal, is_marked: true }));
         drop(listener);

@@ -39,7 +39,7 @@ struct Server {
 
 impl Server {
     fn read(url: &str) -> Result<Server, String> {
-        let invalid = || "the address of the mail server is not smtps://USER:PASSWORD@HOST:PORT".to_owned();
+        let invalid = || "invalid mail server address: expected smtps://USER:PASSWORD@HOST:PORT".to_owned();
         let (scheme, rest) = url.split_once("://").ok_or_else(invalid)?;
         let is_tls = scheme == "smtps";
         let rest = rest.trim_end_matches('/');
@@ -128,7 +128,9 @@ pub(super) async fn send(smtp: &str, to: &str, text: &Text, ending: Ending) -> R
         return Session::new(stream).run(&server, &name, mail, true).await;
     }
     if server.login.is_some() {
-        return Err("the mail server has no encryption: the password is not sent to it".to_owned().into());
+        return Err("the mail server does not support encryption: refusing to send the password"
+            .to_owned()
+            .into());
     }
     plain.mail(server.sender(&mailto), mail).await
 }

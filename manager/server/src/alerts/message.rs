@@ -51,7 +51,7 @@ impl Text {
 
     pub(super) fn test(view: &View, manager: NodeId, since: Timestamp) -> Text {
         let (cluster, manager) = place(view, manager);
-        let text = "This is a test: messages about alerts arrive here.".to_owned();
+        let text = "This is a test: alert notifications will arrive here.".to_owned();
         Text { cluster, manager, kind: "test".into(), text, since, sent: since, ..Text::default() }
     }
 

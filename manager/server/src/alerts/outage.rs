@@ -200,7 +200,7 @@ async fn send(shared: &Shared, report: &mut Report) -> bool {
             tracing::warn!(
                 receiver,
                 error = refusal.why,
-                "message about the loss of the leader cannot be sent"
+                "notification about the loss of the leader cannot be sent"
             );
             is_complete = false;
             if !is_over || refusal.setback != Setback::Refused {

@@ -35,7 +35,7 @@ impl Refusal {
             400..=499 => Setback::Refused,
             _ => Setback::Later,
         };
-        Refusal { why: format!("the receiver answered {status}"), setback }
+        Refusal { why: format!("the receiver responded with {status}"), setback }
     }
 
     /// Returns the meaning of an answer of a mail server about a message (RFC 5321, section 4.2.1).
@@ -45,7 +45,7 @@ impl Refusal {
             Some(b'4') => Setback::Later,
             _ => Setback::Away,
         };
-        Refusal { why: format!("the mail server answered: {}", answer.trim()), setback }
+        Refusal { why: format!("the mail server responded: {}", answer.trim()), setback }
     }
 
     /// Returns the refusal of a server before it has seen a message: after a wrong password, for example, the messages wait until
@@ -72,6 +72,6 @@ mod tests {
         assert_eq!(answers.map(of), [Setback::Refused, Setback::Later, Setback::Away]);
         let login = Refusal::of_mail("535 wrong password").of_session("log in: ");
         assert_eq!(login.setback, Setback::Away);
-        assert_eq!(login.why, "log in: the mail server answered: 535 wrong password");
+        assert_eq!(login.why, "log in: the mail server responded: 535 wrong password");
     }
 }

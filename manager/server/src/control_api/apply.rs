@@ -106,9 +106,9 @@ pub(super) fn answer(
 }
 
 fn command(view: &View, change: v1::ClusterChange) -> Result<Command, Status> {
-    let change = change
-        .change
-        .ok_or_else(|| Status::invalid_argument("a change of a later version: upgrade the managers"))?;
+    let change = change.change.ok_or_else(|| {
+        Status::invalid_argument("the change requires a newer version: upgrade the managers")
+    })?;
     Ok(match change {
         Change::CreateNetwork(c) => Command::CreateNetwork(spec(c.spec)?),
         Change::CreateVolume(c) => Command::CreateVolume(spec(c.spec)?),

@@ -20,8 +20,8 @@ use crate::domain_check;
 use crate::shared::Shared;
 
 /// Problem of a wildcard while an authority issues the certificates.
-const WILDCARD: &str = "authorities certify wildcards only by DNS: let them verify names so (swarmctl domain authority \
-                        --dns-hook), or provide the certificate with --domain-cert";
+const WILDCARD: &str = "CAs issue wildcard certificates only with DNS validation: enable it \
+    (swarmctl domain authority --dns-hook), or provide the certificate with --domain-cert";
 
 pub(super) async fn set_account(
     shared: &Shared,
@@ -53,7 +53,7 @@ pub(super) async fn set_account(
         }
     };
     shared.write(|draft, _| certificate::set_account(draft, account.clone())).await?;
-    tracing::info!(directory, "authority for the certificates of domains set");
+    tracing::info!(directory, "CA for domain certificates set");
     Ok(v1::SetAcmeAccountResponse {})
 }
 
@@ -137,7 +137,7 @@ fn state(cluster: &Cluster, domain: &Domain, now: Timestamp) -> (String, u64) {
     match cluster.certificates.get(&domain.name) {
         Some(CertificateOrder { failures: 1.., error, retry_at, .. }) => (error.clone(), retry_at.0),
         Some(order) if order.expires > now => (String::new(), 0),
-        Some(_) | None => ("the certificate is being requested from the authority".into(), now.0),
+        Some(_) | None => ("the certificate is being requested from the CA".into(), now.0),
     }
 }
 
@@ -212,15 +212,18 @@ pub(super) async fn check(
     }
     if certificate::is_localhost(&name) {
         let text =
-            format!("{name} leads each computer to itself, so the cluster's own authority certifies it");
+            format!("{name} resolves to the loopback address, so the cluster CA issues its certificate");
         findings.push(finding(true, text));
     } else {
         findings.extend(domain_check::check(view, &name, &shared.new_id()).await.findings);
     }
-    let issuer = if first.issuer.is_empty() { "the cluster's own authority" } else { &first.issuer };
+    let issuer = if first.issuer.is_empty() { "the cluster CA" } else { &first.issuer };
     let until = Timestamp(first.expires_ms);
     match first.problem.as_str() {
-        "" => findings.push(finding(true, format!("the certificate is from {issuer}, until {until}"))),
+        "" => findings.push(finding(
+            true,
+            format!("the certificate was issued by {issuer} and is valid until {until}"),
+        )),
         // The last attempt has found the same.
         known if findings.iter().any(|finding| finding.text == known) => {}
         problem => findings.push(finding(false, format!("certificate: {problem}"))),
@@ -267,7 +270,7 @@ mod tests {
         draft.put_service(Service { id: "w".into(), spec: web.build(), ..Service::default() });
         let all = list(&draft, Timestamp::ZERO).domains;
         assert!(all.len() == 1 && all[0].closed && is_in_vain(&all[0]), "{all:?}");
-        let why = "a.example is in Traefik's labels of service web, and not served: no label describes the middleware auth";
+        let why = "a.example is in Traefik's labels of service web, and not served: no label defines the middleware auth";
         assert_eq!(in_vain_for(&all, "a.example", true), [why]);
         assert_eq!(in_vain_for(&all, "b.example", true), [""; 0]);
     }

@@ -120,7 +120,7 @@ fn message(step: Step) -> v1::DryRunStep {
 }
 
 async fn check(shared: &Arc<Shared>, command: v1::DryRunCommand) -> Result<Command, Status> {
-    let later = || Status::invalid_argument("a command of a later version: upgrade the managers");
+    let later = || Status::invalid_argument("the command requires a newer version: upgrade the managers");
     Ok(match command.command.ok_or_else(later)? {
         Wire::Apply(request) => Command::Apply(super::apply::commands(shared, request)?),
         Wire::UpdateNode(request) => {

@@ -21,7 +21,7 @@ pub(super) async fn load(
     let header = match chunks.message().await?.and_then(|m| m.message) {
         Some(Message::Header(header)) => header,
         Some(Message::Chunk(_)) | None => {
-            return Err(Status::invalid_argument("the header of an archive comes before its bytes"));
+            return Err(Status::invalid_argument("the archive header must precede its data"));
         }
     };
     let nodes = images::nodes(view, &header.nodes)?;
@@ -98,7 +98,7 @@ pub(super) async fn put_login(
         })
         .await?;
     if is_kept {
-        tracing::info!(registry, "registry login stored");
+        tracing::info!(registry, "registry credentials stored");
     }
     Ok(v1::PutRegistryLoginResponse { refused: !is_kept })
 }

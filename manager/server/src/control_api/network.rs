@@ -129,7 +129,7 @@ fn check_node(
                 }
             }
             Ok(Err(e)) => failed(e.to_string(), blank),
-            Err(_) => failed(format!("the node did not answer within {CHECK_PATIENCE:?}"), blank),
+            Err(_) => failed(format!("the node did not respond within {CHECK_PATIENCE:?}"), blank),
         }
     }
 }

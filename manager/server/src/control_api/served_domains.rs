@@ -67,7 +67,7 @@ mod tests {
         };
         assert_eq!(listed(served(9000, &present)).0, "");
         let text =
-            format!("these nodes do not serve its present certificate: w2 (until {})", Timestamp(5000));
+            format!("these nodes do not serve its current certificate: w2 (until {})", Timestamp(5000));
         assert_eq!(listed(served(5000, "old")), (text, 5000));
         assert!(listed(served(0, "")).0.ends_with("w2 (without a certificate)"));
     }

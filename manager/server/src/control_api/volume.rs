@@ -67,7 +67,7 @@ pub(super) async fn update(
     if let Some((node, _)) = volume.newest().filter(|_| needs_reflinks) {
         let found = tokio::time::timeout(LOOKUP_WITHIN, find_on(shared, node, name)).await;
         let node = view.node_name(&node);
-        match found.unwrap_or_else(|_| Err(Status::deadline_exceeded("it does not answer"))) {
+        match found.unwrap_or_else(|_| Err(Status::deadline_exceeded("it is not responding"))) {
             Ok(Some(own)) if !own.reflinks => needs_move_on = node,
             Ok(_) => {}
             Err(e) => warnings.push(format!(
@@ -116,12 +116,13 @@ pub(super) async fn remove(
         if node.status.state != NodeState::Ready {
             let state = node.status.state.as_str();
             return Some(format!(
-                "data of volume {name} is removed from node {node_name} when it answers: the node is {state}"
+                "data of volume {name} will be removed from node {node_name} when it is reachable: the node \
+                 is {state}"
             ));
         }
         let problem = removed_volumes::delete_on(shared, node, Some(name.as_str())).await.err()?;
         Some(format!(
-            "removal of volume {name} from node {node_name} is not complete, and will be repeated: {}",
+            "removal of volume {name} from node {node_name} is incomplete and will be retried: {}",
             problem.message()
         ))
     });

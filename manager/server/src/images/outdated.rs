@@ -129,7 +129,7 @@ async fn remove_on(shared: &Arc<Shared>, node: NodeId, wanted: Tags) -> Result<(
     }
     for (old, image) in outdated {
         keep_if_pinned(shared, node, old, &image).await.map_err(|e| failed(e.into()))?;
-        tracing::info!(node.id = %node, image, "removing a tag that has changed while its node was away");
+        tracing::info!(node.id = %node, image, "removing a tag that changed while its node was unreachable");
         // An image that containers use only loses its name.
         let call = ImageCall::Remove(v1::RemoveOwnImageRequest { image, force: true });
         let mut messages = shared.node_client(node).map_err(|_| failed(Failure::Gone))?.image(call);

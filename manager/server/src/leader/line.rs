@@ -76,7 +76,7 @@ impl LeaderLine {
         match tokio::time::timeout(patience, leading.wait_for(Option::is_some)).await {
             Ok(Ok(_)) => Target::Here,
             Ok(Err(_)) | Err(_) => {
-                Target::Nowhere("this manager was elected and cannot begin to lead".into())
+                Target::Nowhere("this manager was elected but cannot take over as leader".into())
             }
         }
     }

@@ -121,7 +121,7 @@ pub(super) async fn remove_on_all(shared: &Shared, places: Vec<Place>) -> BTreeS
 
 async fn remove_in_time(shared: &Shared, (name, node): Place) -> Option<Place> {
     let removed = timeout(PATIENCE, Box::pin(remove(shared, &name, node))).await;
-    match removed.unwrap_or_else(|_| Err(Status::deadline_exceeded("the node does not answer"))) {
+    match removed.unwrap_or_else(|_| Err(Status::deadline_exceeded("the node is not responding"))) {
         Err(e) if e.code() != Code::NotFound => {
             tracing::debug!(volume.name = name, node.id = %node, error = e.message(), "old standby copies cannot be removed yet");
             None

@@ -46,7 +46,7 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
             if request.safeguards.values().any(|one| !one.login_routes.is_empty()) {
                 return Err(beyond(
                     &scope.rights,
-                    "a service with an authentication service is restored only by an admin",
+                    "a service with an authentication service can be restored only by an admin",
                 ));
             }
             request
@@ -65,7 +65,7 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
         "Control/Logs" => {
             let request: v1::LogsRequest = read(first)?;
             if request.services.is_empty() && request.tasks.is_empty() {
-                return Err(Status::invalid_argument("name a service or a task"));
+                return Err(Status::invalid_argument("specify a service or a task"));
             }
             request.services.iter().try_for_each(|name| service(name))?;
             request.tasks.iter().try_for_each(|task| scope.find(Kind::Task, task))
@@ -105,7 +105,10 @@ fn of_node(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Status> {
         "NodeApi/ReadFiles" => scope.task(&read::<v1::ReadFilesRequest>(first)?.task_id, Right::Exec),
         "NodeApi/Exec" => match read::<v1::ExecRequest>(first)?.message {
             Some(v1::exec_request::Message::Start(start)) if start.privileged || !start.image.is_empty() => {
-                Err(beyond(&scope.rights, "`exec --privileged` and `debug` are refused: they add privileges"))
+                Err(beyond(
+                    &scope.rights,
+                    "`exec --privileged` and `debug` are not allowed: they add privileges",
+                ))
             }
             Some(v1::exec_request::Message::Start(start)) => scope.task(&start.task_id, Right::Exec),
             _ => no_start(),
@@ -160,9 +163,10 @@ impl Scope {
         let task = task.filter(|task| self.rights.owns(&task.service_annotations.labels));
         let task = task.ok_or_else(|| missing(Kind::Task, id))?;
         match stack_limit::forbidden(&view, &self.rights, &task.spec).filter(|_| right == Right::Exec) {
-            Some(setting) => {
-                Err(beyond(&self.rights, &format!("task {} is closed: it has {setting}", task.name())))
-            }
+            Some(setting) => Err(beyond(
+                &self.rights,
+                &format!("access to task {} is denied: it has {setting}", task.name()),
+            )),
             None => Ok(()),
         }
     }

@@ -57,7 +57,7 @@ impl Copies {
         let copied = match is_done && has_copy(shared, newest).await.unwrap_or(false) {
             true => Ok(()),
             false => copy(shared, newest).await.inspect(|()| {
-                tracing::info!(file = %newest.display(), url, "backup of the cluster copied");
+                tracing::info!(file = %newest.display(), url, "cluster backup copied");
             }),
         };
         match copied {
@@ -68,11 +68,12 @@ impl Copies {
             }
             Err(e) => {
                 let why = e.message();
-                tracing::warn!(url, error = why, "backup of the cluster cannot be copied, will retry");
+                tracing::warn!(url, error = why, "cluster backup cannot be copied, will retry");
                 // Without a node that is ready, nothing is known of the place.
                 if !ready_nodes(shared).is_empty() {
                     let text = format!(
-                        "the backup of the cluster is not in the backup target, {url}, and would be lost with the managers: {why}"
+                        "the cluster backup is not in the backup target, {url}, and would be lost with the \
+                         managers: {why}"
                     );
                     shared.backup_trouble.note_copying(Some(text));
                 }
@@ -92,7 +93,7 @@ async fn has_copy(shared: &Arc<Shared>, path: &Path) -> Result<bool, Status> {
 
 /// Limits the time of a call to a node, whose file server may hang: the next backup of this manager waits for it.
 async fn limited(call: impl Future<Output = Result<(), Status>>) -> Result<(), Status> {
-    let late = |_| Status::deadline_exceeded(format!("no answer within {} s", PATIENCE.as_secs()));
+    let late = |_| Status::deadline_exceeded(format!("no response within {} s", PATIENCE.as_secs()));
     timeout(PATIENCE, call).await.map_err(late)?
 }
 

@@ -95,8 +95,8 @@ pub(super) async fn check(
         && shared.state.view().volume_by_name(&name).is_some()
     {
         return Err(Status::failed_precondition(format!(
-            "the backup of volume {name} is the output of a command, and not its files: make a new volume of it with `--as NEW`, \
-             and load it into the database"
+            "the backup of volume {name} is the output of a command, not its files: restore it to a new \
+             volume with `--as NEW`, and load it into the database"
         )));
     }
     has_room(shared, &name, node, &copy).await?;
@@ -136,7 +136,7 @@ pub(super) async fn find(
     let v1::RestoreVolumeRequest { volume, snapshot_id, until_ms, new_name, .. } = request;
     if let Some(at) = replaced_at(snapshot_id) {
         if !new_name.is_empty() {
-            let why = format!("{snapshot_id} is a volume already: mount it as it is");
+            let why = format!("{snapshot_id} is already a volume: mount it directly");
             return Err(Status::failed_precondition(why));
         }
         let (snapshot_id, volume) = (snapshot_id.clone(), volume.clone());
@@ -148,15 +148,16 @@ pub(super) async fn find(
     let found: Vec<Found> = copies.iter().map(|copy| super::found(&view, copy)).collect();
     let chosen = chosen(&found, snapshot_id, Timestamp(*until_ms)).map_err(|why| match why {
         NotChosen::Missing => Status::not_found(format!(
-            "there is no such backup of volume {volume}: `swarmctl backup ls --volumes` lists those that there are"
+            "there is no such backup of volume {volume}: `swarmctl backup ls --volumes` lists the available \
+             backups"
         )),
         NotChosen::OfOthers => Status::not_found(format!(
             "this cluster has made no such backup of volume {volume}, but others have: `swarmctl backup ls {volume}` lists them. Choose one \
              with `--id ID`, or the newest one of a cluster with `--cluster CLUSTER`"
         )),
         NotChosen::Unknown => Status::failed_precondition(format!(
-            "the newest backup of volume {volume} does not have the name of its cluster, as another program has made it: choose one of \
-             `swarmctl backup ls {volume}` with `--id ID`"
+            "the newest backup of volume {volume} has no cluster name, because another program created it: \
+             choose one of `swarmctl backup ls {volume}` with `--id ID`"
         )),
     })?;
     let copy = copies.into_iter().find(|copy| copy.snapshot_id == chosen);
@@ -191,8 +192,9 @@ async fn has_room(
     let Some(free) = free_bytes(found.free_bytes, pool).filter(|free| *free < wanted) else { return Ok(()) };
     let (node, megabytes) = (view.node_name(&node), |bytes: u64| bytes.div_ceil(1_000_000));
     Err(Status::failed_precondition(format!(
-        "restore volume {name}: the backup has {} MB, and node {node} has {} MB left. What it replaces stays for 7 days, so there must be room \
-         for both: free some, choose another node with `--node`, or remove the present volume first",
+        "restore volume {name}: the backup is {} MB, and node {node} has {} MB left. The replaced data is \
+         kept for 7 days, so there must be space for both: free up space, choose another node with \
+         `--node`, or remove the current volume first",
         megabytes(wanted),
         megabytes(free)
     )))
@@ -244,8 +246,8 @@ async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Re
     tracing::info!(volume.name = names, error = why, "volume not restored");
     let mut text = format!("restore volume {names} on node {place}: {why}");
     if is_mixed {
-        text += ". The tasks stay stopped, because only some volumes may be restored: repeat the command, or take the data as \
-                 it is with `swarmctl volume use --node NODE VOLUME` for each volume";
+        text += ". The tasks stay stopped, because the restore may be partial: repeat the command, or accept \
+             the current data with `swarmctl volume use --node NODE VOLUME` for each volume";
     }
     report.send(Err(Status::failed_precondition(text))).await;
 }

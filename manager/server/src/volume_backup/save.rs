@@ -193,7 +193,9 @@ impl Work<'_> {
             .first()
             .and_then(|name| volume_schedule::dumping_task(&self.shared.state.view(), name, &self.job.node));
         let task = task.ok_or_else(|| {
-            Status::failed_precondition("its backup is the output of a command in a task, and no task runs")
+            Status::failed_precondition(
+                "its backup is the output of a command in a task, and no task is running",
+            )
         })?;
         let command = ["/bin/sh", "-c"].map(str::to_owned).into_iter().chain([command]).collect();
         let dump = v1::VolumeDump { task_id: task.id.to_string(), command };

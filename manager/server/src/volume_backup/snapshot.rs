@@ -66,14 +66,15 @@ pub(super) async fn find(
         match restore::find(shared, request).await {
             Ok(_) if !id.is_empty() => {
                 return Err(Status::invalid_argument(format!(
-                    "{id} fits a snapshot and a backup: give more of the id"
+                    "{id} matches both a snapshot and a backup: use a longer ID"
                 )));
             }
             Ok(backup) if is_nearer(&backup, &snapshot, request) => {
                 return Ok((Source::Backup(Box::new(backup)), warnings));
             }
             Err(e) if e.code() != Code::NotFound => {
-                warnings.push(format!("volume {name} may have a nearer backup: {}", e.message()));
+                warnings
+                    .push(format!("volume {name} may have a backup closer to that time: {}", e.message()));
             }
             Ok(_) | Err(_) => {}
         }
@@ -101,8 +102,8 @@ fn on_other_node(name: &str, holder: &str, newest: &str, is_ready: bool) -> Resu
         format!("the snapshot is on node {holder}, and the newest data of volume {name} on {newest}");
     if is_ready {
         return Err(format!(
-            "{places}: run `swarmctl volume move {name} {holder}` first, so that the restore keeps what it replaces, \
-             or make a new volume with `--as NEW`"
+            "{places}: run `swarmctl volume move {name} {holder}` first, so that the restore keeps what it \
+             replaces, or create a new volume with `--as NEW`"
         ));
     }
     Ok(format!("{places}, which is not ready: that data stays only there, as an older copy"))

@@ -77,7 +77,7 @@ pub(crate) async fn unlock(shared: &Arc<Shared>) -> Result<v1::UnlockBackupTarge
     let node = ready_nodes(shared).into_iter().next();
     let node = node.ok_or_else(|| Status::unavailable("no node is ready"))?;
     let mut client = NodeApiClient::new(shared.node_channel(node).await?);
-    let late = |_| Status::deadline_exceeded(format!("no answer within {} s", LIMIT.as_secs()));
+    let late = |_| Status::deadline_exceeded(format!("no response within {} s", LIMIT.as_secs()));
     let answer = client.unlock_repository(v1::UnlockRepositoryRequest { repository });
     let answer = timeout(LIMIT, answer).await.map_err(late)?;
     let owners =
@@ -95,7 +95,7 @@ async fn open(shared: &Arc<Shared>, target: &BackupTarget) -> Result<v1::ListSav
     for node in others.iter().filter(|_| target.url.starts_with('/')) {
         if let Err(e) = open_on(shared, target, *node, false).await {
             return Err(Status::failed_precondition(format!(
-                "{}. Every node must have the same folder there, such as one of a file server",
+                "{}. Every node must have the same directory at that path, for example from a file server",
                 e.message()
             )));
         }
@@ -119,7 +119,7 @@ async fn open_on(
         let answer = answer.map_err(|e| outdated(shared, node, e, "save volumes"))?;
         Ok(answer.into_inner())
     };
-    let late = |_| Status::deadline_exceeded(format!("no answer within {} s", LIMIT.as_secs()));
+    let late = |_| Status::deadline_exceeded(format!("no response within {} s", LIMIT.as_secs()));
     let found = timeout(LIMIT, call).await.map_err(late).and_then(|found| found);
     found.map_err(|e: Status| {
         Status::failed_precondition(format!("open {} from node {place}: {}", target.url, e.message()))

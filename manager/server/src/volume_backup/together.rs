@@ -56,7 +56,7 @@ fn sources(request: &mut v1::RestoreVolumeRequest) -> Result<Vec<v1::RestoreSour
     }
     let mut names = BTreeSet::new();
     if let Some(twice) = sources.iter().find(|source| !names.insert(source.volume.clone())) {
-        return Err(Status::invalid_argument(format!("volume {} is named twice", twice.volume)));
+        return Err(Status::invalid_argument(format!("volume {} is specified twice", twice.volume)));
     }
     Ok(sources)
 }
@@ -136,7 +136,7 @@ async fn check_others(
             )));
         }
         one.warnings
-            .push(format!("service {service} also writes to volume {other}, which keeps its present data"));
+            .push(format!("service {service} also writes to volume {other}, which keeps its current data"));
     }
     Ok(())
 }

@@ -215,7 +215,8 @@ pub(crate) fn lost(error: Status) -> Status {
     match std::error::Error::source(&error) {
         None => error,
         Some(_) => Status::unavailable(
-            "the connection to the node was lost: its daemon has ended, or the network between the nodes has failed",
+            "the connection to the node was lost: its daemon has exited, or the network between the nodes \
+             has failed",
         ),
     }
 }
@@ -223,11 +224,11 @@ pub(crate) fn lost(error: Status) -> Status {
 /// Returns the next message of a node.
 async fn next<T>(messages: &mut Streaming<T>, patience: Duration) -> Result<T, Status> {
     let message = timeout(patience, messages.message()).await.map_err(|_| silent(patience))??;
-    message.ok_or_else(|| Status::unavailable("a node ended the copy"))
+    message.ok_or_else(|| Status::unavailable("a node aborted the copy"))
 }
 
 fn silent(patience: Duration) -> Status {
-    Status::deadline_exceeded(format!("a node did not answer within {} s", patience.as_secs()))
+    Status::deadline_exceeded(format!("a node did not respond within {} s", patience.as_secs()))
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ pub(crate) async fn take(
 async fn next(
     answers: &mut Streaming<v1::TakeOwnSnapshotsResponse>,
 ) -> Result<v1::TakeOwnSnapshotsResponse, Status> {
-    answers.message().await?.ok_or_else(|| Status::unavailable("it has ended the call"))
+    answers.message().await?.ok_or_else(|| Status::unavailable("it closed the connection"))
 }
 
 async fn prepare(
@@ -120,7 +120,7 @@ impl Taken {
     /// Adds the last answer of a node that was to take snapshots of the volumes `names`.
     fn add(&mut self, node: NodeId, names: &[String], answer: Result<v1::TakeOwnSnapshotsResponse, String>) {
         let (answer, failure) = match answer {
-            Ok(answer) => (answer, "its node has taken none".to_owned()),
+            Ok(answer) => (answer, "its node did not take one".to_owned()),
             Err(why) => (v1::TakeOwnSnapshotsResponse::default(), why),
         };
         self.frozen = self.frozen.max(Duration::from_millis(answer.frozen_ms));
@@ -152,7 +152,7 @@ mod tests {
         taken.add("w2".into(), &["d".into()], Err("down".into()));
         assert_eq!(taken.snapshots, [(NodeId::new("w1"), snapshot)]);
         let reasons: Vec<String> = taken.refused.iter().map(|(name, why)| format!("{name}: {why}")).collect();
-        assert_eq!(reasons, ["b: no reflinks", "c: its node has taken none", "d: down"]);
+        assert_eq!(reasons, ["b: no reflinks", "c: its node did not take one", "d: down"]);
         assert_eq!(taken.frozen, Duration::from_millis(7));
     }
 }

@@ -121,7 +121,7 @@ async fn a_mail_arrives() {
 #[tokio::test]
 async fn a_refused_recipient_is_named_and_holds_up_no_other() {
     let (sent, received) = send_to_strict_server("gone@b.c,ops@b.c").await;
-    assert_eq!(sent.unwrap_err().why, "gone@b.c: the mail server answered: 550 no such user");
+    assert_eq!(sent.unwrap_err().why, "gone@b.c: the mail server responded: 550 no such user");
     assert!(received.contains("\r\n.\r\n"), "{received}");
     let (sent, received) = send_to_strict_server("gone@b.c,gone@d.e").await;
     assert_eq!((sent.unwrap_err().setback, received.contains("DATA")), (Setback::Refused, false));
@@ -149,5 +149,5 @@ async fn an_answer_without_an_end_is_refused() {
     };
     let text = Text::default();
     let (sent, ()) = tokio::join!(send(&url, "ops@b.c", &text, Ending::new().0), server);
-    assert!(sent.unwrap_err().why.starts_with("the mail server answered: 222"));
+    assert!(sent.unwrap_err().why.starts_with("the mail server responded: 222"));
 }
