@@ -241,7 +241,7 @@ impl Forwarder {
         upstreams.answered = Some(Instant::now());
         upstreams.shunned.remove(&server);
         if upstreams.failed.take().is_some() {
-            info!(server.address = %server, "a resolver of the host answers again");
+            info!(server.address = %server, "a host resolver is responding again");
         }
     }
 
@@ -253,21 +253,22 @@ impl Forwarder {
         let path = upstreams.conf.path().display().to_string();
         let text = match last {
             None => format!(
-                "{path} names no resolver that could be asked: tasks cannot look up names outside the \
-                 cluster; add a `nameserver` line with the address of one"
+                "{path} lists no usable resolver: tasks cannot resolve external names; add a `nameserver` \
+                 line with a resolver's address"
             ),
             Some((server, error)) => {
                 let all: Vec<String> = servers.iter().map(|s| s.ip().to_string()).collect();
                 let all = all.join(", ");
                 format!(
-                    "no resolver of {path} ({all}) answers: tasks cannot look up names outside the cluster; \
-                     the last one, {}, failed with: {error}; check that it runs and can be reached from this node",
+                    "no resolver in {path} ({all}) is responding: tasks cannot resolve external names; the \
+                     last one, {}, failed with: {error}; check that it is running and reachable from this \
+                     node",
                     server.ip()
                 )
             }
         };
         if upstreams.failed.is_none() {
-            warn!(reason = text, "names outside the cluster cannot be looked up");
+            warn!(reason = text, "cannot resolve external names");
         }
         upstreams.failed = Some((Instant::now(), text));
     }

@@ -169,8 +169,8 @@ impl Server {
             problems.push(NetworkProblem {
                 subject: format!("names of {place}"),
                 text: format!(
-                    "{who} asks for names more than {} times a second: the excess is not answered; \
-                     find out why it asks so often",
+                    "{who} sends more than {} DNS queries per second: excess queries are dropped; find out \
+                     why it sends so many",
                     self.handler.settings.questions_per_second
                 ),
             });

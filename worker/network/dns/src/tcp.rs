@@ -64,7 +64,7 @@ pub(crate) async fn serve(handler: Arc<Handler>, location: Listener, listener: T
                 }
             }
             Err(error) if is_closed(&error) => {
-                warn!(?location, %error, "another process closed the TCP socket for DNS, it is opened again");
+                warn!(?location, %error, "another process closed the TCP socket for DNS, reopening it");
                 return;
             }
             Err(error) => {
@@ -168,7 +168,7 @@ async fn read(seat: &Seat, mut reader: OwnedReadHalf, answers: mpsc::Sender<Vec<
 async fn question(reader: &mut OwnedReadHalf, buffer: &mut [u8]) -> io::Result<usize> {
     let len = usize::from(reader.read_u16().await?);
     let Some(bytes) = buffer.get_mut(..len) else {
-        return Err(io::Error::other("longer than any question"));
+        return Err(io::Error::other("query is too long"));
     };
     reader.read_exact(bytes).await?;
     Ok(len)

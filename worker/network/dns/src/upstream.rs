@@ -27,7 +27,7 @@ pub(crate) async fn ask(server: SocketAddr, question: &Question, patience: Durat
     let (id, bytes) = encode(question)?;
     let answer = timeout(patience, over_udp(server, question, id, &bytes)).await??;
     let cut = answer[2] & TRUNCATED != 0;
-    let damaged = || io::Error::other("the answer is damaged");
+    let damaged = || io::Error::other("malformed response");
     let answer = Relayed::new(answer).ok_or_else(damaged);
     if !cut {
         return answer;
@@ -85,7 +85,7 @@ async fn over_tcp(server: SocketAddr, question: &Question, id: u16, bytes: &[u8]
     stream.read_exact(&mut buffer).await?;
     match is_answer(&buffer, question, id, bytes) {
         true => Ok(buffer),
-        false => Err(io::Error::other("the answer does not fit the question")),
+        false => Err(io::Error::other("the response does not match the query")),
     }
 }
 

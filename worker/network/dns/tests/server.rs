@@ -459,11 +459,15 @@ async fn resolvers_that_are_down_are_a_problem_until_one_answers() {
     let rig = Rig::new(on(addr.port()));
     assert_eq!(rig.udp("a.example.").await.metadata.response_code, ResponseCode::ServFail);
     let [problem] = &rig.server.problems()[..] else { panic!("no problem") };
-    assert!(problem.subject == "resolver" && problem.text.contains("names no resolver"), "{}", problem.text);
+    assert!(
+        problem.subject == "resolver" && problem.text.contains("lists no usable resolver"),
+        "{}",
+        problem.text
+    );
     // this server itself and Docker's resolver are never queried
     name_servers(&rig.resolv_conf(), &["10.1.0.1".parse().unwrap(), "127.0.0.11".parse().unwrap()]);
     assert_eq!(rig.udp("b.example.").await.metadata.response_code, ResponseCode::ServFail);
-    assert!(rig.server.problems()[0].text.contains("names no resolver"));
+    assert!(rig.server.problems()[0].text.contains("lists no usable resolver"));
     name_servers(&rig.resolv_conf(), &[addr.ip()]);
     let mut n = 0;
     until("the file is read again", async || {

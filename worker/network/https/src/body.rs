@@ -52,7 +52,7 @@ pub(crate) struct TooSlow;
 
 impl fmt::Display for TooSlow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "less than {LEAST} octets of the request arrived within {PATIENCE:?}")
+        write!(f, "less than {LEAST} bytes of the request arrived within {PATIENCE:?}")
     }
 }
 

@@ -177,10 +177,10 @@ impl Forwarder {
     /// Checks the address and the password of a client.
     async fn admit(&self, headers: &HeaderMap, rules: &Rules, origin: &Origin) -> Result<(), Refusal> {
         if !rules.sources.is_empty() && !origin.is_certain {
-            return Err(Refusal(StatusCode::FORBIDDEN, "the address of the client is not established"));
+            return Err(Refusal(StatusCode::FORBIDDEN, "the client address could not be determined"));
         }
         if !rules.sources.is_empty() && !rules.sources.iter().any(|net| net.contains(&origin.client)) {
-            return Err(Refusal(StatusCode::FORBIDDEN, "this address of a client is not admitted"));
+            return Err(Refusal(StatusCode::FORBIDDEN, "this client address is not allowed"));
         }
         if rules.users.is_empty() {
             return Ok(());
@@ -214,7 +214,7 @@ impl Forwarder {
         head::for_one_hop(response.headers_mut());
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let (Some(client), Some(protocol)) = (switching, protocol) else {
-                return Refusal(StatusCode::BAD_GATEWAY, "the task has switched protocols unasked").into();
+                return Refusal(StatusCode::BAD_GATEWAY, "the task switched protocols unexpectedly").into();
             };
             let task = hyper::upgrade::on(&mut response);
             self.switched.spawn(async move {
@@ -238,8 +238,8 @@ impl Forwarder {
 }
 
 const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "no service has this address");
-const NOT_ALLOWED: Refusal = Refusal(StatusCode::UNAUTHORIZED, "a name and password are needed");
-const BUSY: Refusal = Refusal(StatusCode::TOO_MANY_REQUESTS, "too many passwords are being checked");
+const NOT_ALLOWED: Refusal = Refusal(StatusCode::UNAUTHORIZED, "a user name and password are required");
+const BUSY: Refusal = Refusal(StatusCode::TOO_MANY_REQUESTS, "too many concurrent password checks");
 
 /// Applies the rules of a domain to the response of a task. `request`: the head that the client has sent.
 fn for_client(
@@ -264,7 +264,7 @@ fn route_of<'a>(routes: &'a Routes, host: &str, path: &str) -> Result<&'a Route,
     let is_same = |path: String| routes.find(host, &path).is_some_and(|other| std::ptr::eq(other, route));
     match path::lenient(path).is_none_or(is_same) {
         true => Ok(route),
-        false => Err(Refusal(StatusCode::BAD_REQUEST, "the path can be read in two ways")),
+        false => Err(Refusal(StatusCode::BAD_REQUEST, "the path is ambiguous")),
     }
 }
 
@@ -309,7 +309,7 @@ mod tests {
         let route = |path: &str| Route { path: path.into(), service: path.into(), ..Route::default() };
         let routes = Routes::of_name("a.example", vec![route("/admin"), route("")]);
         let find = |path: &str| route_of(&routes, "a.example", path).map(|route| route.service.as_str());
-        let refused = Err(Refusal(StatusCode::BAD_REQUEST, "the path can be read in two ways"));
+        let refused = Err(Refusal(StatusCode::BAD_REQUEST, "the path is ambiguous"));
         for (path, service) in [
             ("/admin", Ok("/admin")),
             ("/%61dmin/x", Ok("/admin")),

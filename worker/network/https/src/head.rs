@@ -54,7 +54,7 @@ pub(crate) const LONGEST: usize = 64 << 10;
 /// Checks a request, and returns its host.
 pub(crate) fn check<B>(request: &Request<B>) -> Result<Host, Refusal> {
     if request.method() == Method::CONNECT {
-        return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is for forward proxies"));
+        return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is only for forward proxies"));
     }
     let headers = request.headers();
     // hyper limits what it has read when the head is incomplete, which can be more.
@@ -63,7 +63,7 @@ pub(crate) fn check<B>(request: &Request<B>) -> Result<Host, Refusal> {
     }
     if headers.contains_key(TRANSFER_ENCODING) {
         if headers.contains_key(CONTENT_LENGTH) {
-            return Err(Refusal(BAD, "Content-Length and Transfer-Encoding exclude each other"));
+            return Err(Refusal(BAD, "Content-Length and Transfer-Encoding are mutually exclusive"));
         }
         if request.version() != Version::HTTP_11 {
             return Err(Refusal(BAD, "Transfer-Encoding needs HTTP/1.1"));
@@ -72,7 +72,7 @@ pub(crate) fn check<B>(request: &Request<B>) -> Result<Host, Refusal> {
         let is_chunked =
             codings.next().is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"chunked"));
         if !is_chunked || codings.next().is_some() {
-            return Err(Refusal(StatusCode::NOT_IMPLEMENTED, "the only transfer coding is chunked"));
+            return Err(Refusal(StatusCode::NOT_IMPLEMENTED, "only chunked transfer coding is supported"));
         }
     }
     host(request)
@@ -94,7 +94,7 @@ fn host<B>(request: &Request<B>) -> Result<Host, Refusal> {
     if let (Some(target), Some(host)) = (target, host)
         && !target.eq_ignore_ascii_case(host.as_bytes())
     {
-        return Err(Refusal(BAD, "the Host header names another host than the request"));
+        return Err(Refusal(BAD, "the Host header does not match the request target"));
     }
     let sent = target.or(host.map(HeaderValue::as_bytes)).ok_or(Refusal(BAD, "no Host header"))?;
     let wrong = Refusal(BAD, "malformed Host header");

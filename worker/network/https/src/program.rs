@@ -62,7 +62,7 @@ pub fn main(mut arguments: impl Iterator<Item = std::ffi::OsString>, clock: impl
 }
 
 fn failed(error: &io::Error) -> ExitCode {
-    eprintln!("start the process for HTTPS: {error}");
+    eprintln!("start the HTTPS process: {error}");
     ExitCode::FAILURE
 }
 
@@ -95,7 +95,7 @@ fn run(clock: Arc<dyn Clock>) -> io::Result<()> {
         clients: TaskTracker::new(),
         stop: CancellationToken::new(),
     };
-    info!(version = env!("CARGO_PKG_VERSION"), "process for HTTPS started");
+    info!(version = env!("CARGO_PKG_VERSION"), "HTTPS process started");
     runtime.block_on(async {
         let mut accepting = CancellationToken::new();
         while let Some(Order::Listen(sockets)) = orders.recv().await {
@@ -110,7 +110,7 @@ fn run(clock: Arc<dyn Clock>) -> io::Result<()> {
             }
             std::mem::replace(&mut accepting, next).cancel();
         }
-        info!("process for HTTPS ends after the requests under way");
+        info!("HTTPS process will exit after in-flight requests finish");
         accepting.cancel();
         server.stop.cancel();
         server.clients.close();
@@ -119,7 +119,7 @@ fn run(clock: Arc<dyn Clock>) -> io::Result<()> {
             server.forwarder.drained().await;
         };
         if timeout(DRAIN, drained).await.is_err() {
-            warn!("connections were still open at the end");
+            warn!("connections were still open at exit");
         }
     });
     runtime.shutdown_background();
@@ -178,7 +178,7 @@ fn obey(daemon: &UnixStream, control: &Mutex<Control>) {
         let (reply, files) = lock(control).reply(request, files);
         let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
         if let Err(e) = frame::send(daemon, &reply, &files) {
-            warn!(error = %e, "daemon cannot be answered");
+            warn!(error = %e, "cannot reply to the daemon");
             return;
         }
     }
@@ -232,7 +232,7 @@ impl Control {
     }
 
     fn order(&self, order: Order) -> io::Result<()> {
-        self.orders.send(order).map_err(|_| io::Error::other("the process is ending"))
+        self.orders.send(order).map_err(|_| io::Error::other("the process is shutting down"))
     }
 }
 

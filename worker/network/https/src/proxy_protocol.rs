@@ -76,7 +76,7 @@ async fn binary(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<IpAd
 }
 
 fn malformed() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "malformed header of the PROXY protocol")
+    io::Error::new(io::ErrorKind::InvalidData, "malformed PROXY protocol header")
 }
 
 #[cfg(test)]

@@ -199,7 +199,7 @@ impl Server {
             }
             if let Poll::Ready(served) = Pin::new(&mut connection).poll(context) {
                 if let Err(e) = served {
-                    debug!(error = %e, "connection of a client ended with an error");
+                    debug!(error = %e, "client connection ended with an error");
                 }
                 return Poll::Ready(false);
             }
@@ -296,7 +296,7 @@ impl Server {
             connection.as_mut().poll(context)
         });
         if let Err(e) = served.await {
-            debug!(error = %e, "connection of a client ended with an error");
+            debug!(error = %e, "client connection ended with an error");
         }
     }
 }

@@ -54,7 +54,7 @@ pub(crate) fn netns(
     for table in &netns.want.tables {
         match lower::table(table) {
             Ok(low) => drop(wanted.insert((lower::family(table.family), table.name.clone()), low)),
-            Err(why) => found.add(format!("table {}", table.name), format!("cannot be made: {why}")),
+            Err(why) => found.add(format!("table {}", table.name), format!("cannot be created: {why}")),
         }
     }
     for (what, how) in diff::differences(&tables, &wanted) {
@@ -71,7 +71,7 @@ fn of_links(found: &mut Found, netns: &Netns, have: &Have) {
             continue;
         };
         if there.kind != wanted.kind {
-            found.add(words.clone(), "is something else, or its other end is");
+            found.add(words.clone(), "has the wrong type or peer");
         }
         if let (Some(mac), other) = (wanted.mac, there.mac)
             && other != Some(mac)

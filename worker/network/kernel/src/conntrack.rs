@@ -271,19 +271,17 @@ impl Load {
     pub(crate) fn complaint(&self, full: bool) -> Option<String> {
         const NEARLY: u64 = 95;
         let Load { entries, most, .. } = *self;
-        let advice = "raise net.netfilter.nf_conntrack_max on the machine (it is one limit for each of its \
-                      network namespaces), or lower net.netfilter.nf_conntrack_tcp_timeout_time_wait";
+        let advice = "raise net.netfilter.nf_conntrack_max on the host (the same limit applies to each \
+                      network namespace), or lower net.netfilter.nf_conntrack_tcp_timeout_time_wait";
         if full {
             return Some(format!(
-                "the table of tracked connections is full (it has room for {most}): packets of new connections \
-                 are dropped; {advice}"
+                "the connection tracking table is full ({most} entries): packets of new connections are \
+                 dropped; {advice}"
             ));
         }
         let is_nearly_full = most > 0 && entries * 100 >= most * NEARLY;
         is_nearly_full.then(|| {
-            format!(
-                "the table of tracked connections is nearly full ({NEARLY} % of {most} or more); {advice}"
-            )
+            format!("the connection tracking table is nearly full ({NEARLY} % of {most} or more); {advice}")
         })
     }
 }

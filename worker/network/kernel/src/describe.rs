@@ -44,21 +44,21 @@ fn advice(errno: Errno) -> Option<&'static str> {
     match errno {
         Errno::EPERM | Errno::EACCES => Some("run swarmd as root with CAP_NET_ADMIN and CAP_SYS_ADMIN"),
         Errno::EOPNOTSUPP | Errno::EPROTONOSUPPORT | Errno::EAFNOSUPPORT => {
-            Some("this kernel lacks that part; load its module or use a kernel that has it")
+            Some("this kernel lacks the feature; load its module or use a kernel that has it")
         }
-        Errno::ENODEV => Some("the device is not there; it is tried again in a few seconds"),
-        Errno::ENOENT => Some("what it refers to is not there, or this kernel lacks the module for it"),
-        Errno::EEXIST => Some("something else has it; remove that"),
+        Errno::ENODEV => Some("the device does not exist; retrying in a few seconds"),
+        Errno::ENOENT => Some("an object it refers to does not exist, or a kernel module is missing"),
+        Errno::EEXIST => Some("it is already in use; remove the conflicting object"),
         // Devices of tunnels have UDP ports.
         Errno::EADDRINUSE => Some(
-            "another device or program has its port, such as Docker in swarm mode; remove that, or make the cluster with another \
-             --data-path-port",
+            "its port is in use by another device or program, such as Docker in swarm mode; remove that, or \
+             create the cluster with another --data-path-port",
         ),
         Errno::ENETUNREACH | Errno::EHOSTUNREACH => {
-            Some("no device leads there; it is tried again in a few seconds")
+            Some("no route to the destination; retrying in a few seconds")
         }
         Errno::ENOMEM | Errno::ENOBUFS | Errno::ENFILE | Errno::EMFILE => {
-            Some("the kernel is out of that; free memory or raise the limit of open files")
+            Some("the kernel is out of resources; free memory or raise the open file limit")
         }
         _ => None,
     }

@@ -24,10 +24,10 @@ pub fn provide_docker_user() {
         run(&["-N", CHAIN]);
         match run(&["-I", "FORWARD", "-j", CHAIN]) {
             true => {
-                info!(firewall.program = program, "created the chain DOCKER-USER for rules of administrators")
+                info!(firewall.program = program, "created the DOCKER-USER chain for administrator rules")
             }
             false => {
-                debug!(firewall.program = program, "no chain DOCKER-USER: iptables is missing or refuses it")
+                debug!(firewall.program = program, "no DOCKER-USER chain: iptables is missing or rejected it")
             }
         }
     }

@@ -286,7 +286,7 @@ impl Engine {
                 Ok(have) => work.have = have,
                 // Unreadable state is not missing state: new devices would cut all existing connections.
                 Err(why) => {
-                    work.outcome.fail(format!("look at what is there: {}", describe::refused(&why)));
+                    work.outcome.fail(format!("read the current state: {}", describe::refused(&why)));
                     if let Some(netns) = self.namespaces.get_mut(&place) {
                         netns.problems = work.outcome.problems(netns);
                     }
@@ -363,7 +363,7 @@ impl Engine {
         for place in places {
             let in_place = check::netns(&mut self.namespaces, place, &self.home);
             let failed = |why: swarm_sys::netlink::Refusal| {
-                KernelError::Query(format!("look at what is in {}", place), why.into())
+                KernelError::Query(format!("read the state of {}", place), why.into())
             };
             found.extend(in_place.map_err(failed)?);
         }

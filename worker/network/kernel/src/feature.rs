@@ -47,7 +47,7 @@ fn features() -> [(&'static str, Plan); 5] {
     ]);
     let hooked = Namespace { tables: vec![egress()], ..with("v1", vxlan()) };
     [
-        ("devices of containers (veth)", pair),
+        ("container interfaces (veth)", pair),
         ("networks between nodes (vxlan)", in_sandbox(with("v1", vxlan()))),
         ("firewall rules (nf_tables, nf_conntrack)", on_host(tables(vec![filter()]))),
         ("published ports (nf_nat, nft_numgen, nft_hash, nft_masq)", in_sandbox(tables(vec![nat()]))),

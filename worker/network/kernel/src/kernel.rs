@@ -85,17 +85,17 @@ pub struct Connections {
 /// Reasons for which a command failed as a whole.
 #[derive(Debug, thiserror::Error)]
 pub enum KernelError {
-    #[error("make the folder of namespaces {0}")]
+    #[error("create the namespace directory {0}")]
     Folder(PathBuf, #[source] io::Error),
     #[error("open the network namespace {0}")]
     Open(PathBuf, #[source] io::Error),
-    #[error("start the thread that drives the kernel")]
+    #[error("start the kernel configuration thread")]
     Thread(#[source] io::Error),
     #[error("enter the network namespace of {0}")]
     Enter(String, #[source] io::Error),
     #[error("{0}")]
     Query(String, #[source] io::Error),
-    #[error("the thread that drives the kernel has ended")]
+    #[error("the kernel configuration thread has exited")]
     Stopped,
 }
 
@@ -165,12 +165,12 @@ impl Kernel {
     /// If there is no network namespace at the path.
     pub fn adopt(&self, place: Place, namespace: &Path) -> io::Result<()> {
         let file = namespace::look(namespace)?;
-        let file = file.ok_or_else(|| io::Error::other("it is no namespace"))?;
+        let file = file.ok_or_else(|| io::Error::other("not a namespace"))?;
         // Only entering it shows whether it is a network namespace; that needs a thread of its own.
         let entered = std::thread::scope(|scope| scope.spawn(|| namespace::enter(&file)).join());
         match entered {
             Ok(Ok(())) => self.folder.adopt(place, namespace),
-            Ok(Err(_)) | Err(_) => Err(io::Error::other("it is no network namespace")),
+            Ok(Err(_)) | Err(_) => Err(io::Error::other("not a network namespace")),
         }
     }
 
@@ -208,7 +208,8 @@ impl Kernel {
         };
         match self.enter(place, reset).await {
             Err(KernelError::Enter(_, err)) if err.kind() == io::ErrorKind::NotFound => Ok(0),
-            other => other?.map_err(|err| KernelError::Query(format!("forget connections in {place}"), err)),
+            other => other?
+                .map_err(|err| KernelError::Query(format!("delete tracked connections in {place}"), err)),
         }
     }
 

@@ -160,7 +160,7 @@ pub(crate) fn remove_all(netns: &mut Netns) {
         let mut requests = Buffer::default();
         link::delete_all(&mut requests, &indexes);
         if let Err(err) = netns.route.send_all(&mut requests) {
-            tracing::debug!(error = %err, "cannot delete devices, they end with their network namespace");
+            tracing::debug!(error = %err, "cannot delete devices, they will be removed with their network namespace");
         }
     }
 }
@@ -264,7 +264,7 @@ fn try_make(
                     let host = namespaces.get_mut(&Place::Host).ok_or("the host's namespace is not open")?;
                     let found = link::one(&mut host.route, parent).map_err(|why| why.to_string())?;
                     found
-                        .ok_or_else(|| format!("this node has no device {parent}: name one that it has"))?
+                        .ok_or_else(|| format!("this node has no device {parent}: specify an existing one"))?
                         .index
                 }
                 _ => 0,

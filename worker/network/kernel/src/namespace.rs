@@ -139,7 +139,7 @@ pub fn addresses(namespace: &Path) -> io::Result<Vec<(String, IpNet)>> {
         Ok(nix::ifaddrs::getifaddrs()?.filter_map(subnet).collect())
     };
     let thread = std::thread::Builder::new().name("sw-netns".into()).spawn(list)?;
-    thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread that looks panicked")))
+    thread.join().unwrap_or_else(|_| Err(io::Error::other("the inspection thread panicked")))
 }
 
 fn subnet(found: InterfaceAddress) -> Option<(String, IpNet)> {

@@ -93,10 +93,10 @@ pub(crate) fn firewall(
     let is_in_the_way = legacy::drops_after_help(has_ours);
     enter(home)?;
     if is_in_the_way {
-        let what = "the chain FORWARD of iptables (legacy) drops what this node forwards (policy DROP)";
+        let what = "the FORWARD chain of iptables (legacy) drops forwarded traffic (policy DROP)";
         let cure =
             "iptables-legacy -I FORWARD -i sw-+ -j ACCEPT; iptables-legacy -I FORWARD -o sw-+ -j ACCEPT";
-        problems.push(forwarded(what, "published ports and the way out of tasks do not work", cure));
+        problems.push(forwarded(what, "published ports and outbound access for tasks do not work", cure));
     }
     Ok(problems)
 }
@@ -299,14 +299,14 @@ impl Place<'_> {
     fn forwards(&self, dropped: &[(Purpose, &str)], names_us: bool) -> Option<NetworkProblem> {
         let how = |purpose: Purpose| dropped.iter().find(|(of, _)| *of == purpose).map(|(_, how)| *how);
         let (how, lost) = match (how(Purpose::Port), how(Purpose::Out)) {
-            (Some(how), Some(_)) => (how, "published ports and the way out of tasks do not work"),
+            (Some(how), Some(_)) => (how, "published ports and outbound access for tasks do not work"),
             (Some(how), None) => (how, "published ports do not work"),
             // A table with rules for swarmd's device that drops the packets of tasks does so on purpose.
-            (None, Some(how)) if !names_us => (how, "the way out of tasks does not work"),
+            (None, Some(how)) if !names_us => (how, "outbound access for tasks does not work"),
             _ => return None,
         };
         let cure = self.cure(&trust(), &["iifname \"sw-*\"", "oifname \"sw-*\""]);
-        Some(forwarded(&self.drops("what this node forwards", how), lost, &cure))
+        Some(forwarded(&self.drops("forwarded traffic", how), lost, &cure))
     }
 
     fn lets_in(&self, purpose: Purpose, how: &str) -> Option<NetworkProblem> {
@@ -314,16 +314,16 @@ impl Place<'_> {
             Purpose::Port | Purpose::Out => return None,
             Purpose::Tunnel => {
                 let cure = self.cure(&trust(), &[&format!("iifname \"{TUNNEL}\"")]);
-                ("what comes out of the tunnel".to_owned(), "encrypted networks", cure)
+                ("traffic from the tunnel".to_owned(), "encrypted networks", cure)
             }
             Purpose::Clear(port) => {
                 let open = format!("firewall-cmd --permanent --add-port={port}/udp");
                 let cure = self.cure(&open, &[&format!("udp dport {port}")]);
-                (format!("what comes to UDP port {port}"), "networks that are not encrypted", cure)
+                (format!("traffic to UDP port {port}"), "unencrypted networks", cure)
             }
         };
         let drops = self.drops(&what, how);
-        Some(problem(format!("{drops}: {networks} do not reach this node; let it in ({cure})")))
+        Some(problem(format!("{drops}: {networks} cannot reach this node; allow the traffic ({cure})")))
     }
 
     fn drops(&self, what: &str, how: &str) -> String {
@@ -348,7 +348,9 @@ fn trust() -> String {
 }
 
 fn forwarded(what: &str, lost: &str, cure: &str) -> NetworkProblem {
-    problem(format!("{what}: {lost} through it; let ours pass ({cure}), or have it accept the rest"))
+    problem(format!(
+        "{what}: {lost} through it; allow swarmd's traffic ({cure}), or make it accept by default"
+    ))
 }
 
 fn problem(text: String) -> NetworkProblem {

@@ -246,7 +246,7 @@ pub(crate) fn tables(netns: &mut Netns, created: &BTreeSet<String>, outcome: &mu
         let (mut have, generation) = match netns.tables() {
             Ok(found) => found,
             Err(why) => {
-                return outcome.fail(format!("read the tables of nftables: {}", describe::refused(&why)));
+                return outcome.fail(format!("read the nftables tables: {}", describe::refused(&why)));
             }
         };
         let mut wanted = LowTables::new();
@@ -257,7 +257,7 @@ pub(crate) fn tables(netns: &mut Netns, created: &BTreeSet<String>, outcome: &mu
                 Err(why) => {
                     // keep the existing table rather than none
                     have.remove(&key(table));
-                    unfit.push(format!("make {why}: this is a bug in swarmd; please report it"));
+                    unfit.push(format!("build {why}: this is a bug in swarmd; please report it"));
                 }
             }
         }
@@ -274,8 +274,7 @@ pub(crate) fn tables(netns: &mut Netns, created: &BTreeSet<String>, outcome: &mu
         outcome.failed.extend(unfit);
         return;
     }
-    outcome
-        .fail("change the tables of nftables: another program changes them all the time; find and stop it");
+    outcome.fail("update the nftables tables: another program keeps changing them; find and stop it");
 }
 
 /// Changes the tables from one plan to the next without reading them first. Returns the number of changes; none if
@@ -360,7 +359,7 @@ fn one_by_one(netns: &mut Netns, changes: &[TableChange<'_>], outcome: &mut Outc
                 let (what, why) = &refused[0];
                 let what = if what.is_empty() { "the transaction" } else { what };
                 let why = describe::refused(why);
-                outcome.fail(format!("change {table}, which stays as it was: {what}: {why}"));
+                outcome.fail(format!("change {table} (left unchanged): {what}: {why}"));
             }
         }
     }

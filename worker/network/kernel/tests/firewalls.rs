@@ -242,7 +242,7 @@ async fn a_firewall_that_is_about_us_is_named_and_left_alone() {
         wait_for(rules, || watched.borrow().iter().any(|p| p.text.contains("published ports do not work")));
         assert_eq!(accepted(&world), "", "{rules}");
         let text = watched.borrow()[0].text.clone();
-        let cure = text.split_once("let ours pass (").unwrap().1.split_once("), or").unwrap().0;
+        let cure = text.split_once("allow swarmd's traffic (").unwrap().1.split_once("), or").unwrap().0;
         world.at(Place::Host, cure);
         wait_for("the problem to go", || watched.borrow().is_empty());
         world.at(Place::Host, "nft delete table inet fw");

@@ -337,7 +337,7 @@ impl Engine {
     /// Removes all networks of the cluster, because the node is not part of one. Those that the node has alone stay.
     async fn clear(&mut self) {
         if !self.planned_nothing {
-            info!("node is in no cluster, removing the networks of the cluster");
+            info!("node is not in a cluster, removing the cluster's networks");
             self.planned_nothing = true;
         }
         self.planner = Planner::new();

@@ -125,7 +125,7 @@ pub(crate) async fn answered(dir: PathBuf) -> Result<BTreeMap<String, Answered>,
     let counters = tokio::time::timeout(PATIENCE, reading).await;
     let counters = counters.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let counters =
-        counters.map_err(|e| ExecError::Temporary(format!("read the numbers of requests: {}", chain(&e))))?;
+        counters.map_err(|e| ExecError::Temporary(format!("read the request counts: {}", chain(&e))))?;
     let answered = counters.into_iter().map(|(service, one)| {
         let all = one.responses.iter().sum();
         (service, Answered { all, errors: one.responses[4] })

@@ -95,7 +95,7 @@ impl Https {
         let work = tokio::task::spawn_blocking(move || {
             // Fails if there is none: that is found without this check.
             if Proxy::kill_if_silent(&dir).unwrap_or(false) {
-                warn!("process for HTTPS did not answer, it is replaced");
+                warn!("HTTPS process did not respond, replacing it");
             }
         });
         self.watch = Some((Instant::now(), work));
@@ -114,7 +114,7 @@ impl Https {
             // One that does not answer is found again, and ended, by the next attempt.
             self.may_be_left |= self.proxy.is_none();
             if self.problem.is_none() {
-                warn!(error = chain(e), "domains of services cannot be served by HTTPS");
+                warn!(error = chain(e), "cannot serve service domains over HTTPS");
             }
         }
         self.problem = served.err().map(|e| problem(&e));
@@ -214,15 +214,12 @@ impl Https {
             None => self.replaced.take_if(|old| old.last().listens),
         };
         let Some(mut old) = old else {
-            info!("starting the process for HTTPS");
+            info!("starting the HTTPS process");
             return Ok((Proxy::start(&self.dir, PROGRAM.as_ref())?, Vec::new()));
         };
-        info!("replacing the process for HTTPS by one of this version");
+        info!("replacing the HTTPS process with one of this version");
         let (certificates, sockets) = old.hand_over().unwrap_or_else(|e| {
-            warn!(
-                error = chain(&e),
-                "process for HTTPS of another version cannot be replaced without a pause"
-            );
+            warn!(error = chain(&e), "HTTPS process of another version cannot be replaced without downtime");
             Default::default()
         });
         let started = Proxy::start(&self.dir, PROGRAM.as_ref());
@@ -243,7 +240,7 @@ impl Https {
         let left = if self.may_be_left { self.find_left()? } else { None };
         self.finish_replaced(&Routes::default());
         for mut proxy in self.proxy.take().into_iter().chain(left) {
-            info!("no service has a domain, ending the process for HTTPS");
+            info!("no service has a domain, stopping the HTTPS process");
             for order in [Request::Routes(Routes::default()), Request::Stop] {
                 // If it does not answer, it has ended already.
                 drop(proxy.ask(&order, &[]).map(|_| ()));
@@ -298,7 +295,7 @@ fn listen_on(proxy: &mut Proxy, mut sockets: Vec<OwnedFd>) -> io::Result<()> {
 fn problem(error: &io::Error) -> NetworkProblem {
     NetworkProblem {
         subject: "https".into(),
-        text: format!("domains of services are not served here: {}", chain(error)),
+        text: format!("service domains are not served on this node: {}", chain(error)),
     }
 }
 
@@ -307,7 +304,7 @@ fn open_ports() -> io::Result<[OwnedFd; 2]> {
     let open = |port| {
         open(port).map_err(|e| match e.raw_os_error().map(Errno::from_raw) {
             Some(Errno::EADDRINUSE) => io::Error::other(format!(
-                "another program of this node has port {port}: stop it, or let it use another port"
+                "another program on this node is using port {port}: stop it, or move it to another port"
             )),
             _ => io::Error::other(format!("open port {port}: {e}")),
         })

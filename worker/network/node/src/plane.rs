@@ -48,9 +48,9 @@ const SET_PATIENCE: Duration = Duration::from_secs(30);
 /// Error that prevents networks on this node.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("use the folder {0}")]
+    #[error("use the directory {0}")]
     Folder(PathBuf, #[source] io::Error),
-    #[error("load or make the tunnel's key")]
+    #[error("load or generate the tunnel key")]
     Keys(#[source] io::Error),
     #[error(transparent)]
     Kernel(#[from] KernelError),
@@ -129,7 +129,7 @@ impl DataPlane {
     }
 
     async fn run<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Result<T, ExecError> {
-        let ended = || ExecError::Temporary("the data plane has ended".into());
+        let ended = || ExecError::Temporary("the data plane has stopped".into());
         let (reply, answer) = oneshot::channel();
         self.commands.send(command(reply)).map_err(|_| ended())?;
         answer.await.map_err(|_| ended())
@@ -146,7 +146,7 @@ impl DataPlane {
         let knows = |set: &Arc<NetworkSet>| task.attachments.iter().all(|a| has(set, a.network, task.id));
         match tokio::time::timeout(SET_PATIENCE, set.wait_for(knows)).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(ExecError::Temporary("the data plane has ended".into())),
+            Ok(Err(_)) => Err(ExecError::Temporary("the data plane has stopped".into())),
             Err(_) => {
                 let missing = task.attachments.iter().map(|a| a.network);
                 let set = self.set.borrow();
@@ -211,7 +211,7 @@ impl NetworkService for DataPlane {
             match tokio::time::timeout(CONNECT_PATIENCE, connecting).await {
                 Ok(connected) => connected?,
                 Err(_) => Err(ExecError::Temporary(format!(
-                    "no manager has answered for {CONNECT_PATIENCE:?}: see `swarmctl info`"
+                    "no manager has responded for {CONNECT_PATIENCE:?}: see `swarmctl info`"
                 ))),
             }
         })

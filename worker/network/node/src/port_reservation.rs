@@ -118,19 +118,20 @@ fn problem(key: &PortKey, holder: &Holder, error: &io::Error) -> NetworkProblem 
     let text = match error.kind() {
         io::ErrorKind::AddrInUse => {
             let mode = match holder.mode {
-                PublishMode::Ingress => "publishes it on every node",
-                PublishMode::Host => "publishes it here",
+                PublishMode::Ingress => "published on every node",
+                PublishMode::Host => "published on this node",
             };
             format!(
-                "another program of this node has the port that service `{service}` has too ({mode}): what \
-                 comes to it goes to the service; stop the program, or publish another port"
+                "another program on this node uses the same port as service `{service}` ({mode}): traffic to \
+                 the port goes to the service; stop the program, or publish another port"
             )
         }
         _ if is_unknown(error) => format!(
-            "the kernel of this node has no SCTP (service `{service}` publishes it): packets are led to its tasks, \
-             which can answer only if they bring an SCTP of their own; load the kernel's module sctp"
+            "this node's kernel has no SCTP support (service `{service}` publishes it): packets are \
+             forwarded to its tasks, which can respond only if they implement SCTP themselves; load the sctp \
+             kernel module"
         ),
-        _ => format!("cannot be held for service `{service}`: {error}"),
+        _ => format!("cannot be reserved for service `{service}`: {error}"),
     };
     NetworkProblem { subject: format!("port {key}"), text }
 }

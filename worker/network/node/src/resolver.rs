@@ -134,7 +134,10 @@ impl Resolver {
                 Err(e) => {
                     self.kept.forget(location, &now);
                     let subject = format!("names of {}", name(set, location));
-                    let text = format!("cannot listen at {:?}: {e}: names are not answered there", now.1);
+                    let text = format!(
+                        "cannot listen on {:?}: {e}: DNS queries to that address are not answered",
+                        now.1
+                    );
                     self.failed.insert(location, NetworkProblem { subject, text });
                 }
             }

@@ -92,7 +92,7 @@ impl Keeper {
                 self.stuck = None;
                 self.refused = self.carrier.set_own_keys(&self.keys.own()).err().or(self.refused.take());
             }
-            Err(e) => self.stuck = Some(format!("keep the tunnel's keys: {e}")),
+            Err(e) => self.stuck = Some(format!("save the tunnel keys: {e}")),
         }
         let mtu = tunnel_mtu(common_mtu(own, facts), underlay.is_some_and(|addr| addr.is_ipv6()));
         self.port = self.given.unwrap_or(defaults::tunnel_port(own.data_port));
@@ -132,7 +132,7 @@ impl Keeper {
             .then(|| NetworkDifference {
                 place: "host".into(),
                 what: format!("device {TUNNEL}"),
-                how: "down, with another MTU, or without its address or one of its routes".into(),
+                how: "down, has the wrong MTU, or lacks its address or a route".into(),
             })
             .into_iter()
     }
@@ -219,14 +219,14 @@ impl Keeper {
 
     pub(crate) fn problems(&self) -> impl Iterator<Item = NetworkProblem> {
         let failed = self.carrier.failed().into_iter().chain(&self.stuck).map(|why| {
-            format!("{why}: encrypted networks do not reach other nodes from here (nothing is sent in clear)")
+            format!("{why}: encrypted networks cannot reach other nodes from this node (nothing is sent unencrypted)")
         });
         let texts = failed.chain(self.refused.clone());
         let silent = self.silent.values().map(|peer| {
             let addr = SocketAddr::new(peer.addr, peer.tunnel_port);
             let text = format!(
-                "{addr}/udp does not answer: encrypted networks do not reach that node from here; let the \
-                 firewalls of both pass UDP port {} in both directions",
+                "{addr}/udp is not responding: encrypted networks cannot reach that node from this one; \
+                 allow UDP port {} in both directions in the firewalls of both nodes",
                 peer.tunnel_port
             );
             NetworkProblem::of_way_to(peer.node, text)

@@ -59,12 +59,12 @@ fn keep_ipv4(entry: &mut NetworkEntry) {
 
 fn problem(network: &NetworkPart, most: u32, has_ipv4: bool) -> NetworkProblem {
     let so = match has_ipv4 {
-        true => "it goes on with IPv4 only".to_owned(),
-        false => format!("its larger packets than {most} bytes get lost"),
+        true => "it keeps running with IPv4 only".to_owned(),
+        false => format!("its packets larger than {most} bytes are lost"),
     };
     let text = format!(
-        "IPv6 needs packets of {LEAST_V6} bytes, and the smallest wire between the nodes has room for {most} of this \
-         network: {so}; raise the MTU of the nodes' devices, or create the network encrypted"
+        "IPv6 needs an MTU of {LEAST_V6} bytes, but the smallest link between the nodes allows only {most} \
+         for this network: {so}; raise the MTU of the nodes' devices, or create the network encrypted"
     );
     NetworkProblem { subject: format!("network {}", network.name), text }
 }

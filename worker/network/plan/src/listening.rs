@@ -40,7 +40,7 @@ pub fn unanswered(
         let why = match (elsewhere.is_empty(), others.is_empty()) {
             (false, _) => {
                 format!(
-                    "where it listens on {} only: have its program listen on all addresses",
+                    "where it listens on {} only: configure its program to listen on all addresses",
                     list(&elsewhere)
                 )
             }
@@ -90,7 +90,7 @@ mod tests {
         );
         assert_eq!(
             one(&[(Tcp, "127.0.0.1:80"), (Tcp, "[::1]:80"), (Tcp, "0.0.0.0:81")]),
-            "port 8080/tcp: leads to 80 of web.1, where it listens on 127.0.0.1, ::1 only: have its program listen \
+            "port 8080/tcp: leads to 80 of web.1, where it listens on 127.0.0.1, ::1 only: configure its program to listen \
              on all addresses"
         );
         assert_eq!(

@@ -233,22 +233,23 @@ impl NetworkPlan {
         };
         if !ground.facts.ipv6 && network.subnets.iter().any(|(net, _)| Version::of(net.addr()) == Version::V6)
         {
-            report("no IPv6: this node's kernel has none, or it is switched off (net.ipv6.conf.all.disable_ipv6)".into());
+            report("no IPv6: this node's kernel does not support it, or it is disabled (net.ipv6.conf.all.disable_ipv6)".into());
         }
         if network.driver == NetworkDriver::Overlay {
             match (ground.local(network), network.encrypted) {
                 (None, _) if ground.own.index == 0 => report("this node has no number yet".into()),
-                (None, true) => {
-                    report("nothing goes to other nodes: it is encrypted and the tunnel is not up".into())
-                }
+                (None, true) => report(
+                    "no traffic reaches other nodes: the network is encrypted and the tunnel is not up"
+                        .into(),
+                ),
                 (None, false) => {
-                    report("nothing goes to other nodes: this node's own address is not known".into())
+                    report("no traffic reaches other nodes: this node's own address is unknown".into())
                 }
                 (Some(local), false) => {
                     let odd = ground.peers.values().filter(|p| p.addr.is_ipv4() != local.is_ipv4());
                     odd.for_each(|p| {
                         report(format!(
-                            "node {} is not reached: its address {} is not of the version of {local}",
+                            "node {} is unreachable: its address {} is not of the same IP version as {local}",
                             p.node, p.addr
                         ));
                     });
@@ -257,14 +258,17 @@ impl NetworkPlan {
             }
             let most = ground.most(network);
             if network.mtu > most {
-                report(format!("packets of {} bytes do not fit between nodes: {most} are used", network.mtu));
+                report(format!(
+                    "packets of {} bytes exceed the MTU between nodes: using {most}",
+                    network.mtu
+                ));
             }
         }
         if network.ingress {
             for (version, net, _) in ground.subnets(network) {
                 if ground.entry(version).is_none() {
                     report(format!(
-                        "this node has no address on {net} yet: its published ports do not answer there"
+                        "this node has no address on {net} yet: its published ports do not respond there"
                     ));
                 }
             }

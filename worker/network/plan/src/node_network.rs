@@ -76,9 +76,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
     let is_odd = |c: char| c == '/' || c.is_control();
     match name {
         _ if name.trim().is_empty() => Err("network name cannot be empty".into()),
-        "." | ".." => Err(format!("invalid network name `{name}`: requests could not name it")),
+        "." | ".." => Err(format!("invalid network name `{name}`: it cannot be used in requests")),
         _ if name != name.trim() || name.contains(is_odd) => Err(format!(
-            "invalid network name `{}`: it has a slash, a control character, or a space at an end",
+            "invalid network name `{}`: it contains a slash, a control character, or a leading or trailing \
+             space",
             name.escape_debug()
         )),
         _ => Ok(()),

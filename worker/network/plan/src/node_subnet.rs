@@ -134,7 +134,7 @@ fn wanted(request: &SubnetSpec, others: &[IpNet], site: &[SitePrefix]) -> Result
     }
     if let Some(own) = certain(&net, site) {
         return Err(Unfit::Taken(format!(
-            "subnet {net} contains {own} of this host, which would lose it: choose another --subnet"
+            "subnet {net} contains {own}, which this host uses and would lose: choose another --subnet"
         )));
     }
     let range = request.range.unwrap_or(net);

@@ -44,7 +44,7 @@ pub enum DeviceError {
     Enter { path: PathBuf, source: io::Error },
     #[error("open {TUN}")]
     OpenTun { source: io::Error },
-    #[error("take tunnel device {device}: another process has it")]
+    #[error("take tunnel device {device}: another process is using it")]
     Busy { device: String },
     #[error("take tunnel device {device}")]
     Take { device: String, source: io::Error },

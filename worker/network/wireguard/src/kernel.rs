@@ -97,7 +97,7 @@ impl KernelTunnel {
     /// # Errors
     /// If the kernel has no WireGuard or rejects a request, for example because the port is taken.
     pub fn open(settings: &Settings, own: &[KeyPair]) -> Result<Self, DeviceError> {
-        let missing = || io::Error::new(io::ErrorKind::InvalidInput, "no key of our own");
+        let missing = || io::Error::new(io::ErrorKind::InvalidInput, "this node has no key");
         let failed = |source| DeviceError::Take { device: settings.device.clone(), source };
         let first = own.first().ok_or_else(|| failed(missing()))?;
         let mut tunnel = Self {

@@ -43,7 +43,7 @@ impl fmt::Debug for PublicKey {
 
 /// Error for a text that is not a public key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("read public key: not {KEY_LEN} octets in base64, or all zero")]
+#[error("read public key: not {KEY_LEN} bytes in base64, or all zero")]
 pub struct BadKey;
 
 impl FromStr for PublicKey {

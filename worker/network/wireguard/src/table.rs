@@ -18,13 +18,13 @@ const ID_MASK: u32 = 0x00ff_ffff;
 /// Error for invalid peers or keys. The settings have not changed then.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
-    #[error("set own keys: there has to be at least one")]
+    #[error("set own keys: at least one key is required")]
     NoOwnKey,
-    #[error("set own keys: {0} is there twice")]
+    #[error("set own keys: duplicate key {0}")]
     OwnKeyTwice(PublicKey),
     #[error("set peers: {0} has no key")]
     NoKey(std::net::SocketAddr),
-    #[error("set peers: {0} is no key")]
+    #[error("set peers: invalid key {0}")]
     BadKey(PublicKey),
     #[error("set peers: the key {0} belongs to two peers")]
     KeyTwice(PublicKey),
@@ -34,9 +34,9 @@ pub enum TableError {
     AddressTwice(IpAddr),
     #[error("set peers: the tunnel address {0} is our own")]
     OwnAddress(IpAddr),
-    #[error("set peers: the endpoint {0} is inside of the tunnel")]
+    #[error("set peers: the endpoint {0} is inside the tunnel")]
     EndpointInside(std::net::SocketAddr),
-    #[error("set peers: {0} is no address of a node")]
+    #[error("set peers: {0} is not a valid node address")]
     BadEndpoint(std::net::SocketAddr),
 }
 

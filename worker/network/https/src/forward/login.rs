@@ -36,8 +36,8 @@ const OWN: [HeaderName; 2] = [CONTENT_LENGTH, HOST];
 /// Header of a request to a login service whose name may lead back to a node.
 const MARK: &str = "swarm-login-request";
 
-const LOOP: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the login service has no domain of its own");
-const NO_ANSWER: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the login service has not answered");
+const LOOP: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the authentication service has no domain");
+const NO_ANSWER: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the authentication service did not respond");
 const MALFORMED: Refusal = Refusal(StatusCode::BAD_REQUEST, "malformed path");
 
 /// Decision of a login service.
@@ -64,7 +64,7 @@ pub(super) fn prepare<B>(
 ) -> Result<Request<()>, Refusal> {
     // The login service may have another rule for `/public/../admin` than for `/admin`.
     if crate::path::leads_up(request.uri().path()) {
-        return Err(Refusal(StatusCode::BAD_REQUEST, "the path can be read in two ways"));
+        return Err(Refusal(StatusCode::BAD_REQUEST, "the path is ambiguous"));
     }
     let mut headers = request.headers().clone();
     head::without_forged(&mut headers);
@@ -173,7 +173,7 @@ impl Forwarder {
         match send(connections, tasks.into_iter(), Choice::default(), &head, None).await {
             Ok((_, response)) => Some(response),
             Err(Refusal(_, reason)) => {
-                debug!(login.host = url.host.as_str(), reason, "login service has not answered");
+                debug!(login.host = url.host.as_str(), reason, "authentication service did not respond");
                 None
             }
         }

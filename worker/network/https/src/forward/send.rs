@@ -14,11 +14,11 @@ use crate::connection::{BRIEFLY_IDLE, Connections, IDLE, Sender};
 use crate::head::Refusal;
 use crate::route::Target;
 
-const NO_ANSWER: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the task has not answered");
+const NO_ANSWER: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the task did not respond");
 const NO_TASK: Refusal =
     Refusal(StatusCode::BAD_GATEWAY, "no task accepts connections on the port of this address");
 const NO_TLS: Refusal =
-    Refusal(StatusCode::BAD_GATEWAY, "the task speaks no TLS, or its certificate is not accepted");
+    Refusal(StatusCode::BAD_GATEWAY, "the task does not support TLS, or its certificate was rejected");
 
 /// A request that has failed on a connection to a task.
 struct Unanswered {
@@ -66,7 +66,7 @@ pub(super) async fn send(
             Ok(response) => return Ok((task, response)),
             // Once only: the request itself may be the reason.
             Err(Unanswered { error, .. }) if is_repeatable && failure.is_none() => {
-                debug!(task.addr = %task, error = chain(&error), "task has not answered");
+                debug!(task.addr = %task, error = chain(&error), "task did not respond");
                 failure = Some(reason(&error));
             }
             Err(Unanswered { error, .. }) => return Err(reason(&error)),
@@ -121,10 +121,12 @@ pub(super) async fn send_grpc(
 /// Returns the refusal for a request that has failed on its way to a task: the client may be the reason.
 fn reason(error: &(dyn std::error::Error + 'static)) -> Refusal {
     match error.source() {
-        _ if error.is::<TooSlow>() => Refusal(StatusCode::REQUEST_TIMEOUT, "the request arrives too slowly"),
+        _ if error.is::<TooSlow>() => {
+            Refusal(StatusCode::REQUEST_TIMEOUT, "the request is arriving too slowly")
+        }
         _ if error.is::<Broken>() => Refusal(StatusCode::BAD_REQUEST, "the body is malformed or incomplete"),
         _ if error.downcast_ref().is_some_and(hyper::Error::is_parse_too_large) => {
-            Refusal(StatusCode::BAD_GATEWAY, "the response of the task has too many or too long headers")
+            Refusal(StatusCode::BAD_GATEWAY, "the task's response headers are too many or too long")
         }
         Some(source) => reason(source),
         None => NO_ANSWER,

@@ -20,7 +20,7 @@ impl Engine {
         let new: BTreeSet<u16> = forwarded.difference(&forwarded_udp(before)).copied().collect();
         let Some(host) = self.namespaces.get_mut(&Place::Host).filter(|_| !new.is_empty()) else { return };
         if let Err(error) = conntrack::flush_unforwarded(&mut host.nft, &new) {
-            warn!(%error, "cannot delete old UDP connections of published ports, clients may get no answer");
+            warn!(%error, "cannot delete old UDP connections of published ports, clients may get no response");
         }
     }
 

@@ -30,13 +30,13 @@ pub(crate) fn snat(addr: IpAddr) -> Vec<LowExpression> {
 /// Returns the expressions of `dnat to` one of several targets.
 pub(crate) fn dnat(choice: &Choice) -> Result<Vec<LowExpression>, Unfit> {
     let Some(&(first, port, _)) = choice.targets.first() else {
-        return Err(Unfit("a choice of no targets".into()));
+        return Err(Unfit("no targets to choose from".into()));
     };
     let alike = |(addr, other, weight): &(IpAddr, Option<u16>, u32)| {
         addr.is_ipv4() == first.is_ipv4() && other.is_some() == port.is_some() && *weight > 0
     };
     if !choice.targets.iter().all(alike) {
-        return Err(Unfit("a choice of targets of different kinds, or of no weight".into()));
+        return Err(Unfit("the targets are of different kinds, or have no weight".into()));
     }
     let at = Register::FIRST;
     let port_at = port.map(|_| at.after(octets(first).len()));

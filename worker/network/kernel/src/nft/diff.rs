@@ -173,7 +173,7 @@ fn of_chains(table: &str, have: &LowTable, want: &LowTable, add: &mut impl FnMut
             (_, None) => add(chain, "unexpected"),
             (Some(have), Some(want)) => {
                 if have.hook != want.hook {
-                    add(chain.clone(), "enters packets elsewhere, or has another policy");
+                    add(chain.clone(), "has a different hook or policy");
                 }
                 for rule in want.rules.iter().filter(|rule| !have.rules.contains(rule)) {
                     add(format!("{chain}: {}", super::text::rule(rule)), "missing");
@@ -183,7 +183,7 @@ fn of_chains(table: &str, have: &LowTable, want: &LowTable, add: &mut impl FnMut
                 }
                 let is_moved = have.rules != want.rules && have.rules.len() == want.rules.len();
                 if is_moved && want.rules.iter().all(|rule| have.rules.contains(rule)) {
-                    add(chain, "has its rules in another order");
+                    add(chain, "has its rules in a different order");
                 }
             }
         }
@@ -200,7 +200,7 @@ fn of_sets(table: &str, have: &LowTable, want: &LowTable, add: &mut impl FnMut(S
             (_, None) => add(set, "unexpected"),
             (Some(have), Some(want)) => {
                 if !have.same_kind(want) {
-                    add(set.clone(), "is of another type");
+                    add(set.clone(), "has a different type");
                 }
                 for (key, data) in &want.elements {
                     match have.elements.get(key) {

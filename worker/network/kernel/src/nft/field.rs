@@ -86,7 +86,7 @@ pub(crate) fn load_start(shape: &Shape, bytes: usize, to: Register) -> Option<Lo
 /// Encodes a value with the width of its field. Not for subnets and not for prefixes of names.
 pub(crate) fn bytes(field: Field, value: &Value) -> Result<Vec<u8>, Unfit> {
     let shape = shape(field);
-    let unfit = || Unfit(format!("{value:?} is no value of {field:?}"));
+    let unfit = || Unfit(format!("{value:?} is not a valid value for {field:?}"));
     let bytes = match value {
         Value::Name(name) if shape.kind == kind::NAME && name.len() < NAME_BYTES && !name.ends_with('*') => {
             let mut bytes = name.as_bytes().to_vec();

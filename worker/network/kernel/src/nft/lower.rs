@@ -162,7 +162,7 @@ impl Known {
     fn need_network(&mut self, protocol: u8) -> Result<(), Unfit> {
         match self.network {
             Some(known) if known == protocol => return Ok(()),
-            Some(_) => return Err(Unfit("a field of the other family of addresses".into())),
+            Some(_) => return Err(Unfit("a field of the other address family".into())),
             None => self.network = Some(protocol),
         }
         if self.family == Family::Netdev {

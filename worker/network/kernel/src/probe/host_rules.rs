@@ -74,7 +74,7 @@ impl HostRules {
     ) -> bool {
         let failed = |error: io::Error| {
             problem(format!(
-                "read the rules of the host: {error}; their changes do not apply to published ports"
+                "read the host's firewall rules: {error}; changes to them do not apply to published ports"
             ))
         };
         let started = (!self.is_current).then(Instant::now);
@@ -113,7 +113,7 @@ impl HostRules {
             if tables != self.tables {
                 let chains = tables.iter().flat_map(|table| table.chains.keys());
                 let ports: BTreeSet<&str> = chains.filter_map(|name| name.strip_prefix("p_")).collect();
-                info!(firewall.ports = ?ports, "applied the rules of the host to published ports");
+                info!(firewall.ports = ?ports, "applied the host's firewall rules to published ports");
             }
             (self.tables, self.problems, self.host) = (tables, problems, Some(host));
         }

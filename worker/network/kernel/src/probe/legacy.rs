@@ -42,7 +42,7 @@ fn change(how: &str) {
             }
             Ok(output) => {
                 let reason = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-                debug!(firewall.rule = rule.join(" "), reason, "iptables refused a rule");
+                debug!(firewall.rule = rule.join(" "), reason, "iptables rejected a rule");
             }
             Err(error) => debug!(%error, "cannot run iptables"),
         }

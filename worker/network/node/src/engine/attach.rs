@@ -36,7 +36,7 @@ impl Engine {
     /// Stores a task's attachments for the next pass and the next daemon.
     pub(super) fn keep(&mut self, task: LocalTask) -> Result<(), ExecError> {
         let kept = self.records.keep(&task);
-        kept.map_err(|e| ExecError::Temporary(format!("keep what is known of the task's networks: {e}")))?;
+        kept.map_err(|e| ExecError::Temporary(format!("save the task's network state: {e}")))?;
         self.put_task(task);
         Ok(())
     }
@@ -77,7 +77,7 @@ impl Engine {
                     let key = PortKey { protocol: port.protocol, port: number, host_ip: None };
                     (!others.contains_key(&key) && !chosen.contains(&key)).then_some(number)
                 });
-                let none = || ExecError::Temporary("no port of this node is free".into());
+                let none = || ExecError::Temporary("no free port on this node".into());
                 port.published = free.ok_or_else(none)?;
             } else if !is_closed && let Some(key) = PortKey::of(port) {
                 self.may_publish(&key, &others, is_container)?;
@@ -114,7 +114,7 @@ impl Engine {
             }
             Err(e) if e.kind() != io::ErrorKind::AddrInUse => e.to_string(),
             Err(_) if !others.keys().any(is_same_number) => {
-                format!("listen on {addr}: address already in use by another program of this node")
+                format!("listen on {addr}: address already in use by another program on this node")
             }
             Ok(()) | Err(_) => format!("Bind for {addr} failed: port is already allocated"),
         };
@@ -134,7 +134,7 @@ impl Engine {
         let gone = gone.iter().filter(|id| !self.tasks.contains_key(id));
         let mut gone = gone;
         let forgotten = gone.try_for_each(|id| self.records.forget(*id));
-        forgotten.map_err(|e| ExecError::Temporary(format!("forget the task's networks: {e}")))
+        forgotten.map_err(|e| ExecError::Temporary(format!("remove the task's network state: {e}")))
     }
 
     /// True if the task must wait because one of its networks is missing in the set. The set that started the

@@ -27,7 +27,7 @@ impl Engine {
         }
         let done = match settings {
             Some(_) if known => {
-                return Err(ExecError::Fatal(format!("this node has a network config {name} already")));
+                return Err(ExecError::Fatal(format!("network config {name} already exists on this node")));
             }
             Some(settings) => self.configs.put(name, settings),
             None if !known => {
@@ -35,7 +35,7 @@ impl Engine {
             }
             None => self.configs.remove(name),
         };
-        done.map_err(|e| ExecError::Temporary(format!("keep network config {name}: {e}")))?;
+        done.map_err(|e| ExecError::Temporary(format!("save network config {name}: {e}")))?;
         self.take_set(Arc::clone(&self.received_set));
         Ok(())
     }
@@ -61,7 +61,7 @@ impl Engine {
             let last = self.given.get(&id).cloned().unwrap_or_default();
             attachment.addrs = config::free(settings, &taken, &last).map_err(|subnet| {
                 ExecError::Fatal(format!(
-                    "attach to network {name}: no address of {subnet} is free on this node"
+                    "attach to network {name}: no free address in {subnet} on this node"
                 ))
             })?;
             self.given.insert(id, attachment.addrs.clone());

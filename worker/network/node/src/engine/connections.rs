@@ -153,8 +153,8 @@ async fn run(reset: Arc<Reset>, left: Arc<watch::Sender<Left>>) {
 async fn reset(kernel: Arc<Kernel>, place: Place, addrs: BTreeSet<IpAddr>) {
     match kernel.reset_connections(place, addrs).await {
         Ok(0) => {}
-        Ok(count) => debug!(network.place = %place, count, "reset connections to ended tasks"),
-        Err(e) => warn!(error = chain(&e), "connections to ended tasks cannot be reset and may hang"),
+        Ok(count) => debug!(network.place = %place, count, "reset connections to stopped tasks"),
+        Err(e) => warn!(error = chain(&e), "connections to stopped tasks cannot be reset and may hang"),
     }
 }
 

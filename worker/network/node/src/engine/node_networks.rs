@@ -87,11 +87,13 @@ impl Engine {
         for option in [ICC, MASQUERADE, IPV4] {
             let value = spec.options.get(option).map_or("true", String::as_str);
             if !["true", "false", "1", "0"].contains(&value) {
-                return Err(Refusal::Invalid(format!("{option}: `{value}` is neither true nor false")));
+                return Err(Refusal::Invalid(format!(
+                    "{option}: invalid value `{value}`: must be true or false"
+                )));
             }
         }
         if let Some(addr) = spec.options.get(HOST_ADDRESS).filter(|addr| addr.parse::<IpAddr>().is_err()) {
-            return Err(Refusal::Invalid(format!("{HOST_ADDRESS}: `{addr}` is no address")));
+            return Err(Refusal::Invalid(format!("{HOST_ADDRESS}: invalid address `{addr}`")));
         }
         self.place_bridge();
         let others = [self.own.subnets_but(NetworkId::default()), self.ingress_subnets()].concat();
@@ -105,13 +107,13 @@ impl Engine {
             Unfit::Taken(text) => Refusal::Forbidden(text),
         })?;
         if subnets.iter().any(|subnet| subnet.gateway.is_ipv6()) && !self.facts.ipv6 {
-            let text = "IPv6 is disabled on this host: enable it (sysctl net.ipv6.conf.all.disable_ipv6=0), or leave out \
-                        --ipv6";
+            let text = "IPv6 is disabled on this host: enable it (sysctl net.ipv6.conf.all.disable_ipv6=0), \
+                        or omit --ipv6";
             return Err(Refusal::Invalid(text.into()));
         }
         let meta = Meta { created_at: now, updated_at: now, ..Meta::default() };
         let network = Network { id, meta, spec, subnets, ..Network::default() };
-        self.own.add(network).map_err(|e| Refusal::Failed(format!("keep the network's record: {e}")))?;
+        self.own.add(network).map_err(|e| Refusal::Failed(format!("save the network record: {e}")))?;
         self.provide_user_chain();
         Ok(id)
     }
@@ -150,7 +152,7 @@ impl Engine {
         match node_network::taken_link_local(task, self.local_tasks()) {
             None => Ok(()),
             Some(addr) => Err(ExecError::Fatal(format!(
-                "--link-local-ip {addr}: another container of this node has it"
+                "--link-local-ip {addr}: already used by another container on this node"
             ))),
         }
     }
@@ -199,7 +201,7 @@ impl Engine {
         let known = self.tasks.get(&id).filter(|task| node_network::is_of_user(task));
         known.map(|task| LocalTask::clone(task)).ok_or_else(|| {
             ExecError::Fatal(
-                "the container was started without a network of its own, and can join none".into(),
+                "the container was started without its own network stack and cannot join a network".into(),
             )
         })
     }

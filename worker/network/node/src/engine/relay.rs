@@ -56,7 +56,7 @@ impl Engine {
             match bound.map_err(io::Error::other).and_then(|bound| bound) {
                 Ok((socket, port)) => drop(relays.insert(target, Relay::start(socket, port, target))),
                 // The task may be about to end. Otherwise its next check tries again.
-                Err(e) => debug!(task.id = %task, error = chain(&e), "relay for IPv6 cannot be started"),
+                Err(e) => debug!(task.id = %task, error = chain(&e), "cannot start the IPv6 relay"),
             }
         }
         !relays.keys().eq(&before)

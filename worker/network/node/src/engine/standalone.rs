@@ -38,12 +38,12 @@ impl Engine {
         let Connect { network, name, namespace, addrs, aliases } = container;
         let look = |path: &Path| {
             identity(path)
-                .map_err(|e| ExecError::Fatal(format!("look at the namespace {}: {e}", path.display())))
+                .map_err(|e| ExecError::Fatal(format!("inspect the namespace {}: {e}", path.display())))
         };
         let namespace = seen_by_all(namespace);
         if look(&namespace)? == look(Path::new(OWN))? {
             return Err(ExecError::Fatal(format!(
-                "{name} has the host's own network, and can have no other"
+                "{name} uses the host network and cannot join another network"
             )));
         }
         let id = TaskId::new(self.ids.next_id());
@@ -102,7 +102,7 @@ impl Engine {
         if let Some((_, other)) = twice {
             let (name, network) = (&other.request.name, self.name(place.network));
             return Err(ExecError::Fatal(format!(
-                "the container is on network {network} already, as {name}"
+                "the container is already connected to network {network} as {name}"
             )));
         }
         if self.connecting.contains_key(&id) {
@@ -113,7 +113,7 @@ impl Engine {
         let host = identity(Path::new(OWN)).map_err(fail)?;
         if own == host || held.is_some_and(|held| held.0 == own.0 && held != own) {
             // The process has ended, and another one has its pid.
-            return Err(ExecError::Fatal(format!("container {} has ended", container.request.name)));
+            return Err(ExecError::Fatal(format!("container {} has exited", container.request.name)));
         }
         if held != Some(own) {
             self.kernel.adopt(kernel, &container.namespace).map_err(fail)?;
@@ -136,8 +136,8 @@ impl Engine {
         let others = there.iter().filter(|(device, _)| !device.starts_with(address::STANDALONE));
         match others.into_iter().find(|(_, net)| same(net)) {
             Some((device, net)) => Err(format!(
-                "{name} has {} on its device {device}, and network {} has the same subnet: create a network with \
-                 another --subnet for it",
+                "{name} has {} on its device {device}, and network {} has the same subnet: create a network \
+                 with a different --subnet for it",
                 net.trunc(),
                 self.name(network)
             )),
@@ -163,7 +163,9 @@ impl Engine {
             self.standalone.remove(id);
             if let Some(done) = self.connecting.remove(id) {
                 // The caller may have stopped waiting.
-                drop(done.send(Err(ExecError::Fatal("the container was disconnected meanwhile".into()))));
+                drop(
+                    done.send(Err(ExecError::Fatal("the container was disconnected in the meantime".into()))),
+                );
             }
         }
         self.drop_tasks(ids);
@@ -195,10 +197,11 @@ impl Engine {
     async fn connected(&self, id: TaskId) -> Result<Connected, ExecError> {
         self.is_attached(id).await?;
         let kept = self.standalone.keep(&id);
-        kept.map_err(|e| ExecError::Temporary(format!("keep what is known of the container: {e}")))?;
+        kept.map_err(|e| ExecError::Temporary(format!("save the container's network state: {e}")))?;
         let task = self.tasks.get(&id).and_then(|task| task.attachments.first());
         let entry = task.and_then(|place| Some((place, self.set.networks.get(&place.network)?)));
-        let (place, entry) = entry.ok_or_else(|| ExecError::Temporary("the network has just gone".into()))?;
+        let (place, entry) =
+            entry.ok_or_else(|| ExecError::Temporary("the network was just removed".into()))?;
         Ok(Connected {
             id,
             network: place.network,
@@ -227,7 +230,9 @@ impl Engine {
         if found.is_empty() {
             let network =
                 if network.is_empty() { "any network".into() } else { format!("network {network}") };
-            return Err(ExecError::Fatal(format!("no container {container} of this node is on {network}")));
+            return Err(ExecError::Fatal(format!(
+                "no container {container} on this node is connected to {network}"
+            )));
         }
         self.part(&found);
         Ok(())
@@ -265,7 +270,7 @@ impl Engine {
             self.tasks.contains_key(*id) && (is.is_none() || held != is)
         };
         let ended: Vec<TaskId> = self.standalone.iter().filter(has_ended).map(|(id, _)| *id).collect();
-        ended.iter().for_each(|id| info!(container.id = %id, "container ended, removed from its network"));
+        ended.iter().for_each(|id| info!(container.id = %id, "container exited, removed from its network"));
         self.part(&ended);
         !ended.is_empty() || !given_up.is_empty()
     }

@@ -114,8 +114,9 @@ impl PortConflicts {
             some => format!("at {}", some.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")),
         };
         let text = format!(
-            "another program of this node listens there, and keeps it: service `{}`, which publishes it on every node, \
-             is not reached by it {where_to}; stop the program, or publish another port",
+            "another program on this node is listening on it and keeps it: service `{}`, which publishes it \
+             on every node, is unreachable on that port {where_to}; stop the program, or publish another \
+             port",
             holder.name
         );
         Some(NetworkProblem { subject: format!("port {key}"), text })

@@ -141,7 +141,7 @@ impl Keeping {
     fn tell(&mut self, what: impl FnOnce(&Keeper) -> io::Result<()>) {
         let Some(keeper) = &self.keeper else { return };
         if let Err(e) = what(keeper) {
-            warn!(error = %e, "process that preserves the DNS sockets does not answer and is replaced");
+            warn!(error = %e, "process that preserves the DNS sockets is not responding, replacing it");
             if let Some(keeper) = self.keeper.take() {
                 keeper.end();
             }

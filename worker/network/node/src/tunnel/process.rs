@@ -70,8 +70,8 @@ impl Process {
         if let Some(Running { helper, .. }) = &self.running
             && !helper.is_alive()
         {
-            let why = if helper.is_there() { "does not answer" } else { "exited unexpectedly" };
-            warn!(pid = helper.pid(), "the tunnel's process {why} and is replaced");
+            let why = if helper.is_there() { "is not responding" } else { "exited unexpectedly" };
+            warn!(pid = helper.pid(), "the tunnel process {why} and is being replaced");
         }
         self.end();
         match self.obtain(&settings(self.port, index, mtu), own) {
@@ -94,7 +94,7 @@ impl Process {
             }
         };
         self.may_be_left = false;
-        let end = watch(&helper).map_err(|e| format!("watch the tunnel's process: {e}"))?;
+        let end = watch(&helper).map_err(|e| format!("watch the tunnel process: {e}"))?;
         info!(pid = helper.pid(), program = helper.program(), "encrypted tunnel runs in its own process");
         Ok((helper, end, started))
     }
@@ -161,10 +161,10 @@ impl Process {
     /// Handles a process that has ended by itself. True if it must be restarted at once.
     pub(super) fn lost(&mut self) -> bool {
         let Some(running) = self.running.take() else { return false };
-        warn!(pid = running.helper.pid(), "the tunnel's process exited unexpectedly and is restarted");
+        warn!(pid = running.helper.pid(), "the tunnel process exited unexpectedly and is being restarted");
         let lived = running.started.map(|at| at.elapsed()).filter(|lived| *lived < SHORT_LIFE);
         if let Some(lived) = lived {
-            self.failed = Some(format!("the tunnel's process ended after {} ms", lived.as_millis()));
+            self.failed = Some(format!("the tunnel process exited after {} ms", lived.as_millis()));
         }
         lived.is_none()
     }
@@ -173,14 +173,14 @@ impl Process {
     fn end(&mut self) {
         let Some(running) = self.running.take() else { return };
         if let Err(e) = running.helper.end() {
-            warn!(error = chain(&e), "tunnel process cannot be ended");
+            warn!(error = chain(&e), "cannot stop the tunnel process");
         }
     }
 
     /// Ends the process and removes the device.
     pub(super) fn remove(&mut self) {
         if self.running.is_some() {
-            info!("no network needs the tunnel any more, ending its process");
+            info!("no network needs the tunnel any more, stopping its process");
         }
         self.end();
         self.failed = None;
@@ -188,7 +188,7 @@ impl Process {
             let ended = Helper::find(&self.place).and_then(|left| left.map_or(Ok(()), Helper::end));
             match ended {
                 Ok(()) => self.may_be_left = false,
-                Err(e) => warn!(error = chain(&e), "tunnel process of the previous daemon cannot be ended"),
+                Err(e) => warn!(error = chain(&e), "cannot stop the previous daemon's tunnel process"),
             }
         }
         if let Err(e) = remove(None, TUNNEL) {

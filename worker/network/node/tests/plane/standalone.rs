@@ -172,7 +172,7 @@ fn refused_connect_leaves_nothing_and_a_leaving_node_disconnects_containers() {
         let mount = Connect { namespace: "/proc/self/ns/mnt".into(), ..connect(&container, "mount") };
         let missing = Connect { namespace: "/proc/0/ns/net".into(), ..connect(&container, "nobody") };
         for (wants, why) in
-            [(host, "the host's own network"), (missing, "look at the namespace /proc/0/ns/net")]
+            [(host, "uses the host network"), (missing, "inspect the namespace /proc/0/ns/net")]
         {
             match plane.connect(wants).await {
                 Err(ExecError::Fatal(text)) => assert!(text.contains(why), "{text}"),
@@ -180,14 +180,19 @@ fn refused_connect_leaves_nothing_and_a_leaving_node_disconnects_containers() {
             }
         }
         let (connected, _) = tokio::join!(plane.connect(mount), answer(&plane, &set, |_| Ok(9)));
-        assert!(connected.unwrap_err().to_string().contains("it is no network namespace"));
+        assert!(connected.unwrap_err().to_string().contains("not a network namespace"));
         nothing_is_requested(&plane).await;
 
         let (_, set) = join(&plane, &set, connect(&container, "tool"), 50).await;
         let twice = answer(&plane, &set, |name| Ok(if name == "tool" { 50 } else { 51 }));
         let again = async {
             let connected = plane.connect(connect(&container, "again")).await;
-            assert!(connected.unwrap_err().to_string().ends_with("is on network app-name already, as tool"));
+            assert!(
+                connected
+                    .unwrap_err()
+                    .to_string()
+                    .ends_with("is already connected to network app-name as tool")
+            );
         };
         // The first request already exists, so the manager answers when there are two.
         let two = async {

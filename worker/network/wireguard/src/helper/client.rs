@@ -37,13 +37,13 @@ pub struct Place {
 /// Error of a call to the helper.
 #[derive(Debug, thiserror::Error)]
 pub enum HelperError {
-    #[error("reach the tunnel's process in {}", place.dir.display())]
+    #[error("connect to the tunnel process in {}", place.dir.display())]
     Reach { place: Place, source: io::Error },
-    #[error("start the tunnel's process {}", place.program.display())]
+    #[error("start the tunnel process {}", place.program.display())]
     Start { place: Place, source: io::Error },
-    #[error("talk to the tunnel's process {pid}: {why}")]
+    #[error("communicate with the tunnel process {pid}: {why}")]
     Lost { pid: i32, why: String },
-    #[error("the tunnel's process {pid} refuses: {why}")]
+    #[error("the tunnel process {pid} rejected the request: {why}")]
     Refused { pid: i32, why: String },
     #[error(transparent)]
     Device(#[from] DeviceError),
@@ -78,7 +78,7 @@ impl Helper {
         let failed = |source| HelperError::Start { place: place.clone(), source };
         let started = Resident::start(&place.dir, TRANSPORT, &place.program, &place.arguments, hello);
         let helper = Self::adopt(place, started.map_err(failed)?)?;
-        helper.ok_or_else(|| failed(io::Error::other("it has another protocol version")))
+        helper.ok_or_else(|| failed(io::Error::other("it uses a different protocol version")))
     }
 
     /// Returns the helper if it has this [`PROTOCOL`], and ends it otherwise.
@@ -88,7 +88,11 @@ impl Helper {
             return Ok(Some(helper));
         }
         let versions = (helper.about.version, PROTOCOL);
-        info!(pid = helper.pid(), ?versions, "tunnel process has another protocol version and is replaced");
+        info!(
+            pid = helper.pid(),
+            ?versions,
+            "tunnel process uses a different protocol version, replacing it"
+        );
         helper.end()?;
         Ok(None)
     }
@@ -237,7 +241,7 @@ fn hello(process: &Resident) -> io::Result<About> {
         return Ok(about);
     }
     if process.is_running() {
-        warn!(pid = process.pid(), "tunnel process does not answer and is replaced");
+        warn!(pid = process.pid(), "tunnel process is not responding, replacing it");
     }
     Err(io::ErrorKind::InvalidData.into())
 }

@@ -118,7 +118,7 @@ impl Server {
         let (request, files) = match frame::receive(daemon) {
             // perhaps from a later version: the message is complete, so the next one can be read
             Err(err @ FrameError::Unreadable(_)) => {
-                debug!(error = %err, "request cannot be read and is refused");
+                debug!(error = %err, "rejected an unreadable request");
                 frame::send(daemon, &Reply::Refused(err.to_string()), &[])?;
                 return Ok(None);
             }
@@ -165,11 +165,13 @@ impl Server {
 
     fn start(&mut self, start: Start, files: Vec<OwnedFd>) -> Result<Reply, String> {
         if self.tunnel.is_some() {
-            return Err("there is a tunnel already".to_owned());
+            return Err("a tunnel already exists".to_owned());
         }
         let count = files.len();
         let Ok([tun, socket]) = <[OwnedFd; 2]>::try_from(files) else {
-            return Err(format!("a tunnel needs a device and a socket, and {count} open files came"));
+            return Err(format!(
+                "a tunnel needs a device and a socket, but {count} file descriptors were received"
+            ));
         };
         let text = |e: &dyn std::error::Error| e.to_string();
         let socket = Socket::adopt(socket.into()).map_err(|e| text(&e))?;

@@ -220,7 +220,7 @@ async fn a_request_that_may_have_reached_a_task_is_not_sent_twice() {
 
 #[tokio::test]
 async fn a_response_may_have_more_headers_than_a_request() {
-    for (cookies, expected) in [(499, "200 OK"), (500, "too many or too long headers")] {
+    for (cookies, expected) in [(499, "200 OK"), (500, "headers are too many or too long")] {
         let (bed, (task, addr)) = (Bed::new().await, listen().await);
         bed.lead_to(&[addr]);
         let served = async {
