@@ -282,7 +282,7 @@ impl Builder {
         let left = self.containers.list().unwrap_or_default().into_iter().map(|(container, _)| container);
         for container in left.filter(|container| container.starts_with(&of_build)) {
             if let Err(error) = self.containers.remove(&container).await {
-                tracing::warn!(container, %error, "the container of a build stays until the daemon starts again");
+                tracing::warn!(container, %error, "a build container is left behind until the daemon restarts");
             }
         }
         self.remove_network(id).await;
@@ -320,7 +320,7 @@ fn check_platform(wanted: &str) -> Result<(), BuildError> {
     match fits {
         true => Ok(()),
         false => Err(BuildError::Refused(format!(
-            "this node builds for {os}/{architecture}, not for {wanted}: choose a node of that kind with --node"
+            "this node builds for {os}/{architecture}, not for {wanted}: choose a matching node with --node"
         ))),
     }
 }
@@ -332,7 +332,7 @@ fn dockerfile(text: &str) -> Result<Dockerfile, BuildError> {
 fn names(tags: &[String]) -> Result<Vec<Reference>, BuildError> {
     let name = |tag: &String| match Reference::parse(tag) {
         Ok(name) if name.digest().is_none() => Ok(name),
-        Ok(_) => Err(BuildError::Refused(format!("invalid tag {tag:?}: a digest cannot be chosen"))),
+        Ok(_) => Err(BuildError::Refused(format!("invalid tag {tag:?}: a tag cannot contain a digest"))),
         Err(e) => Err(BuildError::Refused(format!("invalid tag {tag:?}: {e}"))),
     };
     tags.iter().map(name).collect()

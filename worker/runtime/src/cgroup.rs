@@ -240,7 +240,7 @@ impl Controllers {
             };
             if hierarchy.is_block_io() && !writes.is_empty() && !dir.exists() {
                 return Err(io::Error::other(
-                    "the container was started without limits of block I/O: stop it, and set them then",
+                    "the container was started without block I/O limits: stop it before setting them",
                 ));
             }
             let write = |(file, value): &(String, String)| {
@@ -280,7 +280,7 @@ impl Controllers {
     /// If this machine has no control groups of version 2, or the kernel rejects the change.
     pub fn freeze(&self, parent: &str, id: &str, frozen: bool) -> io::Result<()> {
         let file = self.freezer(parent, id);
-        let file = file.ok_or_else(|| io::Error::other("this machine has no control groups of version 2"))?;
+        let file = file.ok_or_else(|| io::Error::other("cgroup v2 is not available on this host"))?;
         fs::write(file, if frozen { "1" } else { "0" })
     }
 

@@ -303,7 +303,9 @@ pub(crate) fn has_project_quota(dir: BorrowedFd<'_>) -> io::Result<()> {
     quotactl(dir, GET_STATE, 0, &mut state)?;
     match state.flags & HAS_LIMITS {
         // As ext4 does without the mount option, if it was made for quotas.
-        0 => Err(io::Error::new(io::ErrorKind::Unsupported, "it counts files, but does not limit them")),
+        0 => {
+            Err(io::Error::new(io::ErrorKind::Unsupported, "quota accounting is on, but enforcement is off"))
+        }
         _ => Ok(()),
     }
 }

@@ -123,7 +123,7 @@ pub enum VolumeError {
     #[error("copy volume {0}: a container is being started with it")]
     Starting(String),
     /// The data of the volume is not in its directory.
-    #[error("copy volume {name}: its data is what {device} has, and not this node's to copy")]
+    #[error("copy volume {name}: its data is stored on {device}, so this node cannot copy it")]
     Elsewhere {
         /// Name of the volume.
         name: String,
@@ -132,7 +132,8 @@ pub enum VolumeError {
     },
     /// The disk does not have enough space for a copy.
     #[error(
-        "copy volume {name}: it takes {wanted} MB, and {dir} has {free} MB left: free some, or choose another node"
+        "copy volume {name}: it needs {wanted} MB, and {dir} has {free} MB left: free up space, or choose \
+         another node"
     )]
     NoRoom {
         /// Name of the volume.

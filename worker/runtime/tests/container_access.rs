@@ -121,7 +121,7 @@ async fn a_container_joins_the_namespaces_of_another() {
     assert_eq!(output, "x\ny", "the memory outlives those that joined");
     place.containers.remove("a").await.expect("remove");
     let started = place.begin("d", ContainerConfig { isolation: joined, ..place.shell("true") }).await;
-    assert!(started.unwrap_err().to_string().contains("does not run any more"));
+    assert!(started.unwrap_err().to_string().contains("is no longer running"));
     place.containers.remove("d").await.expect("remove");
     place.assert_clean();
 }

@@ -45,7 +45,7 @@ async fn the_supervisor_kills_at_the_end_of_the_last_lease_without_a_daemon() {
     // The record has whole milliseconds.
     assert!(since_boot() + Duration::from_millis(1) >= until, "killed before the end of the renewal");
     assert!(since_boot() < until + Duration::from_secs(5), "killed late");
-    let why = "its lease has ended: no manager has answered for 5s, and volume db has a standby copy";
+    let why = "its lease has ended: no manager has responded for 5s, and volume db has a standby copy";
     assert_eq!((exit.code, exit.error.as_deref()), (137, Some(why)));
     assert!(place.containers.processes("renewed").is_empty());
     assert!(matches!(place.containers.state("unlimited").expect("state"), Some(State::Running(_))));
@@ -79,7 +79,7 @@ fn task(id: &str) -> Task {
 async fn answer(executor: &dyn Executor, task: &Task, lease: standby::Lease) {
     let leases = executor.leases().expect("a runtime has leases");
     leases.tasks().wait_for(|tasks| tasks.contains(&task.id)).await.map(drop).expect("the executor exists");
-    assert!(executor.obstacle(task.id).is_some_and(|why| why.starts_with("waits for a lease")));
+    assert!(executor.obstacle(task.id).is_some_and(|why| why.starts_with("waiting for a lease")));
     leases.store(leases.now(), vec![(task.id, lease)]).await;
 }
 
@@ -91,7 +91,7 @@ async fn a_task_waits_for_its_lease_and_ends_with_a_refusal_to_the_next_daemon()
     let archive = futures::stream::once(async { Ok(archive.into()) }).boxed();
     executor.images().load(archive).await.expect("load");
     let (refused, granted) = (task("t1"), task("t2"));
-    let why = "its lease has ended: managers do not let this node write to volume db any more";
+    let why = "its lease has ended: the managers no longer allow this node to write to volume db";
     let both =
         futures::future::join(executor.start(&refused), answer(&executor, &refused, standby::Lease::Refused));
     assert_eq!(within(both).await.0.expect_err("no start"), ExecError::Fatal(why.into()));

@@ -52,7 +52,7 @@ async fn the_process_for_backups_starts_in_a_group_with_limits() {
     let listed = within(executor.volumes().saved().list(repository, false)).await;
     // The executor runs its own program, here that of the tests, which refuses the argument.
     let error = listed.expect_err("this program is no daemon").to_string();
-    assert!(error.starts_with("the process for backups ended early"), "{error}");
+    assert!(error.starts_with("the backup process ended early"), "{error}");
 }
 
 /// Prints the profiles of the first process and of the shell, and the result of a mount.

@@ -174,7 +174,7 @@ async fn a_killed_build_fails_alone_and_leaves_nothing() {
                 kill(Pid::from_raw(pids[0]), Signal::SIGKILL).unwrap();
             }
         };
-        assert!(error.starts_with("the build's process ended early, signal: 9"), "{step}: {error}");
+        assert!(error.starts_with("the build process ended early, signal: 9"), "{step}: {error}");
         node.assert_clean().await;
         assert_eq!((node.processes(id), node.images.list().len()), (None, 0), "{step}");
     }

@@ -197,6 +197,11 @@ async fn a_report_takes_the_place_of_the_image() {
     let (_, said) = node.build("FROM none\nCMD x\n", &[], build("lint")).await.unwrap();
     assert!(said.contains("JSONArgsRecommended") && !said.contains("FROM none"), "{said}");
     assert!(node.images.list().is_empty());
-    assert!(node.build("FROM none\n", &[], build("other")).await.unwrap_err().contains("no report other"));
+    assert!(
+        node.build("FROM none\n", &[], build("other"))
+            .await
+            .unwrap_err()
+            .contains("unknown Dockerfile report other")
+    );
     node.assert_clean().await;
 }

@@ -38,7 +38,7 @@ async fn steps_reach_no_file_of_the_node() {
         ("RUN --mount=type=bind,from=base,source=/link,target=/in true", "\"/link\" not found"),
         ("RUN --mount=type=cache,from=base,source=/link,target=/in true", "\"/link\" not found"),
         ("COPY --chown=web busybox /copy", "unable to find user web"),
-        ("RUN --security=insecure true", "--security=insecure is not possible"),
+        ("RUN --security=insecure true", "--security=insecure is not supported"),
         ("RUN --network=host true", "network.host is not allowed"),
     ] {
         let why = node.build(&format!("{base}{step}\n"), &[], Build::default()).await.unwrap_err();
@@ -65,7 +65,7 @@ async fn a_context_is_no_folder_of_the_node() {
         ("COPY --from=other marker /", Build { contexts: named, ..Build::default() }),
     ] {
         let why = node.build(&format!("FROM scratch\n{step}\n"), &[], build).await.unwrap_err();
-        assert!(why.contains("it must be a folder among the files of the build"), "{step}: {why}");
+        assert!(why.contains("it must be a directory within the build's files"), "{step}: {why}");
     }
     assert_untouched(dir.path());
     node.assert_clean().await;

@@ -16,9 +16,9 @@ pub(crate) fn enter(bundle: &Bundle, mut config: ContainerConfig) -> Result<(), 
     let step = |what: &str, done: io::Result<()>| {
         done.map_err(|e| StartFailure::setup(format!("{what}: {}", reason(&e))))
     };
-    step("make a mount namespace", unshare(CloneFlags::CLONE_NEWNS).map_err(Into::into))?;
+    step("create a mount namespace", unshare(CloneFlags::CLONE_NEWNS).map_err(Into::into))?;
     // The kernel refuses the work directory of an overlay that was mounted with `volatile`.
-    step("empty the scratch folder", bundle.clear_work())?;
+    step("empty the scratch directory", bundle.clear_work())?;
     // The secret files of a task are deleted when it ends.
     config.files.retain(|file| file.source.exists());
     // Files on disk have the container's own ids, so no owners are mapped here.

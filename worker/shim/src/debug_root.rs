@@ -29,7 +29,7 @@ pub(crate) fn enter(
 ) -> Result<(), StartFailure> {
     let fail = |what: &str, e: io::Error| StartFailure::setup(format!("{what}: {}", reason(&e)));
     let none = None::<&str>;
-    unshare(CloneFlags::CLONE_NEWNS).map_err(|e| fail("make a mount namespace", e.into()))?;
+    unshare(CloneFlags::CLONE_NEWNS).map_err(|e| fail("create a mount namespace", e.into()))?;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
         .map_err(|e| fail("make the mount namespace private", e.into()))?;
     if let Some(mapping) = mapping {
@@ -39,10 +39,10 @@ pub(crate) fn enter(
     // Only this process sees the mount.
     let place = container.rootfs();
     mount(Some("tmpfs"), &place, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))
-        .map_err(|e| fail("mount memory for changes", e.into()))?;
+        .map_err(|e| fail("mount a tmpfs for changes", e.into()))?;
     let bundle = Bundle::new(&place);
     for dir in [bundle.rootfs(), bundle.upper(), bundle.work()] {
-        fs::create_dir(dir).map_err(|e| fail("make a folder for changes", e))?;
+        fs::create_dir(dir).map_err(|e| fail("create a directory for changes", e))?;
     }
     let config =
         ContainerConfig { layers: layers.to_vec(), security: security.clone(), ..ContainerConfig::default() };

@@ -82,7 +82,7 @@ pub fn find(devices: &[Device]) -> Result<Vec<Node>, String> {
         if meta.is_dir() {
             below(device, &mut nodes).map_err(fail)?;
         } else {
-            let found = node(device, &meta).ok_or_else(|| format!("{source} of the host is no device"))?;
+            let found = node(device, &meta).ok_or_else(|| format!("{source} on the host is not a device"))?;
             nodes.push(found);
         }
     }
@@ -186,6 +186,6 @@ mod tests {
     #[test]
     fn what_is_no_device_is_refused() {
         assert!(find(&[device("/dev/no-such")]).unwrap_err().contains("/dev/no-such"));
-        assert!(find(&[device("/etc/hostname")]).unwrap_err().contains("is no device"));
+        assert!(find(&[device("/etc/hostname")]).unwrap_err().contains("is not a device"));
     }
 }

@@ -80,7 +80,7 @@ pub fn main(bundle: &Path) -> ExitCode {
 
 fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
     let fail = |what: &str, e: &io::Error| StartFailure::setup(format!("{what}: {}", reason(e)));
-    let gone = || StartFailure::setup("the container does not run");
+    let gone = || StartFailure::setup("the container is not running");
     let config: ContainerConfig = record::read(&bundle.config())
         .map_err(|e| fail("read the container's settings", &e))?
         .ok_or_else(gone)?;
@@ -263,7 +263,7 @@ fn prepare(
     if !config.no_new_privileges {
         step("install the system call filter", install())?;
     }
-    step("become the user", init::become_user(&user, capabilities))?;
+    step("switch to the user", init::become_user(&user, capabilities))?;
     if !request.detach {
         // End the program if this command is killed.
         let signal = libc::SIGKILL.unsigned_abs().into();

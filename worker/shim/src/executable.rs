@@ -30,8 +30,8 @@ pub(crate) fn is_for_env_with_carriage_return(path: &str) -> bool {
 }
 
 /// Advice for a script with Windows line ends.
-pub(crate) const LINE_ENDS: &str =
-    "the script has Windows line ends (CR LF): save it with Unix line ends (LF), for example with `dos2unix`";
+pub(crate) const LINE_ENDS: &str = "the script has Windows line endings (CR LF): save it with Unix line endings (LF), \
+    for example with `dos2unix`";
 
 /// Explains ENOENT for an existing file: its interpreter or dynamic loader is missing.
 fn missing(path: &str, depth: u32) -> Option<String> {
@@ -40,8 +40,8 @@ fn missing(path: &str, depth: u32) -> Option<String> {
         let loader = loader(path)?;
         return (!Path::new(&loader).exists()).then(|| {
             format!(
-                "its dynamic loader {loader} is missing: the program was built for another Linux distribution than the \
-                 image has"
+                "its dynamic loader {loader} is missing: the program was built for a different Linux \
+                 distribution than the image's"
             )
         });
     };
@@ -68,10 +68,10 @@ fn unreadable(path: &str) -> Option<String> {
     let why = match head.as_slice() {
         [] => "the file is empty",
         [0xef, 0xbb, 0xbf, b'#', b'!', ..] => {
-            "a byte order mark stands before `#!`: save the script as UTF-8 without it"
+            "a byte order mark precedes `#!`: save the script as UTF-8 without it"
         }
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the file is in UTF-16: save the script as UTF-8",
-        [b'#', b'!', ..] => "its interpreter is no program",
+        [b'#', b'!', ..] => "its interpreter is not a valid executable",
         _ => "it is neither a program nor a script that begins with `#!` and its interpreter",
     };
     Some(why.to_owned())
@@ -99,7 +99,7 @@ fn machine(head: &[u8]) -> Option<String> {
         183 => "aarch64",
         243 => "riscv64",
         258 => "loongarch64",
-        _ => return Some(format!("machine {number} of ELF")),
+        _ => return Some(format!("ELF machine {number}")),
     };
     Some(name.to_owned())
 }
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn what_is_missing_is_named() {
         let cases: [(&[u8], &str); 4] = [
-            (b"#!/bin/sh\r\nexec true\r\n", "Windows line ends"),
+            (b"#!/bin/sh\r\nexec true\r\n", "Windows line endings"),
             (b"#! /no/bash -e\nexit\n", "its interpreter /no/bash is missing"),
             (&elf(62, "/no/ld-linux.so.2"), "its dynamic loader /no/ld-linux.so.2 is missing"),
             (b"#!/no/such", "its interpreter /no/such is missing"),

@@ -177,13 +177,13 @@ fn run(hook: &Hook, state: &State<'_>) -> Result<(), String> {
         Some(status) => {
             let how = match (status.code(), status.signal()) {
                 (Some(code), _) => format!("exit code {code}"),
-                (None, signal) => format!("ended by signal {}", signal.unwrap_or_default()),
+                (None, signal) => format!("killed by signal {}", signal.unwrap_or_default()),
             };
             Err(format!("{name}: {how}{}", last_words(output)))
         }
         None => {
             let limit = hook.timeout_s.unwrap_or_default();
-            Err(format!("{name}: did not end within {limit} s{}", last_words(output)))
+            Err(format!("{name}: timed out after {limit} s{}", last_words(output)))
         }
     }
 }
@@ -265,7 +265,7 @@ mod tests {
     fn a_failed_hook_is_named_with_its_output() {
         let failed = result("echo no driver >&2; exit 3", None).unwrap_err();
         assert_eq!(failed, "poststop hook /bin/sh: exit code 3: no driver");
-        assert_eq!(result("kill -9 $$", None).unwrap_err(), "poststop hook /bin/sh: ended by signal 9");
+        assert_eq!(result("kill -9 $$", None).unwrap_err(), "poststop hook /bin/sh: killed by signal 9");
         let missing = Hook { path: "/no/hook".into(), ..hook("", None) };
         let failed = run(&missing, &State { id: "a", status: "stopped", pid: 0, bundle: "/b".into() });
         assert_eq!(failed.unwrap_err(), "poststop hook /no/hook: no such file or directory");
@@ -274,6 +274,6 @@ mod tests {
     #[test]
     fn a_hook_that_takes_too_long_is_killed() {
         let failed = result("echo waiting; exec sleep 1000", Some(1)).unwrap_err();
-        assert_eq!(failed, "poststop hook /bin/sh: did not end within 1 s: waiting");
+        assert_eq!(failed, "poststop hook /bin/sh: timed out after 1 s: waiting");
     }
 }

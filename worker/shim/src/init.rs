@@ -118,7 +118,7 @@ fn prepare(
     let hostname = hostname(config);
     namespace::set_names(config, &hostname)?;
     if config.network == Network::None {
-        step("switch loopback on", sys::loopback_up())?;
+        step("bring up the loopback interface", sys::loopback_up())?;
     }
     let user = find_user(&config.user, &config.groups)?;
     devices::give_to_user(&config.device_nodes, &user)?;
@@ -144,7 +144,7 @@ fn prepare(
     if !config.no_new_privileges {
         step("install the system call filter", install())?;
     }
-    step("become the user", become_user(&user, capabilities))?;
+    step("switch to the user", become_user(&user, capabilities))?;
     step("watch the supervisor", sys::prctl(libc::PR_SET_PDEATHSIG, KILL))?;
     if config.no_new_privileges {
         step("set no_new_privs", sys::prctl(libc::PR_SET_NO_NEW_PRIVS, 1))?;
@@ -307,7 +307,8 @@ fn rlimit_problem(name: &str, error: &io::Error) -> String {
     let problem = format!("set resource limit {name}: {}", reason(error));
     match error.kind() {
         io::ErrorKind::PermissionDenied => format!(
-            "{problem}: it is above the hard limit of swarmd on this node, or of the kernel: choose a lower one, or raise that"
+            "{problem}: it exceeds the hard limit of swarmd on this node, or of the kernel: choose a lower \
+             value, or raise the hard limit"
         ),
         _ => problem,
     }
@@ -365,6 +366,6 @@ mod tests {
         let limit = Rlimit { name: "nofile".into(), soft: 1 << 40, hard: 1 << 40 };
         let refused = set_rlimits(&[limit]).unwrap_err().message;
         assert!(refused.starts_with("set resource limit nofile: operation not permitted: "), "{refused}");
-        assert!(refused.ends_with("choose a lower one, or raise that"), "{refused}");
+        assert!(refused.ends_with("choose a lower value, or raise the hard limit"), "{refused}");
     }
 }

@@ -69,11 +69,12 @@ impl Lease {
             Lease::Limited { length, .. } => {
                 let seconds = length.as_secs();
                 format!(
-                    "{ENDED}: no manager has answered for {seconds}s, and volume {volume} has a standby copy"
+                    "{ENDED}: no manager has responded for {seconds}s, and volume {volume} has a standby \
+                     copy"
                 )
             }
             Lease::Unlimited | Lease::Refused => {
-                format!("{ENDED}: managers do not let this node write to volume {volume} any more")
+                format!("{ENDED}: the managers no longer allow this node to write to volume {volume}")
             }
         }
     }

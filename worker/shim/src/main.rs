@@ -12,7 +12,7 @@ use swarm_worker_shim::{LOOK, enter, keep, mount, remount, supervise, thaw, tunn
 
 fn main() -> ExitCode {
     if let Err(e) = swarm_sys::lookup::use_own_modules() {
-        eprintln!("swarmd-shim: set up look-ups of names: {e}");
+        eprintln!("swarmd-shim: set up name resolution: {e}");
         return ExitCode::FAILURE;
     }
     // A program that is executed through a file descriptor gets the descriptor's number as its process name.

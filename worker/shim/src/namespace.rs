@@ -38,7 +38,7 @@ pub(crate) fn open(process: Process, name: &str) -> io::Result<File> {
     // Checked after the file was opened: the process id may belong to another process by now.
     match process.is_present() {
         true => file,
-        false => Err(io::Error::other("the other container does not run any more")),
+        false => Err(io::Error::other("the other container is no longer running")),
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn separate_cgroups(config: &ContainerConfig) -> Result<(), StartFail
     if config.isolation.host_cgroups {
         return Ok(());
     }
-    step("make a cgroup namespace", unshare(CloneFlags::CLONE_NEWCGROUP).map_err(Into::into))
+    step("create a cgroup namespace", unshare(CloneFlags::CLONE_NEWCGROUP).map_err(Into::into))
 }
 
 /// Sets the host name and the domain name, unless they are the host's.
@@ -131,6 +131,6 @@ mod tests {
     #[test]
     fn a_process_that_has_ended_is_not_joined() {
         let gone = Process { start_time: 1, ..Process::find(1).unwrap() };
-        assert!(open(gone, "ipc").unwrap_err().to_string().contains("does not run"));
+        assert!(open(gone, "ipc").unwrap_err().to_string().contains("is no longer running"));
     }
 }

@@ -75,10 +75,10 @@ fn check(path: &Path, config: &ContainerConfig) -> Result<(), &'static str> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_ipc = path.parent() == Some(Path::new("/proc/sys/kernel")) && IPC.contains(&name);
     if below("net") && config.network == Network::Host {
-        return Err("the container has the host's network, whose settings are the host's");
+        return Err("the container uses the host's network, so this would change the host's settings");
     }
     if (below("fs/mqueue") || is_ipc) && config.host_ipc {
-        return Err("the container has the host's shared memory, whose settings are the host's");
+        return Err("the container uses the host's IPC namespace, so this would change the host's settings");
     }
     if below("net") || below("fs/mqueue") || is_ipc {
         return Ok(());

@@ -62,7 +62,7 @@ const READ: OFlag = OFlag::O_RDONLY.union(OFlag::O_NONBLOCK).union(OFlag::O_NOCT
 fn read_plain(file: OwnedFd) -> io::Result<Vec<u8>> {
     const MOST: u64 = 16 << 20;
     if kind(&file)?.0 != SFlag::S_IFREG || fstatfs(&file)?.filesystem_type() == PROC_SUPER_MAGIC {
-        return Err(io::Error::other("not a plain file"));
+        return Err(io::Error::other("not a regular file"));
     }
     let mut content = Vec::new();
     File::from(file).take(MOST).read_to_end(&mut content)?;

@@ -127,7 +127,7 @@ fn read_config(bundle: &Bundle) -> Result<ContainerConfig, StartFailure> {
     let config: ContainerConfig = serde_json::from_slice(&text)
         .map_err(|e| StartFailure::setup(format!("read {}: {e}", bundle.config().display())))?;
     if !(OLDEST_VERSION..=CONFIG_VERSION).contains(&config.version) {
-        let message = format!("container was made by another version ({})", config.version);
+        let message = format!("container was created by another version ({})", config.version);
         return Err(StartFailure::setup(message));
     }
     Ok(config)
@@ -263,7 +263,7 @@ fn begin(
         .and_then(|()| Writer::open(&bundle.log(), config.log))
         .map_err(|e| StartFailure::setup(format!("open the log: {e}")))?;
     let init = Process::find(child.pid)
-        .map_err(|e| StartFailure::setup(format!("look at the first process: {e}")))?;
+        .map_err(|e| StartFailure::setup(format!("inspect the first process: {e}")))?;
     turn.map_or(Ok(()), |turn| turn.take(bundle, config, child.pid))?;
     let mut failure = Vec::new();
     File::from(status)

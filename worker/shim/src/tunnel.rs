@@ -91,13 +91,13 @@ pub fn main() -> ExitCode {
     let listener = match begin() {
         Ok(listener) => listener,
         Err(e) => {
-            eprintln!("start the tunnel's process: {e}");
+            eprintln!("start the tunnel process: {e}");
             return ExitCode::FAILURE;
         }
     };
     match serve(&listener) {
         Ok(Ended::Requested) => info!("tunnel process was stopped by the daemon"),
-        Ok(Ended::Tunnel) => info!("tunnel has ended: its device was removed, or it failed"),
+        Ok(Ended::Tunnel) => info!("tunnel has stopped: its device was removed, or it failed"),
         Err(e) => {
             error!(error = %e, "tunnel process failed");
             return ExitCode::FAILURE;
@@ -121,8 +121,8 @@ pub(crate) fn give_up_rights() -> io::Result<()> {
     let attempted = |what: &'static str| move |e: io::Error| io::Error::other(format!("{what}: {e}"));
     let whole = |option, value| sys::prctl(option, value);
     // Its memory contains keys.
-    whole(libc::PR_SET_DUMPABLE, 0).map_err(attempted("forbid dumps of memory"))?;
-    whole(libc::PR_SET_NO_NEW_PRIVS, 1).map_err(attempted("forbid new rights"))?;
-    sys::set_capabilities(0).map_err(attempted("give up capabilities"))?;
+    whole(libc::PR_SET_DUMPABLE, 0).map_err(attempted("disable core dumps"))?;
+    whole(libc::PR_SET_NO_NEW_PRIVS, 1).map_err(attempted("set no_new_privs"))?;
+    sys::set_capabilities(0).map_err(attempted("drop capabilities"))?;
     sys::install_filter(&seccomp::only(CALLS)).map_err(attempted("filter system calls"))
 }

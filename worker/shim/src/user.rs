@@ -42,7 +42,7 @@ fn parse_id(text: &str) -> Option<u32> {
 fn given_id(text: &str, what: &str) -> Result<Option<u32>, String> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match parse_id(text) {
-        None if is_number => Err(format!("invalid {what} {text}: choose an id from 0 to {}", u32::MAX - 1)),
+        None if is_number => Err(format!("invalid {what} {text}: choose an ID from 0 to {}", u32::MAX - 1)),
         id => Ok(id),
     }
 }
@@ -170,7 +170,7 @@ mod tests {
         let ids = |spec: &str| resolve(spec, &[], passwd, group).map(|u| (u.uid, u.gid));
         assert_eq!(ids("1000:2000"), Ok((1000, 2000)));
         let refusal = ids("4294967296").unwrap_err();
-        assert_eq!(refusal, "invalid user 4294967296: choose an id from 0 to 4294967294");
+        assert_eq!(refusal, "invalid user 4294967296: choose an ID from 0 to 4294967294");
         assert!(ids("1000:4294967296").unwrap_err().starts_with("invalid group 4294967296"));
     }
 

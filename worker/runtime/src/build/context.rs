@@ -153,7 +153,8 @@ fn check_folder(root: &Path, folder: &str) -> Result<(), BuildError> {
     match is_inside {
         true => Ok(()),
         false => Err(BuildError::Refused(format!(
-            "use {folder:?} as a context: it must be a folder among the files of the build, without links and `..`"
+            "use {folder:?} as a context: it must be a directory within the build's files, without symbolic \
+             links or `..`"
         ))),
     }
 }

@@ -81,7 +81,7 @@ pub(super) fn expand(from: &View, pattern: &str, has_owners: bool) -> Result<Vec
     }
     match sources.is_empty() && !is_pattern(pattern) {
         true => Err(format!(
-            "{pattern:?} not found: there is no such file in the source, or .dockerignore leaves it out"
+            "{pattern:?} not found: there is no such file in the source, or .dockerignore excludes it"
         )),
         false => Ok(sources),
     }

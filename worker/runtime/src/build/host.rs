@@ -127,7 +127,7 @@ impl Host {
             Host::Here(session) => session.answer(request).await,
             Host::There(connection) => connection.ask(request).await,
         };
-        let read = |e| BuildError::Refused(format!("read the daemon's answer: {e}"));
+        let read = |e| BuildError::Refused(format!("read the daemon's response: {e}"));
         serde_json::from_value(answer.map_err(BuildError::Refused)?).map_err(read)
     }
 
@@ -277,7 +277,7 @@ impl Session {
                     fs::symlink_metadata(path).is_ok_and(|about| about.file_type().is_socket())
                 };
                 match socket.iter().find(|path| !is_socket(path)) {
-                    Some(path) => Err(format!("open the SSH agent {id}: {} is no socket", path.display())),
+                    Some(path) => Err(format!("open the SSH agent {id}: {} is not a socket", path.display())),
                     None => json(socket),
                 }
             }
@@ -331,7 +331,7 @@ impl Session {
             return Err(missing());
         }
         let config = String::from_utf8(config);
-        let config = config.map_err(|_| format!("the configuration of {name} is no text (UTF-8)"))?;
+        let config = config.map_err(|_| format!("the configuration of {name} is not valid UTF-8"))?;
         Ok(Base { layers, dirs: image.layers, config })
     }
 
@@ -375,7 +375,8 @@ impl Session {
     async fn finish(&self, config: String, tags: &[String], may_exist: bool) -> Result<Digest, String> {
         if config.len() as u64 > JSON_MAX {
             return Err(format!(
-                "the image's configuration is larger than {} MiB, which no node would load: make variables and labels shorter",
+                "the image's configuration is larger than {} MiB, which no node would load: shorten its \
+                 variables and labels",
                 JSON_MAX >> 20
             ));
         }
@@ -389,10 +390,10 @@ impl Session {
 }
 
 fn json(answer: impl Serialize) -> Result<Value, String> {
-    serde_json::to_value(answer).map_err(|e| format!("answer the build: {e}"))
+    serde_json::to_value(answer).map_err(|e| format!("reply to the build: {e}"))
 }
 
 /// Runs blocking disk operations outside of the async threads.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| "the daemon stops".to_owned())
+    tokio::task::spawn_blocking(work).await.map_err(|_| "the daemon is shutting down".to_owned())
 }

@@ -195,8 +195,9 @@ fn date(seconds: u64) -> String {
 impl Job {
     fn new(host: Host, spec: BuildSpec) -> Result<Job, BuildError> {
         let epoch = spec.args.get("SOURCE_DATE_EPOCH").map(|text| {
-            text.parse()
-                .map_err(|_| BuildError::Refused(format!("SOURCE_DATE_EPOCH={text} is no number of seconds")))
+            text.parse().map_err(|_| {
+                BuildError::Refused(format!("invalid SOURCE_DATE_EPOCH={text}: expected a number of seconds"))
+            })
         });
         let epoch: Option<u64> = epoch.transpose()?;
         let created = date(epoch.unwrap_or(spec.began));
@@ -282,7 +283,8 @@ impl Job {
         let unused = self.spec.args.keys().filter(|name| !known.contains(name.as_str()) && !is_own(name));
         let unused: Vec<&str> = unused.map(String::as_str).collect();
         if !unused.is_empty() {
-            let text = format!("build arguments that no ARG of the Dockerfile names: {}", unused.join(", "));
+            let text =
+                format!("build arguments not declared by any ARG in the Dockerfile: {}", unused.join(", "));
             self.host.tell(0, Progress::Warning(text)).await;
         }
     }
@@ -388,6 +390,6 @@ impl Job {
 fn not_kept(error: LayerError) -> BuildError {
     match error {
         LayerError::Store(e) => BuildError::Store(e),
-        LayerError::Unpack(e) => BuildError::Refused(format!("keep the layer: {}", chain(&e))),
+        LayerError::Unpack(e) => BuildError::Refused(format!("store the layer: {}", chain(&e))),
     }
 }

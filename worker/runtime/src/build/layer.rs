@@ -241,8 +241,8 @@ fn refuse_references(real: &Path, path: &Path) -> io::Result<()> {
     for name in ["trusted.overlay.redirect", "trusted.overlay.metacopy"] {
         if xattr::get(real, name).is_ok_and(|value| value.is_some()) {
             return Err(io::Error::other(format!(
-                "the kernel keeps changes of {} as references ({name}); build with the settings redirect_dir=N and \
-                 metacopy=N of its module overlay",
+                "the kernel stores changes to {} as references ({name}); build with the overlay module \
+                 options redirect_dir=N and metacopy=N",
                 path.display()
             )));
         }

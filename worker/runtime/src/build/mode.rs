@@ -18,7 +18,8 @@ pub(super) struct Change {
 
 impl Mode {
     pub(super) fn parse(text: &str) -> Result<Mode, String> {
-        let bad = || format!("invalid chmod parameter {text}: it is octal (755), or like u=rwX,go=rX");
+        let bad =
+            || format!("invalid chmod parameter {text}: use octal (755) or symbolic notation (u=rwX,go=rX)");
         if text.bytes().all(|b| b.is_ascii_digit()) {
             let octal = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
             return octal.map(Mode::Octal).ok_or_else(bad);

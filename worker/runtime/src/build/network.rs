@@ -70,7 +70,7 @@ impl Builder {
         let (Some(networks), Ok(container)) = (self.networks.get(), container(build, None)) else { return };
         networks.create_namespace_with(container.id, None);
         if let Err(error) = networks.detach(container.id).await {
-            tracing::warn!(build, %error, "the network of a build stays until the daemon starts again");
+            tracing::warn!(build, %error, "a build network is left behind until the daemon restarts");
         }
     }
 }

@@ -59,7 +59,7 @@ impl Process {
         build: Build,
         events: Events,
     ) -> Result<Process, BuildError> {
-        let fail = |e: io::Error| BuildError::Refused(format!("start the build's process: {e}"));
+        let fail = |e: io::Error| BuildError::Refused(format!("start the build process: {e}"));
         // A client may send secrets later.
         if !build.secrets.is_empty() || build.client.is_some() {
             builder
@@ -86,7 +86,7 @@ impl Process {
     /// Runs the build. Returns the digest of the image, or the reason for the failure.
     pub(super) async fn run(&mut self, context: ArchiveStream) -> Result<Digest, String> {
         let Some((input, socket)) = self.streams.take() else {
-            return Err("the build runs already".into());
+            return Err("the build is already running".into());
         };
         self.session.send_context_files().await;
         let done = tokio::select! {
@@ -98,7 +98,7 @@ impl Process {
             Ok(Some(Err(why))) => why,
             Ok(None) | Err(_) => {
                 let end = self.job.early_end().await;
-                format!("the build's process {end}")
+                format!("the build process {end}")
             }
         };
         Err(match self.job.out_of_memory() {
@@ -113,7 +113,7 @@ impl Process {
         if !self.job.end().await {
             tracing::warn!(
                 build = self.session.id,
-                "the control group of a build stays until the daemon starts again"
+                "a build cgroup is left behind until the daemon restarts"
             );
             return;
         }

@@ -60,7 +60,7 @@ fn run(groups: impl Iterator<Item = OsString>) -> Result<(), String> {
     let _kept = fs::write("/proc/self/oom_score_adj", "500");
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|e| format!("start the runtime: {e}"))?;
-    let done = runtime.block_on(build()).map_err(|e| format!("talk to the daemon: {e}"));
+    let done = runtime.block_on(build()).map_err(|e| format!("communicate with the daemon: {e}"));
     runtime.shutdown_background(); // unfinished work on the disk is no longer needed
     done
 }
@@ -101,8 +101,10 @@ impl Connection {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(number, sender);
-        let gone = |_| "the daemon has ended".to_owned();
-        self.send(&Message::Request(number, request)).await.map_err(|e| format!("ask the daemon: {e}"))?;
+        let gone = |_| "the daemon has exited".to_owned();
+        self.send(&Message::Request(number, request))
+            .await
+            .map_err(|e| format!("send a request to the daemon: {e}"))?;
         answer.await.map_err(gone)?
     }
 

@@ -50,7 +50,7 @@ impl Job {
             fs::create_dir_all(&to).map_err(fail)?;
             match archive(&found, &to)? {
                 Some(_) => Ok(()),
-                None if needs_archive => Err(format!("unpack {address}: it is no archive")),
+                None if needs_archive => Err(format!("unpack {address}: not an archive")),
                 None => {
                     let own = || found.file_name().unwrap_or_default().to_owned();
                     let name = plain.map_or_else(own, Into::into);

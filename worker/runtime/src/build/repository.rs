@@ -37,7 +37,7 @@ impl Repository {
         let is_web = url.starts_with("https://") || url.starts_with("http://");
         if !is_web && !url.starts_with("git://") {
             return Err(format!(
-                "build from {text}: only https, http and git addresses are fetched: clone it first"
+                "build from {text}: only https, http and git URLs are supported: clone it first"
             ));
         }
         if is_web && !url.ends_with(".git") && url == address {
@@ -71,7 +71,8 @@ impl Repository {
                 "submodules" => self.skips_submodules = !is_on(&key, &value)?,
                 _ => {
                     return Err(format!(
-                        "{key} is none of ref, branch, tag, commit, subdir, keep-git-dir and submodules"
+                        "unknown option {key}: use ref, branch, tag, commit, subdir, keep-git-dir or \
+                         submodules"
                     ));
                 }
             }
@@ -108,7 +109,9 @@ impl Repository {
             command.env("GIT_TERMINAL_PROMPT", "0").env("GIT_CONFIG_GLOBAL", "/dev/null");
             command.env("GIT_CONFIG_NOSYSTEM", "1").env("GIT_ALLOW_PROTOCOL", protocols);
             let done = command.output().map_err(|e| {
-                format!("run git of this node: {e}; install it there, or clone {url} and build that folder")
+                format!(
+                    "run git on this node: {e}; install it there, or clone {url} and build that directory"
+                )
             })?;
             let why = String::from_utf8_lossy(&done.stderr);
             match done.status.success() {
@@ -148,7 +151,7 @@ impl Repository {
 /// Sets a value that the address may name twice, but not differently.
 fn choose(value: &mut String, new: String) -> Result<(), String> {
     if !value.is_empty() && *value != new {
-        return Err(format!("it names both {value} and {new}"));
+        return Err(format!("it specifies both {value} and {new}"));
     }
     *value = new;
     Ok(())
@@ -163,17 +166,17 @@ fn is_on(key: &str, value: &str) -> Result<bool, String> {
     match value.to_ascii_lowercase().as_str() {
         "" | "1" | "t" | "true" => Ok(true),
         "0" | "f" | "false" => Ok(false),
-        _ => Err(format!("{key}={value} is neither true nor false")),
+        _ => Err(format!("invalid {key}={value}: must be true or false")),
     }
 }
 
 /// Moves a folder of a repository to `to`. Links do not lead out of the repository.
 fn move_folder(repository: &Path, folder: &str, to: &Path) -> Result<(), String> {
-    let fail = |e: std::io::Error| format!("open the folder {folder:?} of the repository: {e}");
+    let fail = |e: std::io::Error| format!("open the directory {folder:?} of the repository: {e}");
     let root: PathBuf = fs::canonicalize(repository).map_err(fail)?;
     let found = fs::canonicalize(root.join(folder)).map_err(fail)?;
     if !found.starts_with(&root) || !found.is_dir() {
-        return Err(format!("{folder:?} is no folder of the repository"));
+        return Err(format!("{folder:?} is not a directory in the repository"));
     }
     fs::rename(found, to).map_err(fail)
 }
@@ -227,8 +230,8 @@ mod tests {
             ("?branch=a&tag=b", "both refs/heads/a and refs/tags/b"),
             ("?subdir=a#:b", "both b and a"),
             ("?branch=", "no value"),
-            ("?submodules=maybe", "neither true nor false"),
-            ("?depth=1", "depth is none of"),
+            ("?submodules=maybe", "must be true or false"),
+            ("?depth=1", "unknown option depth"),
         ] {
             let refused = Repository::parse(&format!("{url}{query}")).unwrap_err();
             assert!(refused.contains(why), "{refused}");
@@ -262,7 +265,7 @@ mod tests {
         assert_eq!(at(&commit[..8]).check_out(&other, "file").unwrap(), commit);
         assert!(at("none").check_out(&other, "file").unwrap_err().contains("fetch none of file://"));
         let to = dir.path().join("context");
-        assert!(move_folder(&copy, "out", &to).unwrap_err().contains("no folder of the repository"));
+        assert!(move_folder(&copy, "out", &to).unwrap_err().contains("not a directory in the repository"));
         assert!(move_folder(&copy, "none", &to).is_err());
         move_folder(&copy, "app", &to).unwrap();
         assert!(to.join("Dockerfile").exists());

@@ -106,7 +106,7 @@ impl Job {
         let layer = self.layer(move |layer| {
             let stubs = Stubs::new(targets.iter().map(String::as_str), view, upper.clone());
             let leaves_out = |path: &Path| stubs.contains(path);
-            layer.put_changes(&upper, &leaves_out).map_err(|e| format!("keep what the step changed: {e}"))
+            layer.put_changes(&upper, &leaves_out).map_err(|e| format!("save the step's changes: {e}"))
         });
         let layer = layer.await?;
         let () = self.host.ask(Request::Remove(number)).await?;
@@ -226,7 +226,7 @@ impl Job {
         let copied = blocking(move || {
             let sources = expand(&view, &source, has_owners)?;
             let source = sources.first().ok_or("nothing to mount")?;
-            copy_out(&source.from, &source.path, &to).map_err(|e| format!("copy what is mounted: {e}"))
+            copy_out(&source.from, &source.path, &to).map_err(|e| format!("copy the mount source: {e}"))
         });
         copied.await?.map_err(BuildError::Refused)
     }
@@ -258,7 +258,7 @@ impl Job {
             }
             Ok(())
         };
-        make().map_err(|e: io::Error| BuildError::Refused(format!("make the cache {id}: {e}")))?;
+        make().map_err(|e: io::Error| BuildError::Refused(format!("create the cache {id}: {e}")))?;
         let lock = match mount.is_locked {
             true => {
                 let dir = dir.clone();
@@ -281,7 +281,7 @@ impl Job {
         let Some(secret) = secret else {
             return match mount.is_required {
                 true => Err(BuildError::Refused(format!(
-                    "secret {id} is missing: give it with --secret id={id},src=FILE"
+                    "secret {id} is missing: pass it with --secret id={id},src=FILE"
                 ))),
                 false => Ok(()),
             };
@@ -314,7 +314,7 @@ impl Job {
         let allowed = chown(&source, Some(mount.uid), Some(mount.gid)).and_then(|()| {
             fs::set_permissions(&source, fs::Permissions::from_mode(mount.mode.unwrap_or(0o600)))
         });
-        allowed.map_err(|e| BuildError::Refused(format!("open the SSH agent {id} to the step: {e}")))?;
+        allowed.map_err(|e| BuildError::Refused(format!("forward the SSH agent {id} to the step: {e}")))?;
         let is_first = !extras.env.iter().any(|pair| pair.starts_with(SSH_AGENT));
         let number = extras.files.len();
         let target = match mount.target.as_str() {

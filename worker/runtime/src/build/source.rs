@@ -47,8 +47,7 @@ pub(super) fn context(dir: &Path, replaced: Option<&Path>) -> Result<(), BuildEr
 /// Writes a here-document into a file of the same name.
 pub(super) fn here_doc(doc: &HereDoc, content: &str, dir: &Path) -> Result<Vec<Source>, String> {
     let fail = |e: io::Error| format!("write the here-document {}: {e}", doc.name);
-    let name =
-        Path::new(&doc.name).file_name().ok_or_else(|| format!("{} is no name for a file", doc.name))?;
+    let name = Path::new(&doc.name).file_name().ok_or_else(|| format!("invalid file name {}", doc.name))?;
     fs::write(dir.join(name), content).map_err(fail)?;
     expand(&View::of_dir(dir.to_path_buf()), &name.to_string_lossy(), false)
 }
@@ -131,7 +130,7 @@ pub(super) fn archive(file: &Path, dir: &Path) -> Result<Option<View>, String> {
     };
     if let Some(program) = program {
         let mut child =
-            decompress(program, file).map_err(|e| fail(&format!("run {program} of this node: {e}")))?;
+            decompress(program, file).map_err(|e| fail(&format!("run {program} on this node: {e}")))?;
         let mut out = child.stdout.take().ok_or_else(|| fail(&"it has no output"))?;
         let done = unpack(&mut out);
         drop(out);

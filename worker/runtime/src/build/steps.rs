@@ -383,9 +383,9 @@ fn join_target(from: &str, target: &str) -> String {
 fn port(text: &str) -> Result<Vec<String>, BuildError> {
     match swarm_types::text::port::exposed(text) {
         Ok((ports, protocol)) => Ok(ports.map(|port| format!("{port}/{}", protocol.as_str())).collect()),
-        Err(_) => {
-            Err(BuildError::Refused(format!("invalid port {text}: it is like 80, 53/udp or 8000-8010")))
-        }
+        Err(_) => Err(BuildError::Refused(format!(
+            "invalid port {text}: expected a value such as 80, 53/udp or 8000-8010"
+        ))),
     }
 }
 

@@ -18,7 +18,7 @@ impl Builder {
         }
         match self.ranges.take(build, &Groups::default()) {
             Ok(Some(_)) => {}
-            Ok(None) => tracing::warn!(build, "a build has no user namespace: all ranges of ids are in use"),
+            Ok(None) => tracing::warn!(build, "a build has no user namespace: all ID ranges are in use"),
             Err(error) => tracing::warn!(build, %error, "a build has no user namespace"),
         }
     }
@@ -34,7 +34,7 @@ impl Builder {
     /// Frees the range of a build, whose containers have been removed.
     pub(super) fn release_range(&self, build: &str) {
         if let Err(error) = self.ranges.release(build) {
-            tracing::warn!(build, %error, "the range of ids of a build stays until the daemon starts again");
+            tracing::warn!(build, %error, "a build's ID range stays reserved until the daemon restarts");
         }
     }
 }

@@ -100,7 +100,7 @@ fn device_node(node: DeviceNode, look: Look<'_>) -> Result<config::DeviceNode, S
         (None, Ok(found)) => {
             let (own, number) = found.device.ok_or_else(|| format!("{source} is not a device"))?;
             if kind.is_some_and(|kind| kind != own) {
-                return Err(format!("{source} is no device of the type {}", node.kind));
+                return Err(format!("{source} is not a device of type {}", node.kind));
             }
             (own, if node.major > 0 { (node.major, node.minor) } else { number })
         }

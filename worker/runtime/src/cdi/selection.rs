@@ -140,8 +140,9 @@ impl Specs {
     }
 }
 
-const NO_GPUS: &str = ": there is no valid CDI specification of GPUs in /etc/cdi or /var/run/cdi: make it with `nvidia-ctk cdi \
-                       generate --output=/etc/cdi/nvidia.yaml`, or `amd-ctk cdi generate --output=/etc/cdi/amd.json`";
+const NO_GPUS: &str = ": there is no valid CDI specification for GPUs in /etc/cdi or /var/run/cdi: generate \
+                       one with `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml`, or `amd-ctk cdi \
+                       generate --output=/etc/cdi/amd.json`";
 const NO_DEVICES: &str = ": there is no CDI specification in /etc/cdi or /var/run/cdi";
 
 #[cfg(test)]

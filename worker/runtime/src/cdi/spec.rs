@@ -145,10 +145,10 @@ impl Spec {
         for (place, device) in self.devices.iter().enumerate() {
             let name = &device.name;
             if !is_device(name) {
-                return Err(format!("invalid name of a device: {name:?}"));
+                return Err(format!("invalid device name: {name:?}"));
             }
             if self.devices[..place].iter().any(|other| other.name == *name) {
-                return Err(format!("device {name} is there twice"));
+                return Err(format!("duplicate device {name}"));
             }
             if device.container_edits == Edits::default() {
                 return Err(format!("device {name} has no containerEdits"));
@@ -183,7 +183,7 @@ impl Edits {
             return Err(format!("hook {:?}: an absolute path is expected", hook.path));
         }
         if self.hooks.iter().flat_map(|hook| &hook.args).any(|word| word.contains('\0')) {
-            return Err("an argument of a hook has a zero byte".into());
+            return Err("a hook argument contains a NUL byte".into());
         }
         match self.mounts.iter().find(|mount| mount.host_path.is_empty() || !is_path(&mount.container_path)) {
             Some(mount) => Err(format!("mount {:?}: absolute paths are expected", mount.container_path)),

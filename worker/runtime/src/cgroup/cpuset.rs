@@ -42,7 +42,7 @@ impl Controllers {
                 continue;
             }
             let asked = numbers(wanted).ok_or_else(|| {
-                format!("`{wanted}` is not a list of {what}: write numbers and ranges, such as 0-2,4")
+                format!("`{wanted}` is not a list of {what}: use numbers and ranges, such as 0-2,4")
             })?;
             // In version 2 the first file is empty if there is no limit.
             let [effective, own] = [format!("{file}.effective"), file.to_owned()].map(|f| read(&dir.join(f)));

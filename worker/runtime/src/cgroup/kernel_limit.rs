@@ -105,7 +105,7 @@ fn device(path: &str) -> Result<String, String> {
     let about = fs::metadata(path).map_err(|e| format!("open device {path} of the host: {e}"))?;
     match about.file_type().is_block_device() {
         true => Ok(format!("{}:{}", major(about.rdev()), minor(about.rdev()))),
-        false => Err(format!("{path} of the host is no block device")),
+        false => Err(format!("{path} on the host is not a block device")),
     }
 }
 
@@ -215,7 +215,7 @@ mod tests {
             let one = DeviceValue { path: path.into(), value: 5 };
             settings(&KernelLimits { read_bytes: vec![one], ..KernelLimits::default() })
         };
-        assert!(rate("/dev/null").unwrap_err().contains("no block device"));
+        assert!(rate("/dev/null").unwrap_err().contains("not a block device"));
         assert!(rate("/dev/no-such").unwrap_err().contains("/dev/no-such"));
     }
 

@@ -50,6 +50,6 @@ pub(super) fn project(dir: &Path) -> Option<u32> {
 /// Removes the limit of a project whose files are gone, so that the file system forgets the project.
 pub(super) fn lift(dir: &Path, project: u32) {
     if let Err(error) = File::open(dir).and_then(|dir| sys::limit_project(dir.as_fd(), project, 0)) {
-        tracing::debug!(project, %error, "the quota of a removed container stays");
+        tracing::debug!(project, %error, "cannot clear the quota of a removed container");
     }
 }

@@ -25,7 +25,7 @@ pub enum OpenError {
 pub enum CreateError {
     #[error("invalid container id `{0}`")]
     Id(String),
-    #[error("container {0} exists already")]
+    #[error("container {0} already exists")]
     Exists(String),
     /// The container needs a device that the host does not have.
     #[error("{0}")]
@@ -45,7 +45,7 @@ pub enum CreateError {
 pub enum StartError {
     #[error("no such container: {0}")]
     NotFound(String),
-    #[error("container {0} was started before")]
+    #[error("container {0} was already started")]
     AlreadyStarted(String),
     #[error("run supervisor of container {id}")]
     Supervisor {

@@ -102,7 +102,7 @@ impl Containers {
         let ended = self.shared.controllers.ids(self.cgroup_parent()).into_iter().filter(|id| !runs(id));
         let sweeps = ended.map(|id| async move {
             if !self.clear_cgroups(&id).await {
-                tracing::warn!(container.id = %id, "cgroup of an ended container cannot be removed");
+                tracing::warn!(container.id = %id, "cannot remove the cgroup of an exited container");
             }
         });
         futures::future::join_all(sweeps).await;

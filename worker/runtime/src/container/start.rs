@@ -62,7 +62,7 @@ impl Containers {
 
     pub(super) fn last_words(&self, id: &str) -> String {
         let text = std::fs::read_to_string(self.bundle(id).supervisor_log()).unwrap_or_default();
-        text.trim().lines().next_back().unwrap_or("no last words").to_owned()
+        text.trim().lines().next_back().unwrap_or("no error output").to_owned()
     }
 }
 
@@ -81,7 +81,7 @@ fn spawn(shared: &Shared, bundle: &Bundle) -> io::Result<PipeReader> {
         // The supervisor has detached, and its parent has ended. If that was by a signal, the pipe has the result.
         match child.wait()?.code() {
             Some(0) | None => Ok(reply),
-            Some(_) => Err(io::Error::other("the supervisor could not leave its parent")),
+            Some(_) => Err(io::Error::other("the supervisor could not detach from its parent")),
         }
     });
     if spawned.is_err() {

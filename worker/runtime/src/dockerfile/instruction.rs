@@ -212,7 +212,8 @@ fn from(mut flags: Flags<'_>, escape: char) -> Result<Instruction, String> {
             match is_name {
                 true => Ok(Instruction::From { image: image.clone(), platform, name }),
                 false => Err(format!(
-                    "invalid name for build stage: {name}: it begins with a letter, and has letters, digits, `-`, `_` and `.`"
+                    "invalid name for build stage: {name}: it must begin with a letter and contain only \
+                     letters, digits, `-`, `_` and `.`"
                 )),
             }
         }
@@ -261,11 +262,11 @@ fn run(mut flags: Flags<'_>, here_docs: &[HereDoc]) -> Result<Run, String> {
         "none" => RunNetwork::None,
         "" | "default" => RunNetwork::Default,
         "host" => RunNetwork::Host,
-        other => return Err(format!("RUN --network={other}: it is default, host or none")),
+        other => return Err(format!("RUN --network={other}: must be default, host or none")),
     };
     let security = flags.value("security");
     if !matches!(security.as_str(), "" | "sandbox") {
-        return Err(format!("RUN --security={security} is not possible: steps run confined, as tasks do"));
+        return Err(format!("RUN --security={security} is not supported: steps run confined, like tasks"));
     }
     let line = flags.done("RUN")?;
     let command = match here_docs {
@@ -335,7 +336,7 @@ fn health(flags: &mut Flags<'_>) -> Result<HealthSpec, String> {
     let (start_period, start_interval) = (time("start-period")?, time("start-interval")?);
     let retries = match flags.value("retries").as_str() {
         "" => 0,
-        text => text.parse().map_err(|_| format!("--retries: {text} is no number"))?,
+        text => text.parse().map_err(|_| format!("--retries: invalid number {text}"))?,
     };
     let flags = std::mem::replace(flags, Flags::take("", '\\'));
     let rest = flags.done("HEALTHCHECK")?;
@@ -348,7 +349,7 @@ fn health(flags: &mut Flags<'_>) -> Result<HealthSpec, String> {
             Command::Shell(line) => HealthTest::Shell(line),
             Command::Exec(words) => HealthTest::Exec(words),
         },
-        (other, _) => return Err(format!("unknown type {other} in HEALTHCHECK: it is CMD or NONE")),
+        (other, _) => return Err(format!("unknown type {other} in HEALTHCHECK: must be CMD or NONE")),
     };
     Ok(HealthSpec { test, interval, timeout, start_period, start_interval, retries })
 }

@@ -115,7 +115,8 @@ fn here_docs<'a>(
         let Some(mut doc) = doc else { continue };
         loop {
             let Some((_, line)) = rest.next() else {
-                let why = format!("the here-document has no end: a line with {} alone is missing", doc.name);
+                let why =
+                    format!("unterminated here-document: a line containing only {} is missing", doc.name);
                 return Err(DockerfileError::new(number, why));
             };
             let line = if doc.strips_tabs { line.trim_start_matches('\t') } else { line };
@@ -166,6 +167,6 @@ mod tests {
         assert_eq!(docs, [("A", "$a\n", false), ("B", "in\n", true)]);
         assert!(lines[2].here_docs.is_empty() && lines[3].here_docs.is_empty());
         let error = read("FROM a\nRUN <<EOF\nx").err().unwrap();
-        assert_eq!((error.line, error.why.contains("EOF alone is missing")), (2, true));
+        assert_eq!((error.line, error.why.contains("only EOF is missing")), (2, true));
     }
 }

@@ -40,7 +40,7 @@ impl Report<'_> {
             "lint" => Ok(self.lint()),
             "targets" => Ok(self.targets()),
             "outline" => self.outline(),
-            other => Err(DockerfileError::new(1, format!("there is no report {other} on a Dockerfile"))),
+            other => Err(DockerfileError::new(1, format!("unknown Dockerfile report {other}"))),
         }
     }
 

@@ -74,7 +74,7 @@ impl Dockerfile {
                 (Instruction::From { image, platform, name }, _) => {
                     if !name.is_empty() && file.stages.iter().any(|stage| stage.name == name) {
                         file.warnings.push(format!(
-                            "Dockerfile:{}: there is a stage {name} already: later stages use the new one",
+                            "Dockerfile:{}: duplicate stage name {name}: later stages use the new one",
                             step.line
                         ));
                     }
@@ -93,13 +93,13 @@ impl Dockerfile {
                 (_, None) => {
                     return Err(DockerfileError::new(
                         step.line,
-                        "no build stage in current context: FROM comes first",
+                        "no build stage in current context: FROM must come first",
                     ));
                 }
             }
         }
         if file.stages.is_empty() {
-            return Err(DockerfileError::new(1, "it has no FROM: the Dockerfile is empty, or is none"));
+            return Err(DockerfileError::new(1, "it has no FROM: the file is empty, or is not a Dockerfile"));
         }
         Ok(file)
     }
@@ -224,7 +224,8 @@ fn warning(step: &Step) -> Option<String> {
     );
     (is_shell && rest.starts_with('[') && rest.ends_with(']')).then(|| {
         format!(
-            "Dockerfile:{}: this is no JSON array and goes to the shell: strings have double quotes",
+            "Dockerfile:{}: not a valid JSON array, so it is passed to the shell: use double quotes for \
+             strings",
             step.line
         )
     })

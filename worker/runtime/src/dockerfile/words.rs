@@ -166,7 +166,7 @@ impl<'a> Words<'a> {
     fn count(&mut self, steps: usize) -> Result<(), Bad> {
         let left = self.steps_left.checked_sub(steps);
         self.steps_left =
-            left.ok_or("its variables take too many steps: make their values or patterns shorter")?;
+            left.ok_or("its variables take too many steps to expand: shorten their values or patterns")?;
         Ok(())
     }
 
@@ -258,7 +258,7 @@ fn replace_pattern(value: &str, pattern: &str, with: &str, all: bool) -> Result<
 }
 
 fn too_long() -> Bad {
-    format!("with the values of its variables it is longer than {} MiB", TEXT_MAX >> 20)
+    format!("it is longer than {} MiB after variable expansion", TEXT_MAX >> 20)
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ impl NodeContainers {
     fn running(&self, task: TaskId) -> Result<Started, ExecError> {
         match self.with(task.as_str()).state(task.as_str()).map_err(temporary)? {
             Some(State::Running(started)) => Ok(started),
-            Some(_) | None => Err(ExecError::Fatal(format!("task {task} does not run on this node"))),
+            Some(_) | None => Err(ExecError::Fatal(format!("task {task} is not running on this node"))),
         }
     }
 }

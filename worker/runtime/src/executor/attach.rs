@@ -68,7 +68,7 @@ impl RuntimeExecutor {
     pub(super) fn attach(&self, task: TaskId) -> Result<ExecSession, ExecError> {
         if self.containers.tasks.has(task.as_str()) {
             return Err(ExecError::Fatal(format!(
-                "task {task} belongs to a service, whose programs take no input: follow its log"
+                "task {task} belongs to a service and accepts no input: follow its log instead"
             )));
         }
         let (input, mut inputs) = mpsc::channel(WINDOW);

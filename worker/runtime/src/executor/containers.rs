@@ -39,7 +39,7 @@ impl NodeContainers {
         let history = UsageHistory::open(settings.dir.join("usage"));
         // Containers do not depend on it.
         let history =
-            history.inspect_err(|e| tracing::warn!(error = %e, "the usage of this node is not kept"));
+            history.inspect_err(|e| tracing::warn!(error = %e, "usage history is not recorded on this node"));
         let history = history.ok().map(Arc::new);
         Ok(Self { tasks, standalone, usage: Arc::default(), history, work: Arc::default() })
     }

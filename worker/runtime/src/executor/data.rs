@@ -86,7 +86,7 @@ impl DataFiles {
         }
         let (kind, name) = (reference.kind.as_str(), &reference.name);
         let text = std::str::from_utf8(content)
-            .map_err(|_| ExecError::Fatal(format!("{kind} {name} is a template, but no text (UTF-8)")))?;
+            .map_err(|_| ExecError::Fatal(format!("{kind} {name} is a template, but is not valid UTF-8")))?;
         let lookup = |function: &str, argument: &str| match function {
             "secret" => self.named(DataKind::Secret, argument, task),
             "config" => self.named(DataKind::Config, argument, task),

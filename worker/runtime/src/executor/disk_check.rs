@@ -57,7 +57,7 @@ impl DiskCheck {
         *successes = if error.is_some() { 0 } else { successes.saturating_add(1) };
         match error {
             Some(error) if !is_failing => {
-                tracing::error!(%error, "disk of the state directory fails: this node takes no new tasks");
+                tracing::error!(%error, "disk of the state directory is failing: this node accepts no new tasks");
                 self.error.send_replace(error.to_string());
             }
             None if is_failing && *successes >= RECOVERED_AFTER => {

@@ -160,7 +160,7 @@ fn pieces(
     let Some(from) = from else { return stream::empty().boxed() };
     let piece = move |piece: std::io::Result<bytes::Bytes>| match piece {
         Ok(bytes) => Ok(ExecOutput::Output(stream, bytes)),
-        Err(e) => Err(ExecError::Temporary(format!("read what the program writes: {e}"))),
+        Err(e) => Err(ExecError::Temporary(format!("read the program's output: {e}"))),
     };
     ReaderStream::with_capacity(from, PIECE).map(piece).boxed()
 }

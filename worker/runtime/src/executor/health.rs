@@ -139,7 +139,7 @@ impl HealthChecks {
 
     async fn fail(&self, task: TaskId, health: &Health, never_healthy: bool) {
         let failure = health.failure(never_healthy);
-        tracing::info!(task.id = %task, failure, "an unhealthy task is stopped");
+        tracing::info!(task.id = %task, failure, "stopping an unhealthy task");
         self.note(task, Known { failure: Some(failure), ..Known::of(health) });
         if let Err(e) = self.containers.stop(task.as_str(), None, None).await {
             tracing::warn!(task.id = %task, error = %e, "an unhealthy task cannot be stopped yet");
@@ -227,7 +227,7 @@ pub(super) async fn run(containers: &Containers, id: &str, program: &ExecConfig,
     };
     let Ok(status) = ended else {
         end(child).await;
-        return Checked { exit_code: None, output: format!("no end within {limit:?}") };
+        return Checked { exit_code: None, output: format!("timed out after {limit:?}") };
     };
     out.extend(err);
     let exit_code = status.ok().and_then(|status| status.code());

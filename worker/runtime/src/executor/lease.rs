@@ -89,7 +89,9 @@ impl NodeLeases {
         let error = self.errors.borrow().get(&task).cloned();
         Some(match error {
             Some(error) => format!("store the lease for volume {volume}: {error}"),
-            None => format!("waits for a lease from the managers, as volume {volume} has a standby copy"),
+            None => {
+                format!("waiting for a lease from the managers, because volume {volume} has a standby copy")
+            }
         })
     }
 

@@ -121,7 +121,7 @@ impl NodeNetworks {
     /// Same as [`NodeNetworks::detach`] for an ended container, whose later removal repeats what fails here.
     pub(super) async fn release(&self, task: TaskId) {
         if let Err(e) = self.detach(task).await {
-            tracing::warn!(task.id = %task, error = %e, "network links of a task that has ended cannot be removed yet");
+            tracing::warn!(task.id = %task, error = %e, "network links of a stopped task cannot be removed yet");
         }
     }
 

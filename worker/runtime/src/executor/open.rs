@@ -76,10 +76,10 @@ pub enum ExecutorError {
     #[error("create the directory {0}")]
     Folder(PathBuf, #[source] std::io::Error),
     /// The permissions of a private directory cannot be set.
-    #[error("close the folder {0} to other users")]
+    #[error("restrict access to the directory {0}")]
     Close(PathBuf, #[source] std::io::Error),
     /// The thread that watches the pool cannot be started.
-    #[error("start the thread for the pool of volumes")]
+    #[error("start the volume pool thread")]
     Watch(#[source] std::io::Error),
 }
 

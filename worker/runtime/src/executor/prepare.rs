@@ -87,7 +87,9 @@ impl RuntimeExecutor {
                     return Err(ExecError::Missing(Missing::BindSource, why));
                 }
                 None => {
-                    return Err(ExecError::Temporary(format!("bind source path does not answer: {source}")));
+                    return Err(ExecError::Temporary(format!(
+                        "bind source path is not responding: {source}"
+                    )));
                 }
             }
         }

@@ -41,7 +41,7 @@ impl RuntimeExecutor {
     pub async fn shutdown_all(&self) {
         let list = |containers: &Containers| {
             containers.list().unwrap_or_else(|error| {
-                tracing::error!(%error, "containers cannot be listed: the system ends them without their stop signals");
+                tracing::error!(%error, "cannot list containers: the system will kill them without their stop signals");
                 Vec::new()
             })
         };
@@ -54,7 +54,7 @@ impl RuntimeExecutor {
     async fn shutdown_with_node(&self, id: &str) {
         let containers = self.containers.with(id);
         if let Err(error) = containers.node_stops(id) {
-            tracing::warn!(task.id = id, %error, "node stop cannot be recorded: the task will count as ended by itself");
+            tracing::warn!(task.id = id, %error, "cannot record the node shutdown: the task will count as having exited on its own");
         }
         let grace = Duration::from_millis(containers.config(id).unwrap_or_default().stop_grace_ms);
         let ended = self.shutdown_with(TaskId::new(id), None, None);

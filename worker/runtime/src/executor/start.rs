@@ -44,7 +44,7 @@ impl RuntimeExecutor {
         if self.starts.is_awaited(task.id) {
             containers
                 .await_console(&id)
-                .map_err(|e| ExecError::Temporary(format!("note who attaches: {e}")))?;
+                .map_err(|e| ExecError::Temporary(format!("record the attached client: {e}")))?;
         }
         self.leases.until_granted(task.id).await?;
         let turn = self.volumes.hold_for_start(&id).await?;

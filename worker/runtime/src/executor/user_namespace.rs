@@ -81,7 +81,7 @@ impl RuntimeExecutor {
         }
         let (needed, in_layers) = self.needed_ids(task, image, process, volumes, in_binds).await?;
         let failed =
-            |e: std::io::Error| ExecError::Temporary(format!("record the container's range of ids: {e}"));
+            |e: std::io::Error| ExecError::Temporary(format!("record the container's ID range: {e}"));
         let (ids, new) = match shared {
             Some((first, ids)) => {
                 self.ranges.share(id, ids.range).map_err(failed)?;
@@ -93,7 +93,7 @@ impl RuntimeExecutor {
                         IdMap { range, extra: IdMap::extra_ids(needed.iter().copied().chain(in_layers)) };
                     (ids.clone(), network_in(move || create(&ids)))
                 }
-                None => return ruled_out("all ranges of ids of the node are in use".into()),
+                None => return ruled_out("all ID ranges on this node are in use".into()),
             },
         };
         self.networks.service.create_namespace_with(task.id, Some(new));

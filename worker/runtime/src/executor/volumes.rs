@@ -274,7 +274,8 @@ impl VolumeService for NodeVolumes {
             format!("the options {}", options.join(" "))
         };
         Err(Refusal::Conflict(format!(
-            "volume {name} exists already, with {has}: use it as it is, give the new one another name, or remove it first"
+            "volume {name} already exists, with {has}: use it as it is, give the new one another name, or \
+             remove it first"
         )))
     }
     fn remove(&self, volume: RemoveVolume) -> BoxFuture<'_, Result<(), ExecError>> {

@@ -30,7 +30,7 @@ impl RuntimeExecutor {
     pub(super) async fn release(&self, task: TaskId) {
         self.leases.forget(task);
         if let Err(e) = self.data.remove(task.as_str()) {
-            tracing::warn!(task.id = %task, error = %e, "secrets of a task that has ended cannot be removed yet");
+            tracing::warn!(task.id = %task, error = %e, "secrets of a stopped task cannot be removed yet");
         }
         self.networks.release(task).await;
     }

@@ -44,7 +44,7 @@ pub(crate) fn decoder<'a>(
     if start == XZ {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "it is packed with xz: unpack it first (xz -d)",
+            "it is compressed with xz: decompress it first (xz -d)",
         ));
     }
     let compression = Compression::of(&start);

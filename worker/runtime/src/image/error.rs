@@ -64,15 +64,15 @@ pub enum LoadError {
         source: io::Error,
     },
     /// The data does not begin like a tar archive.
-    #[error("this is not an archive of docker save or an OCI layout")]
+    #[error("this is not a docker save archive or an OCI layout")]
     NoArchive,
     /// The archive contains neither `manifest.json` nor `index.json`.
     #[error(
-        "this is not an archive of docker save or an OCI layout: it holds neither manifest.json nor index.json"
+        "this is not a docker save archive or an OCI layout: it contains neither manifest.json nor index.json"
     )]
     NoImages,
     /// The archive contains the files of a container, not an image.
-    #[error("this archive was made by docker export and has no image in it: docker save keeps the image")]
+    #[error("this archive was created by docker export and contains no image: use docker save instead")]
     Exported,
     /// The archive refers to a file that it does not contain.
     #[error("invalid archive: `{path}` is missing")]
@@ -156,16 +156,16 @@ pub enum PullError {
     #[error("pull access denied for {name}, repository does not exist or may require credentials")]
     Denied { name: String },
     /// The registry has rejected the given credentials.
-    #[error("unauthorized: registry {registry} refused the login of {username}")]
+    #[error("unauthorized: registry {registry} rejected the credentials of {username}")]
     Unauthorized { registry: String, username: String },
     /// The registry has sent nothing for this time.
-    #[error("give up on registry {registry}: nothing received for {seconds} s while trying to {what}")]
+    #[error("registry {registry} timed out: nothing received for {seconds} s while trying to {what}")]
     Stalled { registry: String, what: String, seconds: u64 },
     /// The name of the registry does not resolve.
     #[error("{registry} does not resolve")]
     Unresolved { registry: String },
     /// The registry rejects requests until the time that it has announced.
-    #[error("registry {registry} has had too many requests and takes no more for {seconds} s")]
+    #[error("registry {registry} is rate limiting requests for the next {seconds} s")]
     TooManyRequests { registry: String, seconds: u64 },
     /// There is no connection: the registry does not answer, or is not trusted.
     #[error("no connection to registry {registry}: {why}")]
@@ -186,7 +186,7 @@ pub enum PullError {
     #[error("{what} has digest {actual}, want {wanted}")]
     Digest { what: String, wanted: Digest, actual: Digest },
     /// The received data is larger or smaller than announced.
-    #[error("{what} has not the promised size of {wanted} bytes")]
+    #[error("{what} does not have the expected size of {wanted} bytes")]
     Size { what: String, wanted: u64 },
     /// A manifest or configuration cannot be parsed.
     #[error("read {what}")]
@@ -257,7 +257,7 @@ pub enum PushError {
     #[error("No such image: {0}")]
     NoSuchImage(String),
     /// The name has a digest, but no tag under which the registry could store the image.
-    #[error("push {0}: name a tag, not a digest")]
+    #[error("push {0}: specify a tag, not a digest")]
     Digest(String),
     /// The registry requires a login.
     #[error("push to {name} was denied: log in first, with `swarmctl login{host}`")]
@@ -298,7 +298,9 @@ pub enum LeaseError {
     #[error("No such image: {0}")]
     NoSuchImage(String),
     /// The name of the owner is not valid as a file name.
-    #[error("invalid lease owner `{0}`: want 1 to 128 of a-z, A-Z, 0-9, `.`, `_`, `-`, the first no `.`")]
+    #[error(
+        "invalid lease owner `{0}`: want 1 to 128 of a-z, A-Z, 0-9, `.`, `_`, `-`, not starting with `.`"
+    )]
     Owner(String),
     /// A disk operation failed.
     #[error(transparent)]

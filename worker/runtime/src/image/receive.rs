@@ -172,7 +172,7 @@ impl<'a> Receiver<'a> {
             if chunk.blob != download.blob().as_str() {
                 restarts += 1;
                 if restarts > RESTARTS_MAX || chunk.size > store.inner.settings.limits.layer_bytes {
-                    return Err(of_source(format!("layer {diff_id} is too large, or changes all the time")));
+                    return Err(of_source(format!("layer {diff_id} is too large, or keeps changing")));
                 }
                 let blob = Digest::parse(&chunk.blob).map_err(of_source)?;
                 (download, expected_offset) = (Download::open(store, diff_id, &blob, chunk.size)?, 0);
@@ -190,7 +190,7 @@ impl<'a> Receiver<'a> {
     async fn next_chunk(&self, chunks: &mut LayerStream) -> Result<LayerChunk, ReceiveError> {
         loop {
             if let Ok(next) = timeout(SILENCE / 8, chunks.next()).await {
-                let chunk = next.ok_or_else(|| of_source("a layer ends too early"))?.map_err(of_source)?;
+                let chunk = next.ok_or_else(|| of_source("a layer is truncated"))?.map_err(of_source)?;
                 self.note_chunk(!chunk.data.is_empty());
                 if !chunk.data.is_empty() {
                     self.prefers_registry.store(false, Ordering::Relaxed);

@@ -277,10 +277,10 @@ impl<'a> Registry<'a> {
         }
         let why = if why.contains("InvalidContentType") {
             // The server does not use TLS.
-            "it speaks HTTP, not HTTPS: if that is meant, start swarmd with --insecure-registry, on every node".into()
+            "it uses HTTP, not HTTPS: if that is intended, start swarmd with --insecure-registry on every node".into()
         } else if all.contains("certificate") {
             let place = self.settings.certificates.join(&registry).join("ca.crt");
-            format!("{why}: put the certificate of its authority into {}, on every node", place.display())
+            format!("{why}: put its CA certificate into {} on every node", place.display())
         } else {
             why
         };

@@ -55,10 +55,8 @@ impl ImageStore {
         let query = Url::parse_with_params("http://search", query).ok();
         let query = query.as_ref().and_then(Url::query).unwrap_or_default();
         let found = registry.own_api("search for images", &format!("/v1/search?{query}")).await?;
-        let answer: Answer = serde_json::from_slice(&found).map_err(|source| PullError::Json {
-            what: "the registry's answer to the search".into(),
-            source,
-        })?;
+        let answer: Answer = serde_json::from_slice(&found)
+            .map_err(|source| PullError::Json { what: "the registry's search response".into(), source })?;
         Ok(answer.results)
     }
 }

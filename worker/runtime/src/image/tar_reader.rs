@@ -23,7 +23,7 @@ pub(crate) const HEADER_BYTES_MAX: u64 = 4 << 20;
 
 /// A block that should be a header is not one: the data is not a tar archive, or it is damaged.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-#[error("there is no tar header where one must be: the archive is damaged or cut off")]
+#[error("expected a tar header: the archive is damaged or truncated")]
 pub(crate) struct NoHeader;
 
 /// Reads one entry after the other, and the content of the current one in between.
@@ -238,7 +238,7 @@ impl<'a> Header<'a> {
 
 /// Parses a number of a header: octal digits, or binary if its first bit is set. A blank field is 0.
 fn number(field: &[u8]) -> io::Result<i64> {
-    let bad = || invalid("a number of a header is none");
+    let bad = || invalid("invalid number in a header");
     if field.first().is_some_and(|b| b & 0x80 != 0) {
         let negative = field[0] & 0x40 != 0;
         let first = i128::from(field[0] & 0x3f) - if negative { 0x40 } else { 0 };

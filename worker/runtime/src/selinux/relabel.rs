@@ -51,7 +51,7 @@ pub(crate) fn label_source(source: &Path, label: &str) -> io::Result<()> {
     let source = source.canonicalize()?;
     if SYSTEM.iter().any(|folder| source == Path::new(folder)) {
         return Err(io::Error::other(
-            "the host needs the labels of this folder: remove `z` or `Z` from the mount",
+            "the host needs the labels of this directory: remove `z` or `Z` from the mount",
         ));
     }
     set_all(&source, ATTRIBUTE, label)

@@ -16,7 +16,7 @@ pub(crate) fn hidden_core_sysctl(spec: &ContainerSpec) -> Option<String> {
     // An error may pass, and must not cost the container its user namespace.
     let are_shown =
         ARE_SHOWN.get().copied().or_else(|| probe().ok().map(|found| *ARE_SHOWN.get_or_init(|| found)));
-    (are_shown == Some(false)).then(|| format!("it sets {name}, which this kernel hides in one"))
+    (are_shown == Some(false)).then(|| format!("it sets {name}, which this kernel hides in a user namespace"))
 }
 
 /// Looks into such a namespace, in which no process runs. `/proc/sys/net` is that of the thread that reads it.

@@ -48,7 +48,7 @@ pub(crate) fn obstacle(spec: &TaskSpec, joined: &[UserNamespace], linux: Linux) 
         (privileges.host_pid, "it uses the host's PID namespace"),
         (privileges.host_ipc, "it uses the host's IPC namespace"),
         (has_devices, "it uses devices of the host"),
-        (mounts_ssh_agent(container), "it uses an SSH agent of the host, which checks the user id"),
+        (mounts_ssh_agent(container), "it uses an SSH agent of the host, which checks the user ID"),
         (
             joined.iter().any(|other| other.range().is_none()),
             "it shares a namespace with a container that has none",
@@ -78,7 +78,7 @@ fn capability(added: &[String]) -> Option<String> {
     // `CAP_MKNOD` is a default one, but a container that names it needs its effect.
     let works = |name: &str| name != "CAP_MKNOD" && (DEFAULT.contains(&name) || CAPABILITIES.contains(&name));
     let name = Set::parse(added).ok()?.names().into_iter().find(|name| !works(name.as_str()))?;
-    Some(format!("it adds {name}, which counts only on the host"))
+    Some(format!("it adds {name}, which only has an effect on the host"))
 }
 
 fn user(container: &ContainerSpec) -> Option<String> {
@@ -108,7 +108,7 @@ fn mount(mount: &Mount) -> Option<String> {
 fn sysctl(name: &str) -> Option<String> {
     let dotted = name.replace('/', ".");
     let is_hidden = HIDDEN_SYSCTLS.into_iter().any(|hidden| dotted.starts_with(hidden));
-    is_hidden.then(|| format!("it sets {name}, which the kernel hides in one"))
+    is_hidden.then(|| format!("it sets {name}, which the kernel hides in a user namespace"))
 }
 
 #[cfg(test)]
@@ -158,12 +158,12 @@ mod tests {
             (why(|c| c.privileges.host_ipc = true), "it uses the host's IPC namespace"),
             (why(|c| c.privileges.devices.push(Device::default())), "it uses devices of the host"),
             (adds("CAP_NET_ADMIN") + &adds("sys_ptrace") + &adds("CAP_CHOWN"), ""),
-            (adds("CAP_IPC_LOCK"), "it adds CAP_IPC_LOCK, which counts only on the host"),
-            (adds("sys_nice"), "it adds CAP_SYS_NICE, which counts only on the host"),
-            (adds("CAP_SYS_TIME"), "it adds CAP_SYS_TIME, which counts only on the host"),
-            (adds("CAP_SYS_ADMIN"), "it adds CAP_SYS_ADMIN, which counts only on the host"),
-            (adds("CAP_MKNOD"), "it adds CAP_MKNOD, which counts only on the host"),
-            (adds("ALL"), "it adds CAP_LINUX_IMMUTABLE, which counts only on the host"),
+            (adds("CAP_IPC_LOCK"), "it adds CAP_IPC_LOCK, which only has an effect on the host"),
+            (adds("sys_nice"), "it adds CAP_SYS_NICE, which only has an effect on the host"),
+            (adds("CAP_SYS_TIME"), "it adds CAP_SYS_TIME, which only has an effect on the host"),
+            (adds("CAP_SYS_ADMIN"), "it adds CAP_SYS_ADMIN, which only has an effect on the host"),
+            (adds("CAP_MKNOD"), "it adds CAP_MKNOD, which only has an effect on the host"),
+            (adds("ALL"), "it adds CAP_LINUX_IMMUTABLE, which only has an effect on the host"),
             (why(|c| c.user = "65535:web".into()), ""),
             (why(|c| c.user = "65536".into()), "its user 65536 is above 65535"),
             (why(|c| c.user = "web:100000".into()), "its group 100000 is above 65535"),
@@ -176,10 +176,13 @@ mod tests {
             (with_agent(volume("tmpfs")), ""),
             (
                 with_agent(bind("/run/agent", Propagation::RPrivate)),
-                "it uses an SSH agent of the host, which checks the user id",
+                "it uses an SSH agent of the host, which checks the user ID",
             ),
             (sets("net.core.somaxconn"), ""),
-            (sets("net/ipv6/route/flush"), "it sets net/ipv6/route/flush, which the kernel hides in one"),
+            (
+                sets("net/ipv6/route/flush"),
+                "it sets net/ipv6/route/flush, which the kernel hides in a user namespace",
+            ),
         ] {
             assert_eq!(found, expected);
         }

@@ -62,7 +62,7 @@ impl Attributes {
             file.set_xattr(name, value).map_err(|e| match is_unsupported(&e) {
                 true => io::Error::new(
                     e.kind(),
-                    format!("the file system of this node keeps no attribute {name}"),
+                    format!("the file system of this node does not support the attribute {name}"),
                 ),
                 false => io::Error::new(e.kind(), format!("set the attribute {name}: {e}")),
             })?;

@@ -113,7 +113,7 @@ impl Volumes {
             fs::rename(from, &beside)?;
             if let Err(e) = put_in_place(&beside, &self.dir.join(name)) {
                 if let Err(error) = fs::rename(&beside, from) {
-                    tracing::warn!(volume.name = former, %error, "data for a restore stays as a volume of its own");
+                    tracing::warn!(volume.name = former, %error, "restored data was left in a separate volume");
                 }
                 return Err(e);
             }
@@ -345,8 +345,7 @@ impl Arriving {
 fn put_in_place(from: &Path, place: &Path) -> io::Result<()> {
     match place.exists() {
         true => exchange(from, place).map_err(|e| {
-            let why =
-                "the file system cannot put one folder in the place of another: remove the volume first";
+            let why = "the file system cannot swap directories atomically: remove the volume first";
             if e.kind() == io::ErrorKind::InvalidInput { io::Error::other(why) } else { e }
         }),
         false => fs::rename(from, place),

@@ -304,7 +304,7 @@ fn check(header: &Header) -> io::Result<()> {
     let sum: u32 = bytes[..148].iter().chain(&bytes[156..]).map(|byte| u32::from(*byte)).sum();
     match header.cksum()? == sum + 8 * u32::from(b' ') {
         true => Ok(()),
-        false => Err(invalid("the archive is damaged: a header has another checksum")),
+        false => Err(invalid("the archive is damaged: header checksum mismatch")),
     }
 }
 
@@ -327,12 +327,12 @@ impl Attributes {
 
     fn read(header: &Header, records: &Records) -> io::Result<Attributes> {
         let modified = match records.get("mtime") {
-            Some(text) => Time::parse(text).ok_or_else(|| invalid("mtime is no time"))?,
+            Some(text) => Time::parse(text).ok_or_else(|| invalid("invalid mtime"))?,
             None => Time { seconds: i64::try_from(header.mtime()?).unwrap_or(0), nanoseconds: 0 },
         };
         let id = |key: &str, short: u64| {
             let id = records.number(key)?.unwrap_or(short);
-            u32::try_from(id).map_err(|_| invalid(format!("{key} is no number of an owner")))
+            u32::try_from(id).map_err(|_| invalid(format!("{key} is not a valid owner ID")))
         };
         Ok(Attributes {
             mode: header.mode()?,

@@ -68,7 +68,7 @@ impl Volumes {
             child.wait_with_output().await
         };
         match tokio::time::timeout(PATIENCE, mounted).await {
-            Err(_) => Err(fail(format!("no answer within {} s", PATIENCE.as_secs()))),
+            Err(_) => Err(fail(format!("no response within {} s", PATIENCE.as_secs()))),
             Ok(Err(e)) => Err(fail(e.to_string())),
             Ok(Ok(output)) if output.status.success() => Ok(()),
             Ok(Ok(output)) => Err(fail(String::from_utf8_lossy(&output.stderr).trim().to_owned())),

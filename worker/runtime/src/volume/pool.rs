@@ -113,7 +113,7 @@ impl Pool {
         let disk = space(self.image.parent().unwrap_or(&self.image))?;
         let bytes = disk.first_size().ok_or_else(|| {
             let (needed, spare) = (SMALLEST_BYTES >> 20, disk.spare() >> 20);
-            let why = format!("it needs {needed} MiB, and its disk can spare {spare} MiB: free some");
+            let why = format!("it needs {needed} MiB, and its disk can spare {spare} MiB: free up space");
             io::Error::new(io::ErrorKind::StorageFull, why)
         })?;
         image::create(&self.image, bytes)?;

@@ -114,14 +114,14 @@ impl<R: Read> Unpacker<'_, R> {
             None => (&path[..0], &path[..]),
         };
         if matches!(name, b"" | b"." | b"..") || below(parent, name) != path {
-            return Err(invalid("no name of a file"));
+            return Err(invalid("invalid file name"));
         }
         while self.open.last().is_some_and(|folder| folder.path != parent) {
             let full = self.open.pop();
             full.map_or(Ok(()), |folder| self.leave(folder))?;
         }
         let Some(folder) = self.open.last() else {
-            return Err(invalid("its folder does not come before it"));
+            return Err(invalid("its parent directory does not precede it"));
         };
         let new = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         match kind {
@@ -139,7 +139,7 @@ impl<R: Read> Unpacker<'_, R> {
             Kind::Unchanged { size } => {
                 let made = self.take(&path, name)?.metadata()?;
                 if made.len() != size {
-                    return Err(invalid("the pass before has another size of this file"));
+                    return Err(invalid("the file had a different size in the previous pass"));
                 }
                 self.digest.file(&path, &made, FileDigest::default());
             }
@@ -212,13 +212,13 @@ impl<R: Read> Unpacker<'_, R> {
 
     /// Moves a file from the pass before to the innermost directory.
     fn take(&self, path: &[u8], name: &[u8]) -> io::Result<File> {
-        let former = self.former.as_ref().ok_or_else(|| invalid("there was no pass before"))?;
+        let former = self.former.as_ref().ok_or_else(|| invalid("there was no previous pass"))?;
         let (parent, former_name) = parent_of(former, path)?;
         renameat(&parent, former_name, self.folder()?, name)?;
         let found = look(self.folder()?, name)?;
         match found.metadata()?.is_file() {
             true => Ok(found),
-            false => Err(invalid("the pass before has no file of this name")),
+            false => Err(invalid("the previous pass has no file with this name")),
         }
     }
 

@@ -121,7 +121,7 @@ fn version(text: &str) -> Result<(u32, u32), String> {
     let mut parts = text.split('.').map(number);
     match (parts.next().flatten(), parts.next().flatten()) {
         (Some(major), Some(minor)) => Ok((major, minor)),
-        _ => Err(format!("`{text}` is not the version of a kernel")),
+        _ => Err(format!("invalid kernel version `{text}`")),
     }
 }
 

@@ -67,7 +67,7 @@ async fn fetch(others: &dyn OtherNodes, ingest: &Arc<Ingest>, step: &Digest) -> 
     if !ingest.has_layer(&diff_id) {
         Box::pin(receive(others, ingest, &source, &diff_id, &result)).await?;
     }
-    tracing::info!(%step, source.id = source.node_id, "step of a build taken from another node");
+    tracing::info!(%step, source.id = source.node_id, "build step fetched from another node");
     Ok(Shared::Found(Some(diff_id)))
 }
 

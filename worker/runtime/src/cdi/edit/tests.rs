@@ -40,7 +40,7 @@ fn numbers_of_a_device_file_come_from_the_node_unless_given() {
     for (node, why) in [
         ("path: /dev/x", "/dev/x does not exist on this node"),
         ("path: /lib", "/lib is not a device"),
-        ("path: /dev/gpu, type: b", "no device of the type b"),
+        ("path: /dev/gpu, type: b", "not a device of type b"),
     ] {
         let refused = number(node).unwrap_err();
         assert!(refused.contains(why), "{refused}");

@@ -87,7 +87,7 @@ fn invalid_specifications_are_refused_with_the_reason() {
         (device("mounts: [{hostPath: /x, containerPath: x}]"), "absolute paths"),
         (device("env: [A=1]").replace("0.7.0", "2.0.0"), "version"),
         (device("env: [A=1]").replace("v/c", "v"), "invalid kind"),
-        (device("env: [A=1]").replace("name: a", "name: a/b"), "invalid name"),
+        (device("env: [A=1]").replace("name: a", "name: a/b"), "invalid device name"),
         ("cdiVersion: 0.7.0\nkind: v/c\ndevices: []".into(), "no devices"),
         ("[".into(), ""),
         ("text".into(), ""),

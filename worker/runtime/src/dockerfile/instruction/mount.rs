@@ -67,7 +67,7 @@ impl Mount {
 
     fn set_value(&mut self, key: &str, value: &str) -> Result<(), String> {
         let number =
-            |radix| u32::from_str_radix(value, radix).map_err(|_| format!("{key}={value} is no number"));
+            |radix| u32::from_str_radix(value, radix).map_err(|_| format!("{key}={value} is not a number"));
         match key {
             "type" => {
                 self.kind = match value {
@@ -93,7 +93,8 @@ impl Mount {
             "uid" => self.uid = number(10)?,
             "gid" => self.gid = number(10)?,
             "size" => {
-                self.size_bytes = size::parse(value).map_err(|_| format!("{key}={value} is no size"))?
+                self.size_bytes =
+                    size::parse(value).map_err(|_| format!("{key}={value} is not a valid size"))?
             }
             _ => return Err(format!("unexpected key {key}")),
         }

@@ -114,7 +114,7 @@ async fn failure(what: &str, status: ExitStatus, stderr: Option<ChildStderr>) ->
     }
     match String::from_utf8_lossy(&reason).trim() {
         "" => ExecError::Fatal(format!(
-            "{what}: the task has ended, or its program did not take part ({status})"
+            "{what}: the task has exited, or the process that copies its files failed ({status})"
         )),
         reason => ExecError::Fatal(format!("{what}: {reason}")),
     }

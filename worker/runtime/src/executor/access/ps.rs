@@ -30,7 +30,7 @@ fn ps<'a>(args: impl Iterator<Item = &'a String>) -> Result<Output, ExecError> {
     output.map_err(|e| {
         ExecError::Fatal(match e.kind() {
             io::ErrorKind::NotFound => {
-                "run ps: this node has no such program: install it (package procps), or leave out its arguments".into()
+                "run ps: not found on this node: install it (package procps), or omit the ps arguments".into()
             }
             _ => format!("run ps: {e}"),
         })

@@ -43,7 +43,7 @@ impl Fetcher {
     /// Returns the images that services of the cluster need.
     pub(super) async fn service_images(&self) -> Result<Vec<String>, ExecError> {
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let others = others.ok_or_else(|| ExecError::Temporary("this node is in no cluster".into()))?;
+        let others = others.ok_or_else(|| ExecError::Temporary("this node is not in a cluster".into()))?;
         others.service_images().await
     }
 
@@ -84,7 +84,8 @@ impl Fetcher {
         if no_pull {
             return others().await.map_err(|why| {
                 ExecError::Temporary(format!(
-                    "image {reference} is not on this node, and its service never pulls: {why}; swarmctl image load adds it"
+                    "image {reference} is not on this node, and its service never pulls: {why}; add it with \
+                     swarmctl image load"
                 ))
             });
         }
@@ -149,7 +150,7 @@ impl Fetcher {
             None => Ok(None),
         };
         let auth = auth.unwrap_or_else(|error| {
-            tracing::warn!(image.reference = reference, %error, "login for a registry cannot be fetched: pulling without one");
+            tracing::warn!(image.reference = reference, %error, "cannot fetch registry credentials: pulling without them");
             None
         });
         let auth = auth.map(login);
@@ -171,7 +172,7 @@ impl Fetcher {
             return Ok(image);
         }
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let others = others.ok_or_else(|| ExecError::Temporary("this node is in no cluster".into()))?;
+        let others = others.ok_or_else(|| ExecError::Temporary("this node is not in a cluster".into()))?;
         let _turn = self.turn.lock().await;
         if let Some(image) = self.images.resolve(reference) {
             return Ok(image);
@@ -179,7 +180,7 @@ impl Fetcher {
         let archive = others.fetch_image(reference.to_owned()).await?;
         self.images.load_only(StreamReader::new(archive), name).await.map_err(temporary)?;
         let image = self.images.resolve(reference);
-        let image = image.ok_or_else(|| ExecError::Temporary("another image came".into()))?;
+        let image = image.ok_or_else(|| ExecError::Temporary("received a different image".into()))?;
         tracing::info!(image.reference = reference, image.id = %image.id, "image fetched through the leader");
         Ok(image)
     }
@@ -208,7 +209,7 @@ impl Fetcher {
         if !alike.is_empty() {
             more.push_str(&format!(". It has {}", alike.join(", ")));
         }
-        more.push_str("; swarmctl image load adds others");
+        more.push_str("; add others with swarmctl image load");
         let tag = name.tagged().filter(|_| name.digest().is_some()).map(|tag| tag.familiar());
         if let Some(tag) = tag.filter(|tag| self.images.resolve(tag).is_some()) {
             more.push_str(&format!(
@@ -227,7 +228,8 @@ impl Fetcher {
 fn login_advice(name: &Reference) -> String {
     let host = if name.domain() == "docker.io" { String::new() } else { format!(" {}", name.domain()) };
     format!(
-        " (`swarmctl login{host}`, then `swarmctl service update --with-registry-auth` gives nodes a login)"
+        " (run `swarmctl login{host}`, then `swarmctl service update --with-registry-auth` to send the \
+         credentials to the nodes)"
     )
 }
 

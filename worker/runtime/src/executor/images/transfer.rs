@@ -73,12 +73,7 @@ impl<'a> Transfer<'a> {
                 }
                 Outcome::Replaced(next) => next?,
                 Outcome::Failed(state, error) => {
-                    info!(
-                        image.reference = self.image,
-                        source.id = id,
-                        error,
-                        "source of an image has failed"
-                    );
+                    info!(image.reference = self.image, source.id = id, error, "image source failed");
                     failures += 1;
                     self.report(state, &id, may_pull).await.ok()??
                 }
@@ -135,7 +130,7 @@ impl<'a> Transfer<'a> {
             may_pull,
         };
         let response = others.find_source(request).await.inspect_err(|error| {
-            debug!(image.reference = self.image, %error, "leader names no source of an image");
+            debug!(image.reference = self.image, %error, "leader returned no source for an image");
         })?;
         let digest = self.name.digest().cloned().or_else(|| Digest::parse(&response.digest).ok());
         *self.digest.lock().unwrap_or_else(PoisonError::into_inner) = digest;

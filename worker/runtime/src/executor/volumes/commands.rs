@@ -93,7 +93,7 @@ impl Operation {
 }
 
 fn failed(e: io::Error) -> ExecError {
-    ExecError::Temporary(format!("note the commands of a backup on the disk of this node: {e}"))
+    ExecError::Temporary(format!("record the backup commands on this node's disk: {e}"))
 }
 
 fn read(path: &Path) -> Option<Record> {
@@ -157,7 +157,7 @@ impl NodeVolumes {
             }
             sleep(LOOK).await;
         }
-        tracing::info!(task.id = id, label = command.label, "running the command of a label for a backup");
+        tracing::info!(task.id = id, label = command.label, "running a backup command from a label");
         let (args, user) = (command.args.clone(), command.user.clone());
         let program = ExecConfig { args, user, ends_whole: true, ..ExecConfig::default() };
         let ran = health::run(containers, id, &program, limit).await;
@@ -279,7 +279,7 @@ impl NodeVolumes {
                 tracing::warn!(path = %ending.display(), %error, "the record of a backup cannot be removed");
             }
             for error in &errors {
-                tracing::warn!(error, "a command after a backup has failed");
+                tracing::warn!(error, "a post-backup command failed");
             }
             return errors;
         }
@@ -309,7 +309,7 @@ impl NodeVolumes {
         for (path, _) in self.records(ENDING) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().replacen(ENDING, BEGUN, 1);
             if let Err(error) = fs::rename(&path, path.with_file_name(name)) {
-                tracing::warn!(path = %path.display(), %error, "commands after an earlier backup cannot be run");
+                tracing::warn!(path = %path.display(), %error, "cannot run the post-backup commands of an earlier backup");
             }
         }
         for (path, _) in self.records(BEGUN) {

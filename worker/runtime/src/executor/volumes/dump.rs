@@ -63,8 +63,8 @@ impl Dump {
         }
         let (dump, free, reserve) = (self.bytes >> 20, free >> 20, reserve(size) >> 20);
         Err(ExecError::Fatal(format!(
-            "write the dump to the disk of this node: it has {dump} MiB so far, and {free} MiB are free, of which {reserve} MiB must \
-             stay so: make room there, or save the files with --backup-method freeze"
+            "write the dump to the disk of this node: it has {dump} MiB so far, and {free} MiB are free, of \
+             which {reserve} MiB are reserved: free up space, or save the files with --backup-method freeze"
         )))
     }
 
@@ -89,7 +89,7 @@ mod tests {
         let path = dump.end().await.unwrap();
         assert_eq!((std::fs::read_to_string(&path).unwrap().as_str(), dump.bytes), ("one two three", 13));
         let full = dump.check_room(u64::MAX / 2).unwrap_err().to_string();
-        assert!(full.contains("make room there"), "{full}");
+        assert!(full.contains("free up space"), "{full}");
         drop(dump);
         assert!(!path.exists());
         assert_eq!((reserve(1 << 30), reserve(1 << 50)), ((1 << 30) / 20, 2 << 30));

@@ -83,7 +83,7 @@ impl Writers {
             && let Some(id) = frozen.ids.union(&frozen.paused).find(|id| frozen.runs(id))
         {
             return Err(ExecError::Temporary(format!(
-                "read volumes: container {id} was unpaused meanwhile: try again"
+                "read volumes: container {id} was unpaused in the meantime: try again"
             )));
         }
         let still = match self {
@@ -95,7 +95,7 @@ impl Writers {
             return Ok(());
         }
         Err(ExecError::Temporary(format!(
-            "read volumes: a container has started with them, after it had waited for {} s: try again",
+            "read volumes: a container that uses them started after waiting for {} s: try again",
             START_MAX.as_secs()
         )))
     }

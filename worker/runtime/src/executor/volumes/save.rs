@@ -74,7 +74,8 @@ impl Freeze {
         let limit = FROZEN_MAX.as_secs();
         let advice = self.advice.as_deref().unwrap_or("try again, or use --backup-method stop");
         ExecError::Temporary(format!(
-            "save volumes: the rest of the changes was not saved within {limit} s, and their tasks were not held up longer: {advice}"
+            "save volumes: the remaining changes were not saved within {limit} s, so their tasks were \
+             resumed: {advice}"
         ))
     }
 
@@ -142,7 +143,7 @@ impl NodeVolumes {
         let (mut sources, mut turns) = (Vec::new(), Vec::new());
         for name in &save.volumes {
             if self.store.start_of_copy(name).map_err(refused)?.is_none() {
-                return Err(ExecError::Fatal(format!("save volume {name}: this node has none of that name")));
+                return Err(ExecError::Fatal(format!("save volume {name}: no such volume on this node")));
             }
             if save.method == SaveMethod::Stopped {
                 turns.push(self.store.hold_for_copy(name).map_err(refused)?);
@@ -253,7 +254,7 @@ mod tests {
         assert_eq!(freeze().end(), None);
         let mut long = freeze();
         tokio::time::advance(Duration::from_secs(4)).await;
-        assert!(long.too_long().to_string().ends_with("not held up longer: use XFS"));
+        assert!(long.too_long().to_string().ends_with("were resumed: use XFS"));
         assert_eq!(long.end().as_deref(), Some("the tasks were frozen for 4 s: use XFS"));
         assert_eq!(long.since, None, "the rest has no limit");
     }

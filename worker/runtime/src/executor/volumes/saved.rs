@@ -62,7 +62,8 @@ impl NodeVolumes {
                     Message::Copy(copy) => {
                         if copy.method() == SaveMethod::Dumped && exists {
                             Err(ExecError::Fatal(format!(
-                                "restore volume {name}: the copy is the output of a command, and not the files of the volume: restore it as a new volume, and load it into the database"
+                                "restore volume {name}: the copy contains a command's output, not the \
+                                 volume's files: restore it as a new volume, and load it into the database"
                             )))?;
                         }
                         let start = VolumeStart {
@@ -119,7 +120,7 @@ impl NodeVolumes {
             let _former = self.store.hold_for_copy(former).map_err(refused)?;
             let is_there = self.store.start_of_copy(former).map_err(refused)?.is_some();
             if !is_there {
-                let why = "this node has no such data any more: it stays for 7 days";
+                let why = "this node no longer has that data: it is kept for 7 days";
                 return Err(ExecError::Fatal(format!("restore volume {name} from {former}: {why}")));
             }
             for name in [name, former] {
@@ -197,9 +198,9 @@ impl SavedVolumes for NodeVolumes {
                     Message::Copy(copy) => found.volumes.push(copy),
                     Message::Backup { name, size_bytes } => found.backups.push((name, size_bytes)),
                     Message::HostKeys(keys) => found.host_keys = keys,
-                    Message::Unlisted(why) => found.warnings.push(format!(
-                        "the backups of the cluster in the backup target are not listed: {why}"
-                    )),
+                    Message::Unlisted(why) => found
+                        .warnings
+                        .push(format!("cannot list the cluster backups in the backup target: {why}")),
                     _ => {}
                 }
             }

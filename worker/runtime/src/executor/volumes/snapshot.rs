@@ -132,7 +132,7 @@ impl Group {
                 extents = work.extents,
                 ranges = work.ranges,
                 cloned_bytes = work.cloned_bytes,
-                "tasks were frozen for long for a snapshot"
+                "tasks were frozen for a long time for a snapshot"
             );
         }
     }
@@ -178,7 +178,7 @@ impl NodeVolumes {
         report(TakeEvent::Prepared);
         let names = group.names();
         let Some(group) = pass_until_step(group, &mut steps).await? else {
-            return Err(ExecError::Temporary("take snapshots: the call has ended before the freeze".into()));
+            return Err(ExecError::Temporary("take snapshots: the call ended before the freeze".into()));
         };
         let ended = async move { while steps.next().await.is_some() {} };
         let (mut group, frozen) =
@@ -293,9 +293,9 @@ impl NodeVolumes {
         let is_unleased =
             |id: &String| self.containers.tasks.config(id).is_some_and(|config| !config.has_lease);
         match writers.into_iter().find(is_unleased) {
-            Some(id) => {
-                Err(format!("task {id} writes to it without a lease: `swarmctl service restart` replaces it"))
-            }
+            Some(id) => Err(format!(
+                "task {id} writes to it without a lease: replace the task with `swarmctl service restart`"
+            )),
             None => Ok(()),
         }
     }

@@ -70,19 +70,19 @@ async fn broken_archives_are_refused_whole() {
             error.to_string()
         }
     };
-    let no_archive = "this is not an archive of docker save or an OCI layout";
+    let no_archive = "this is not a docker save archive or an OCI layout";
     for other in [Vec::new(), Tar::default().file("etc/passwd", "").end()] {
-        let expected = format!("{no_archive}: it holds neither manifest.json nor index.json");
+        let expected = format!("{no_archive}: it contains neither manifest.json nor index.json");
         assert_eq!(words(other).await, expected);
     }
     for other in [b"no tar at all".repeat(100), br#"{"short":"text"}"#.to_vec()] {
         assert_eq!(words(other).await, no_archive);
     }
     let exported = Tar::default().file(".dockerenv", "").file("etc/passwd", "").end();
-    assert!(words(exported).await.contains("made by docker export"));
+    assert!(words(exported).await.contains("created by docker export"));
     let packed = [&[0xfd][..], b"7zXZ and so on"].concat();
     let error = store.load_archive(&packed[..]).await.unwrap_err();
-    assert!(std::error::Error::source(&error).unwrap().to_string().contains("packed with xz"), "{error}");
+    assert!(std::error::Error::source(&error).unwrap().to_string().contains("compressed with xz"), "{error}");
     let packed = pack(&good, Compression::Gzip);
     for cut in [700, good.len() / 4, good.len() / 2] {
         words(good[..cut].to_vec()).await;

@@ -294,10 +294,7 @@ async fn a_registry_that_never_answers_is_given_up_by_all_at_once() {
     for done in futures::future::join_all(pulls).await {
         let error = done.unwrap_err();
         assert_eq!(error.class(), ErrorClass::Temporary);
-        assert!(
-            error.to_string().contains(&format!("give up on registry {}", reference.domain())),
-            "{error}"
-        );
+        assert!(error.to_string().contains(&format!("registry {} timed out", reference.domain())), "{error}");
     }
     assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     assert_nothing_left(&store).await;

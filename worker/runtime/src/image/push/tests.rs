@@ -60,7 +60,7 @@ async fn a_login_is_asked_for_and_checked() {
     let (_dir, here) = store(RegistrySettings::default());
     here.check_login(&registry.address, &bob("secret")).await.unwrap();
     let refused = here.check_login(&registry.address, &bob("wrong")).await.unwrap_err();
-    let expected = format!("unauthorized: registry {} refused the login of bob", registry.address);
+    let expected = format!("unauthorized: registry {} rejected the credentials of bob", registry.address);
     assert_eq!(refused.to_string(), expected);
 
     registry.push("a:1", &layers(&["a"]), Compression::Gzip, Some(&bob("secret"))).await;

@@ -86,7 +86,7 @@ async fn a_node_passes_on_what_it_has_and_goes_on_with_another_source() {
     let (cut, whole) = (changed(&first, |chunks| chunks.take(2).boxed()), changed(&first, |chunks| chunks));
     let (behind, ()) = tokio::join!(receive(&third, &second.store, &top), async {
         let broken = receive(&second, &cut, &top).await.unwrap_err();
-        assert_eq!(broken.to_string(), "a layer ends too early");
+        assert_eq!(broken.to_string(), "a layer is truncated");
         let passed_on = async {
             while expected[1].progress() != (2 * CHUNK, layer().len() as u64) {
                 tokio::time::sleep(PAUSE).await;

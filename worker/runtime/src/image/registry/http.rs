@@ -28,7 +28,7 @@ pub(super) enum Fault {
     #[error(transparent)]
     Broken(#[from] reqwest::Error),
     /// The answer ended too early.
-    #[error("the answer ended after {0} bytes")]
+    #[error("the response ended after {0} bytes")]
     Short(u64),
     /// The answer has an error status.
     #[error("{who} answered {status}{words}")]
@@ -180,7 +180,7 @@ impl Http {
         let Token { token, access_token } =
             serde_json::from_slice(&response.bytes().await?).map_err(|e| unreadable(e.to_string()))?;
         let token = token.filter(|t| !t.is_empty()).or(access_token);
-        token.ok_or_else(|| unreadable("there is none in the answer".into()))
+        token.ok_or_else(|| unreadable("the response contains none".into()))
     }
 }
 

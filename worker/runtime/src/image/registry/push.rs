@@ -138,8 +138,7 @@ impl Registry<'_> {
         let place = answer.url().join(location).ok();
         let place = place.filter(|place| !location.is_empty() && place.host_str() == answer.url().host_str());
         place.ok_or_else(|| {
-            let (status, words) =
-                (answer.status(), format!(", and no place for what is pushed ({location})"));
+            let (status, words) = (answer.status(), format!(", and no valid upload location ({location})"));
             self.failed(what, Fault::Status { who: "it", status, words, retry_after: None })
         })
     }

@@ -49,7 +49,7 @@ impl Pax {
 
 pub(super) fn decimal(text: &[u8]) -> io::Result<u64> {
     let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-    number.ok_or_else(|| invalid("a number of a pax record is none"))
+    number.ok_or_else(|| invalid("invalid number in a pax record"))
 }
 
 /// Returns key and value of the first record, and the text after it.

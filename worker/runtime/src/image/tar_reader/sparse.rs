@@ -35,7 +35,7 @@ impl Sparse {
             sum += length;
         }
         if sum != stored {
-            return Err(invalid("the map of a sparse file does not fit its content"));
+            return Err(invalid("the map of a sparse file does not match its content"));
         }
         Ok(Sparse { data: data.into_iter().filter(|(_, length)| *length > 0).collect(), at: 0, size })
     }

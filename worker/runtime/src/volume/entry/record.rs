@@ -45,7 +45,7 @@ impl Records {
     pub(super) fn number(&self, key: &str) -> io::Result<Option<u64>> {
         let Some(value) = self.get(key) else { return Ok(None) };
         let number = std::str::from_utf8(value).ok().and_then(|digits| digits.parse().ok());
-        number.map(Some).ok_or_else(|| invalid(format!("{key} is no number")))
+        number.map(Some).ok_or_else(|| invalid(format!("{key} is not a number")))
     }
 
     /// Returns the records whose keys begin with `prefix`, with the prefix removed.

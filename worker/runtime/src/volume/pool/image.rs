@@ -44,14 +44,14 @@ fn mkfs() -> io::Result<PathBuf> {
 
 fn loop_control() -> io::Result<File> {
     File::open(LOOP_CONTROL).map_err(|e| {
-        io::Error::other(format!("open {LOOP_CONTROL}: {e}: load the kernel's module with `modprobe loop`"))
+        io::Error::other(format!("open {LOOP_CONTROL}: {e}: load the kernel module with `modprobe loop`"))
     })
 }
 
 fn kernel_has_xfs() -> io::Result<()> {
     sys::open_file_system(c"xfs")
         .map(drop)
-        .map_err(|e| io::Error::other(format!("use XFS: {e}: load the kernel's module with `modprobe xfs`")))
+        .map_err(|e| io::Error::other(format!("use XFS: {e}: load the kernel module with `modprobe xfs`")))
 }
 
 /// Returns the path of the file while it has no complete file system.
@@ -94,7 +94,7 @@ fn format_file(path: &Path, bytes: u64) -> io::Result<()> {
     // ZFS accepts the allocation, and reserves nothing.
     if file.metadata()?.blocks().saturating_mul(512) < bytes {
         return Err(io::Error::other(
-            "its disk cannot reserve space: put the state folder on ext4, XFS or Btrfs",
+            "its disk cannot reserve space: put the state directory on ext4, XFS or Btrfs",
         ));
     }
     Ok(())
@@ -202,7 +202,8 @@ pub(super) fn extend(image: &Path, dir: &Path, bytes: u64) -> io::Result<()> {
     }
     // An earlier daemon may have ended before the new length was on the disk.
     File::open(image)?.sync_all()?;
-    let (_, device) = attached(image)?.ok_or_else(|| io::Error::other("no loop device has the file"))?;
+    let (_, device) =
+        attached(image)?.ok_or_else(|| io::Error::other("the file is not attached to a loop device"))?;
     sys::resize_loop(device.as_fd())?;
     // XFS records a growth only in its journal, and the next change of the superblock moves that record behind those of
     // the new blocks. Recovery then finds blocks beyond the end, and the mount fails. Setting the label writes the superblock.

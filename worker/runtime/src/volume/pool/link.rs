@@ -34,7 +34,8 @@ impl Volumes {
         }
         if self.dir.is_symlink() {
             return Err(io::Error::other(format!(
-                "create the pool: {} is a symbolic link, from which volumes cannot reach it: replace it by a bind mount",
+                "create the pool: {} is a symbolic link, through which volumes cannot reach it: replace it \
+                 with a bind mount",
                 self.dir.display()
             )));
         }
@@ -89,7 +90,7 @@ impl Volumes {
         let (image, link) = (self.pool.image.display(), place.display());
         let what = if root.is_some() { "does not have its data" } else { "is missing" };
         Err(io::Error::other(format!(
-            "the pool {image} {what}: put the right file back, or give up the data with `rm {link}`"
+            "the pool {image} {what}: restore the correct file, or discard the data with `rm {link}`"
         )))
     }
 

@@ -61,11 +61,12 @@ fn newest(names: impl Iterator<Item = String>) -> Result<String, String> {
     let read = |name: String| backup_file::read(&name).map(|(cluster, at)| (at, cluster, name));
     let mut all: Vec<(Timestamp, ClusterId, String)> = names.filter_map(read).collect();
     all.sort();
-    let (_, cluster, name) = all.pop().ok_or("there is no backup of a cluster")?;
+    let (_, cluster, name) = all.pop().ok_or("no cluster backup found")?;
     match all.iter().rev().find(|(_, other, _)| *other != cluster) {
         None => Ok(name),
         Some((_, _, other)) => Err(format!(
-            "there are backups of several clusters: choose one by its whole URL, which ends in {FOLDER}/{name} or {FOLDER}/{other}"
+            "there are backups of several clusters: choose one by its full URL, which ends in \
+             {FOLDER}/{name} or {FOLDER}/{other}"
         )),
     }
 }
@@ -88,7 +89,7 @@ mod tests {
         let name = |cluster: &str, day| format!("{cluster}-2026-11-{day}T034203Z.swb");
         let chosen = |names: &[String]| newest(names.iter().cloned());
         assert_eq!(chosen(&[name("b", 20), name("b", 22), name("b", 21), "notes".into()]), Ok(name("b", 22)));
-        assert!(chosen(&["notes".into()]).unwrap_err().contains("there is no backup"));
+        assert!(chosen(&["notes".into()]).unwrap_err().contains("no cluster backup found"));
         let several = chosen(&[name("a", 20), name("b", 22)]).unwrap_err();
         assert!(several.contains(&name("a", 20)) && several.contains(&name("b", 22)), "{several}");
     }

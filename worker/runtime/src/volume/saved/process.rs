@@ -73,7 +73,7 @@ impl Saving {
         work: Work,
         output: Stdio,
     ) -> Result<Process, ExecError> {
-        let failed = |e: io::Error| ExecError::Temporary(format!("start the process for backups: {e}"));
+        let failed = |e: io::Error| ExecError::Temporary(format!("start the backup process: {e}"));
         let cache = self.dir.join("cache");
         let bounded = cache.clone();
         let bound = move || if size(&bounded) > CACHE_MAX { tree::remove(&bounded) } else { Ok(()) };
@@ -114,10 +114,10 @@ impl Process {
 
     async fn early_end(&mut self) -> ExecError {
         ExecError::Temporary(match self.job.out_of_memory() {
-            Some(out_of_memory) => format!("the process for backups is {out_of_memory}"),
+            Some(out_of_memory) => format!("the backup process is {out_of_memory}"),
             None => {
                 let end = self.job.early_end().await;
-                format!("the process for backups {end}")
+                format!("the backup process {end}")
             }
         })
     }

@@ -232,7 +232,7 @@ impl Job {
             let copiers = self.or_advise(self.prepare(&writer, volumes, first, &drafted));
             self.send(Message::Prepared);
             let named = lines.recv().ok().and_then(|line| SaveMethod::parse(line.trim()));
-            let ended = || RepositoryError::Temporary("save volumes: the daemon has ended".into());
+            let ended = || RepositoryError::Temporary("save volumes: the daemon has exited".into());
             method = named.ok_or_else(ended)?;
             // Tasks wait for the rest. Without the right to raise the priority it takes longer.
             let _slower = run_in_foreground();
@@ -326,8 +326,8 @@ impl Job {
     fn or_advise<T>(&self, result: io::Result<T>) -> Option<T> {
         let advice = |e: io::Error| {
             format!(
-                "changed files are sent while the tasks are frozen, because they cannot be copied on the disk of this node ({e}): \
-                 make room there, or use --backup-method stop"
+                "changed files are sent while the tasks are frozen, because they cannot be copied on the \
+                 disk of this node ({e}): free up space there, or use --backup-method stop"
             )
         };
         result.map_err(|e| self.send(Message::Advice(advice(e)))).ok()

@@ -67,7 +67,7 @@ impl Volumes {
             }
             let about =
                 VolumeSnapshot { id, volume: name.to_owned(), kind, taken_at, ..VolumeSnapshot::default() };
-            let exists = || io::Error::other(format!("it has a snapshot {} already", id.short()));
+            let exists = || io::Error::other(format!("it already has a snapshot {}", id.short()));
             self.begin_taking(self.data(name), about, generation)?.ok_or_else(exists)
         };
         begin().map_err(|source| failed(name, source))

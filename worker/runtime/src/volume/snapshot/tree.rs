@@ -94,7 +94,7 @@ impl Tree {
         }
         // A volume is renamed before its files are removed.
         if if_exists(fs::metadata(from))?.is_none_or(|meta| id(&meta) != root_id) {
-            return Err(io::Error::other("it was replaced or removed meanwhile"));
+            return Err(io::Error::other("it was replaced or removed in the meantime"));
         }
         (self.index, self.size_bytes) = (index, pass.size_bytes);
         Ok(())

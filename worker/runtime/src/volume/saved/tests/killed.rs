@@ -93,7 +93,7 @@ impl Daemon {
                 Err(error) => break error,
             }
         };
-        let expected = "the process for backups ended early, signal: 9";
+        let expected = "the backup process ended early, signal: 9";
         assert!(matches!(&error, ExecError::Temporary(why) if why.starts_with(expected)), "{error:?}");
         drop(process);
         assert!(!self.saving.containers.controllers().ids(&self.saving.cgroup_parent).contains(&group));
