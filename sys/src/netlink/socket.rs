@@ -190,7 +190,7 @@ impl Socket {
             }
         }
         if refused.is_empty() && !confirmed {
-            return Err(io::Error::other("the kernel did not confirm"));
+            return Err(io::Error::other("no acknowledgement from the kernel"));
         }
         Ok(refused)
     }

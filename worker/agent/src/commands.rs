@@ -54,7 +54,7 @@ pub(crate) async fn bulk(
         let refusal = match timeout(BULK_DIAL_TIMEOUT, dialer.dial(addr.clone(), Traffic::Bulk)).await {
             Ok(Ok(channel)) => break channel,
             Ok(Err(e)) => e.to_string(),
-            Err(_) => "no answer in time".into(),
+            Err(_) => "timed out".into(),
         };
         if Instant::now() > until {
             return Err(failed(refusal));

@@ -28,7 +28,7 @@ pub trait Dialer: Send + Sync + 'static {
 
     /// Connects to `node` at `addr` (`host:port`), manager or worker, with mutual authentication, to read layers.
     fn dial_node(&self, node: NodeId, _addr: String) -> BoxFuture<'_, Result<Channel, DialError>> {
-        let refused = DialError::Failed(format!("this node connects to managers only, not to node {node}"));
+        let refused = DialError::Failed(format!("this node only connects to managers, not to node {node}"));
         Box::pin(std::future::ready(Err(refused)))
     }
 
@@ -50,7 +50,7 @@ pub enum DialError {
     #[error("{0}")]
     Failed(String),
     /// The node is no longer a manager, and named one that is (`host:port`).
-    #[error("it is no longer a manager, {0} is")]
+    #[error("the node is no longer a manager; use {0}")]
     Elsewhere(String),
 }
 
@@ -128,6 +128,6 @@ mod tests {
         let (refused, took) = found("dead", &["no"]).await;
         assert!(refused.unwrap_err().contains("refused") && took <= DIAL_TIMEOUT, "{took:?}");
         let (silent, took) = found("dead", &["dead2"]).await;
-        assert!(silent.unwrap_err().contains("no answer") && took <= DIAL_TIMEOUT + HEAD_START, "{took:?}");
+        assert!(silent.unwrap_err().contains("timed out") && took <= DIAL_TIMEOUT + HEAD_START, "{took:?}");
     }
 }

@@ -141,7 +141,7 @@ impl Driver {
         loop {
             let done = self.core.is_idle() && !self.networks.is_keeping();
             if self.leaving && done && self.goodbye_by.is_none() {
-                info!("node has left the cluster, its containers have ended");
+                info!("node has left the cluster, its containers have stopped");
                 return;
             }
             let sleep = self.sleep();
@@ -183,7 +183,7 @@ impl Driver {
     }
 
     fn leave(&mut self) {
-        info!("node leaves the cluster");
+        info!("node is leaving the cluster");
         self.leaving = true;
         if let Some(orders) = &self.orders
             && self.core.session().is_some()
@@ -224,7 +224,7 @@ impl Driver {
                 if let Err(e) =
                     crate::user_namespaces::store(&self.agent.settings.state_dir, view.user_namespaces)
                 {
-                    tracing::warn!(error = %e, "cannot store the setting of user namespaces");
+                    tracing::warn!(error = %e, "cannot store the user namespace setting");
                 }
                 self.managers.learn(&view.managers);
                 let managers = self.managers.all();
@@ -339,7 +339,7 @@ impl Driver {
         self.publish();
         if resync {
             // A new session begins with a complete set.
-            warn!("a message of the session is missing, opening a new session");
+            warn!("missed a session message, opening a new session");
             self.session_number += 1;
             self.lost(LostReason::Redirected);
         }

@@ -127,17 +127,17 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Sends a signal to a container's program.
     fn signal(&self, task: TaskId, _signal: i32) -> Result<(), ExecError> {
-        Err(ExecError::Fatal(format!("send a signal to {task}: not possible on this node")))
+        Err(ExecError::Fatal(format!("send a signal to {task}: not supported on this node")))
     }
 
     /// Pauses a container's processes, or resumes them.
     fn pause(&self, task: TaskId, _paused: bool) -> Result<(), ExecError> {
-        Err(ExecError::Fatal(format!("pause {task}: not possible on this node")))
+        Err(ExecError::Fatal(format!("pause {task}: not supported on this node")))
     }
 
     /// Changes the limits of a running container.
     fn limit(&self, task: TaskId, _: Limits, _: &StandaloneSettings) -> Result<(), ExecError> {
-        Err(ExecError::Fatal(format!("change the limits of {task}: not possible on this node")))
+        Err(ExecError::Fatal(format!("change the limits of {task}: not supported on this node")))
     }
 
     /// Returns a warning for each of these limits that this node cannot enforce.
@@ -157,7 +157,7 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Starts another program in a task's container.
     fn exec(&self, task: TaskId, _: ExecStart) -> BoxFuture<'_, Result<ExecSession, ExecError>> {
-        let err = format!("run a program in task {task}: not possible on this node");
+        let err = format!("run a program in task {task}: not supported on this node");
         Box::pin(std::future::ready(Err(ExecError::Fatal(err))))
     }
 
@@ -203,7 +203,7 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Returns the time and the disk usage of the machine.
     fn machine_state(&self) -> Result<MachineState, ExecError> {
-        Err(ExecError::Fatal("read the state of the machine: not possible on this node".into()))
+        Err(ExecError::Fatal("read the machine state: not supported on this node".into()))
     }
 
     /// Returns the security modules that containers get: `apparmor`, `selinux`.

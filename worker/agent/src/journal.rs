@@ -161,7 +161,7 @@ fn read(bytes: &[u8], path: &Path) -> (BTreeMap<TaskId, Arc<Task>>, u64) {
     let Some(mut rest) = bytes.strip_prefix(MAGIC.as_slice()) else {
         // Shorter than the magic number: the daemon died while it created the file.
         if bytes.len() >= MAGIC.len() {
-            warn!(file = %path.display(), "not a task journal, tasks will be learned from the managers");
+            warn!(file = %path.display(), "not a task journal, tasks will be fetched from the managers");
         }
         return (live, 0);
     };
@@ -176,7 +176,7 @@ fn read(bytes: &[u8], path: &Path) -> (BTreeMap<TaskId, Arc<Task>>, u64) {
         if checksum(what, content) != sum || !take(&mut live, what, content) {
             warn!(
                 file = %path.display(),
-                "damaged record in the task journal, its task will be learned from the managers"
+                "damaged record in the task journal, its task will be fetched from the managers"
             );
         }
     }

@@ -116,7 +116,9 @@ impl LayerApi {
         let caller = request.extensions().get::<CallingNode>();
         match caller.is_some_and(|caller| self.offers.borrow().allows(caller.0, content, self.clock.now())) {
             true => Ok(()),
-            false => Err(Status::permission_denied("the leader has not offered this to the calling node")),
+            false => Err(Status::permission_denied(
+                "the leader has not authorized this transfer for the calling node",
+            )),
         }
     }
 }

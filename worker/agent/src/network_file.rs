@@ -41,7 +41,7 @@ pub(crate) fn read(path: &Path) -> Option<NetworkSet> {
     };
     let set = decode(&bytes);
     if set.is_none() {
-        warn!(file = %path.display(), "file of the stored networks is damaged, waiting for the managers");
+        warn!(file = %path.display(), "stored networks file is damaged, waiting for the managers");
     }
     set
 }

@@ -30,7 +30,7 @@ impl NetworkRecords {
             let wire = v1::Network::decode(fs::read(&path)?.as_slice()).ok();
             match wire.and_then(|wire| Network::try_from(wire).ok()).filter(|found| is_of_node(found.id)) {
                 Some(network) => all.push(network),
-                None => tracing::warn!(file = %path.display(), "record of a network is damaged, ignoring it"),
+                None => tracing::warn!(file = %path.display(), "network record is damaged, ignoring it"),
             }
         }
         Ok((Self(dir), all))

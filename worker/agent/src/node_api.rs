@@ -45,7 +45,7 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
     let (ours, wire) = tokio::io::duplex(byte_stream::WINDOW);
     let (up, ups) = mpsc::channel(WINDOW);
     let mut request = Request::new(ReceiverStream::new(ups));
-    let id = id.parse().map_err(|_| Status::invalid_argument("id of the command: malformed"))?;
+    let id = id.parse().map_err(|_| Status::invalid_argument("malformed command ID"))?;
     request.metadata_mut().insert(COMMAND_METADATA, id);
     let refused = |s: Status| Status::unavailable(format!("open a connection for calls: {}", s.message()));
     let from_manager = manager.serve(request).await.map_err(refused)?.into_inner();

@@ -50,7 +50,7 @@ impl ClusterImages {
 
     fn link(&self) -> Result<Link, ExecError> {
         let link = self.session.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        link.ok_or_else(|| ExecError::Temporary("no manager answers this node".into()))
+        link.ok_or_else(|| ExecError::Temporary("no manager is reachable from this node".into()))
     }
 
     async fn dial(&self) -> Result<(SessionId, DispatcherClient<Channel>), ExecError> {
@@ -70,7 +70,7 @@ impl OtherNodes for ClusterImages {
             match timeout(SOURCE_PATIENCE, client.find_image_source(request)).await {
                 Ok(Ok(answer)) => Ok(answer.into_inner()),
                 Ok(Err(status)) => Err(ExecError::Temporary(status.message().to_owned())),
-                Err(_) => Err(ExecError::Temporary("the manager does not answer".into())),
+                Err(_) => Err(ExecError::Temporary("the manager is not responding".into())),
             }
         })
     }
@@ -82,7 +82,7 @@ impl OtherNodes for ClusterImages {
             match timeout(SOURCE_PATIENCE, client.find_build_step(request)).await {
                 Ok(Ok(answer)) => Ok(answer.into_inner()),
                 Ok(Err(status)) => Err(ExecError::Temporary(status.message().to_owned())),
-                Err(_) => Err(ExecError::Temporary("the manager does not answer".into())),
+                Err(_) => Err(ExecError::Temporary("the manager is not responding".into())),
             }
         })
     }
@@ -118,7 +118,7 @@ impl OtherNodes for ClusterImages {
                     Ok(None)
                 }
                 Ok(Err(status)) => Err(ExecError::Temporary(status.message().to_owned())),
-                Err(_) => Err(ExecError::Temporary("the manager does not answer".into())),
+                Err(_) => Err(ExecError::Temporary("the manager is not responding".into())),
             }
         })
     }
@@ -130,7 +130,7 @@ impl OtherNodes for ClusterImages {
             match timeout(MEMORY_PATIENCE, manager.list_service_images(request)).await {
                 Ok(Ok(answer)) => Ok(answer.into_inner().images),
                 Ok(Err(status)) => Err(ExecError::Temporary(status.message().to_owned())),
-                Err(_) => Err(ExecError::Temporary("the manager does not answer".into())),
+                Err(_) => Err(ExecError::Temporary("the manager is not responding".into())),
             }
         })
     }

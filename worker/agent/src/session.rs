@@ -95,11 +95,11 @@ pub(crate) struct ClusterView {
 pub(crate) enum SessionError {
     #[error("dial manager {addr}: {source}")]
     Dial { addr: String, source: DialError },
-    #[error("dial manager {0}: no answer within {DIAL_TIMEOUT:?}")]
+    #[error("dial manager {0}: timed out after {DIAL_TIMEOUT:?}")]
     DialTimeout(String),
     #[error("{call} at manager {addr}: {} ({:?})", .status.message(), .status.code())]
     Call { call: &'static str, addr: String, status: Box<Status> },
-    #[error("{call} at manager {addr}: no answer in time")]
+    #[error("{call} at manager {addr}: timed out")]
     CallTimeout { call: &'static str, addr: String },
     #[error("manager {addr} is not the leader, {leader} is")]
     Redirected { addr: String, leader: String },
@@ -214,7 +214,7 @@ impl Session {
         match first.and_then(|m| m.message) {
             Some(Message::Registered(registered)) => Ok((registered, stream)),
             Some(Message::Close(reason)) => Err(self.closed(reason, None)),
-            _ => Err(self.malformed("the first one does not say that the node is registered".into())),
+            _ => Err(self.malformed("the first message does not confirm the node's registration".into())),
         }
     }
 
@@ -228,7 +228,7 @@ impl Session {
             tokio::select! {
                 message = stream.message() => match message {
                     Ok(Some(message)) => self.message(&mut live, message).await?,
-                    Ok(None) => return Err(self.closed("it hung up".into(), live.leader)),
+                    Ok(None) => return Err(self.closed("connection closed".into(), live.leader)),
                     Err(status) => return Err(self.refused("session", status)),
                 },
                 order = self.orders.recv() => match order {

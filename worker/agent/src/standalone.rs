@@ -249,7 +249,7 @@ impl StandaloneContainers {
         match told.await {
             Ok(Ok(())) => Ok(true),
             Ok(Err(why)) => Err(Refusal::Failed(why)),
-            Err(_) => Err(Refusal::Failed("the daemon stops".into())),
+            Err(_) => Err(Refusal::Failed("the daemon is shutting down".into())),
         }
     }
 

@@ -102,7 +102,7 @@ fn place(entry: &mut tar::Entry<'_, impl Read>, path: &Path, into: &Path) -> io:
         true => Ok(()),
         false => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{}: the name leads out of the folder", path.display()),
+            format!("{}: the path escapes the destination directory", path.display()),
         )),
     }
 }

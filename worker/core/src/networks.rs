@@ -256,7 +256,7 @@ mod tests {
     }
     #[test]
     fn a_node_that_was_cut_off_does_not_blame_its_peers() {
-        let other = |id: &str| NetworkProblem::of_way_to(id.into(), "does not answer".into());
+        let other = |id: &str| NetworkProblem::of_way_to(id.into(), "is not responding".into());
         let status = |problems: &[NetworkProblem]| NetworkStatus {
             problems: problems.to_vec(),
             ..NetworkStatus::default()

@@ -34,14 +34,14 @@ pub(crate) fn earlier(tasks: &BTreeMap<TaskId, Entry>, id: TaskId, op: Op) -> Op
             let is_due = op == Op::Start && new.spec.container.mounts.iter().any(is_named_volume);
             let task = old.task.id.short();
             return is_due
-                .then(|| format!("waits for unknown task {task} to stop: it may write to the volume"));
+                .then(|| format!("waiting for unknown task {task} to stop: it may write to the volume"));
         }
         let place = shared(new, &old.task)?;
         // The image is fetched meanwhile, unless the volume is to be created again, which the preparation does.
         let is_due = op == Op::Start || place.is_new;
         (is_due && !runs_beside(tasks, new, &old.task)).then(|| {
             let (name, task) = (old.task.name(), old.task.id.short());
-            format!("waits for task {name} ({task}) to stop: it still writes to {}", place.name)
+            format!("waiting for task {name} ({task}) to stop: it is still writing to {}", place.name)
         })
     })
 }

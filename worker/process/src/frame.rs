@@ -23,9 +23,9 @@ const HEAD: usize = 4;
 /// Error of sending or receiving a message.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    #[error("the other end has gone")]
+    #[error("the peer closed the connection")]
     Gone,
-    #[error("a message of {0} octets is too long")]
+    #[error("a message of {0} bytes is too long")]
     TooLong(usize),
     #[error("a message cannot be read")]
     Unreadable(#[source] serde_json::Error),

@@ -83,7 +83,7 @@ impl Resident {
         child.wait()?; // the program forks and exits
         wait_until_closed(&mut ready)?;
         Resident::find(dir, transport, greet)?.ok_or_else(|| {
-            let cause = last_line(&log).unwrap_or_else(|| "it has ended at once".to_owned());
+            let cause = last_line(&log).unwrap_or_else(|| "it exited immediately".to_owned());
             io::Error::other(format!("{cause} (its log: {})", log.display()))
         })
     }
@@ -115,7 +115,7 @@ impl Resident {
         };
         let peer = getsockopt(&socket, sockopt::PeerCredentials)?;
         if peer.uid() != geteuid().as_raw() {
-            let text = format!("the process in {} is of user {}", dir.display(), peer.uid());
+            let text = format!("the process in {} belongs to user {}", dir.display(), peer.uid());
             return Err(io::Error::other(text));
         }
         match pidfd_open(peer.pid()) {

@@ -67,7 +67,7 @@ pub(crate) fn has_hash(data: &[u8], id: &Id) -> bool {
 fn part_of(file: &Bytes, kind: FileType, id: &Id, part: Part) -> Result<Bytes, RepositoryError> {
     let start = part.offset as usize;
     let end = start + part.length as usize;
-    let cut = || RepositoryError::Permanent(format!("{} is shorter than the index has it", path(kind, id)));
+    let cut = || RepositoryError::Permanent(format!("{} is shorter than the index says", path(kind, id)));
     if end > file.len() { Err(cut()) } else { Ok(file.slice(start..end)) }
 }
 
@@ -153,11 +153,12 @@ impl Backend {
         let why = match found {
             Some(found) if found == size => return Ok(()),
             Some(found) => format!("has {found} bytes instead of {size}"),
-            None => "is not there".to_owned(),
+            None => "is missing".to_owned(),
         };
         let place = self.0.store.place();
         Err(RepositoryError::Permanent(format!(
-            "find the copy at {place} again: {path} was accepted, but {why}: use another target until that one is repaired"
+            "verify the copy at {place}: {path} was accepted, but {why}: use another target until this one \
+             is repaired"
         )))
     }
 
@@ -166,7 +167,7 @@ impl Backend {
         let mut written = lock(&self.0.written);
         self.check()?;
         while let Some((path, size)) = written.last() {
-            let what = || format!("find {path} at {} again", self.0.store.place());
+            let what = || format!("verify {path} at {}", self.0.store.place());
             let found = self.0.store.size(path).map_err(|e| RepositoryError::of_store(&what(), &e))?;
             self.compare(path, found, *size)?;
             written.pop();
@@ -180,7 +181,7 @@ impl Backend {
         let what = format!("read {path} at {}", self.0.store.place());
         let data = self.0.store.read(&path, None).map_err(|e| RepositoryError::of_store(&what, &e))?;
         if kind != FileType::Config && !has_hash(&data, id) {
-            let why = "the file was cut, changed or damaged after it was written";
+            let why = "the file was truncated, modified or damaged after it was written";
             return Err(RepositoryError::Permanent(format!("{what}: {why}")));
         }
         Ok(data)

@@ -25,7 +25,7 @@ impl RepositoryError {
         use io::ErrorKind as Kind;
         match error.kind() {
             Kind::StorageFull | Kind::QuotaExceeded => RepositoryError::Temporary(format!(
-                "{what}: there is no space left: free some there, or keep fewer copies"
+                "{what}: there is no space left: free up space on the target, or keep fewer copies"
             )),
             Kind::NotFound | Kind::PermissionDenied | Kind::InvalidData | Kind::InvalidInput => {
                 RepositoryError::Permanent(format!("{what}: {error}"))
@@ -38,7 +38,8 @@ impl RepositoryError {
     pub(crate) fn of_library(what: &str, error: &RusticError) -> RepositoryError {
         if error.is_incorrect_password() {
             return RepositoryError::Permanent(format!(
-                "{what}: the password does not open it: another cluster or program has made it. Use another folder or prefix"
+                "{what}: wrong password: the repository was created by another cluster or program. Use \
+                 another directory or prefix"
             ));
         }
         let text = error.display_log();

@@ -41,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Remedy for the lock of a program that was killed.
-const UNLOCK: &str = "If no other program uses it, `swarmctl backup target unlock` removes the lock";
+const UNLOCK: &str = "If no other program is using it, remove the lock with `swarmctl backup target unlock`";
 
 /// First byte of a compressed file.
 const COMPRESSED: u8 = 2;
@@ -217,7 +217,8 @@ impl Locks {
             let is_unsafe = user.now_ms() - renewed_ms.load(Ordering::Relaxed) > UNSAFE_MS;
             is_unsafe.then(|| {
                 RepositoryError::Temporary(format!(
-                    "use the repository at {place}: its lock was not renewed in time, as after a standby: try again"
+                    "use the repository at {place}: its lock was not renewed in time, for example after a \
+                     system suspend: try again"
                 ))
             })
         }));
@@ -275,7 +276,7 @@ pub(crate) fn remove_all(
 
 impl Record {
     fn owner(&self) -> String {
-        format!("process {} of {}, since {}", self.pid, self.hostname, self.time)
+        format!("process {} on {}, since {}", self.pid, self.hostname, self.time)
     }
 }
 
@@ -313,7 +314,8 @@ impl Lock {
                 Err(other) if waited >= patience => {
                     let (place, host, pid) = (locks.backend.store().place(), other.hostname, other.pid);
                     return Err(RepositoryError::Temporary(format!(
-                        "lock the repository at {place}: process {pid} of {host} uses it since {}: try again when it is done. {UNLOCK}",
+                        "lock the repository at {place}: process {pid} on {host} has been using it since {}: \
+                         try again when it is done. {UNLOCK}",
                         other.time
                     )));
                 }
@@ -383,7 +385,7 @@ mod tests {
         assert_eq!(locks(), 2);
         let refused = take(&b, &backend, &key, Access::Exclusive).err().unwrap();
         assert!(
-            matches!(&refused, RepositoryError::Temporary(text) if text.contains("uses it since")),
+            matches!(&refused, RepositoryError::Temporary(text) if text.contains("has been using it since")),
             "{refused}"
         );
         drop((first, second));
@@ -429,7 +431,10 @@ mod tests {
         for (owner, pid) in [("n2", child.id()), ("", child.id()), ("n1", std::process::id())] {
             leave(owner, pid);
             let refused = take(&node("n1"), &backend, &key, Access::Shared).err().unwrap().to_string();
-            assert!(refused.contains("of m1 uses it since") && refused.contains("unlock`"), "{refused}");
+            assert!(
+                refused.contains("on m1 has been using it since") && refused.contains("unlock`"),
+                "{refused}"
+            );
             take(&node(""), &backend, &key, Access::Shared).err().unwrap();
         }
         let removed = remove_all(&backend, &key, &node("n1")).unwrap();

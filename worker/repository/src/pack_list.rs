@@ -49,10 +49,10 @@ impl PackList {
                     list.whole.insert(id, size);
                 }
                 Some(found) => {
-                    let why = "was cut, changed or damaged after it was written";
+                    let why = "was truncated, modified or damaged after it was written";
                     list.damaged.push(format!("{path} {why}: it has {found} bytes instead of {size}"));
                 }
-                None => list.damaged.push(format!("{path} is not there any more")),
+                None => list.damaged.push(format!("{path} no longer exists")),
             }
         }
         Ok(list)
@@ -73,7 +73,8 @@ impl PackList {
         let count = self.unindexed;
         (count > 0).then(|| {
             format!(
-                "the index lacks {count} of the files in `data`: restore the folder `index`, or rebuild it with `restic repair index`"
+                "the index lacks {count} of the files in `data`: restore the directory `index`, or rebuild \
+                 it with `restic repair index`"
             )
         })
     }

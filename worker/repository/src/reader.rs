@@ -46,7 +46,7 @@ impl Reader {
         let all = self.repository.get_all_snapshots().map_err(|e| self.error("list the snapshots", &e))?;
         let found = all.into_iter().find(|snapshot| *snapshot.id.to_hex() == *id);
         let place = self.backend.store().place();
-        found.ok_or_else(|| RepositoryError::Permanent(format!("read copy {id} at {place}: there is none")))
+        found.ok_or_else(|| RepositoryError::Permanent(format!("read copy {id} at {place}: not found")))
     }
 
     /// Returns the entries of a folder, ordered by name.
@@ -78,7 +78,7 @@ impl Reader {
             true => Ok(data),
             false => {
                 let place = self.backend.store().place();
-                Err(RepositoryError::Permanent(format!("read a file at {place}: the piece {id} is damaged")))
+                Err(RepositoryError::Permanent(format!("read a file at {place}: chunk {id} is damaged")))
             }
         }
     }
@@ -123,14 +123,14 @@ mod tests {
         for bad in [&changed[..], &whole[..1_000_000], b""] {
             fs::write(&pack, bad).unwrap();
             let error = read(open(), &id).unwrap_err().to_string();
-            assert!(error.contains("cut, changed or damaged"), "{error}");
+            assert!(error.contains("truncated, modified or damaged"), "{error}");
         }
         fs::remove_file(&pack).unwrap();
         let error = read(open(), &id).unwrap_err().to_string();
-        assert!(error.contains("data/") && error.contains("is not there any more"), "{error}");
+        assert!(error.contains("data/") && error.contains("no longer exists"), "{error}");
         fs::write(&pack, whole).unwrap();
         assert_eq!(read(open(), &id).unwrap(), 3_000_000);
         let missing = read(open(), &"0".repeat(64)).unwrap_err().to_string();
-        assert!(missing.contains("there is none"), "{missing}");
+        assert!(missing.contains(": not found"), "{missing}");
     }
 }

@@ -91,7 +91,7 @@ impl Repository {
     /// Opens a repository. `creates`: make one if there is none.
     ///
     /// # Errors
-    /// If there is none, the password does not open it, or the target fails.
+    /// If there is none, wrong password, or the target fails.
     pub fn open(access: &Access, user: &User, creates: bool) -> Result<Repository, RepositoryError> {
         let login: &Login = &access.login;
         let store = store::open(&access.url, login);
@@ -115,15 +115,17 @@ impl Repository {
         let has_one = has_config(&backend)?;
         if !has_one && has_data(&backend)? {
             return Err(refused(
-                "one is there, but its file `config` is missing: restore that file, or use another folder or prefix",
+                "it exists, but its file `config` is missing: restore that file, or use another directory or \
+                 prefix",
             ));
         }
         if !has_one && !creates {
-            return Err(refused("there is none: set the target again, which creates one"));
+            return Err(refused("it does not exist: set the target again to create it"));
         }
         if has_one && list(&backend, "keys")?.is_empty() {
             return Err(refused(
-                "the files in its folder `keys` are missing: restore them, or use another folder or prefix",
+                "the files in its directory `keys` are missing: restore them, or use another directory or \
+                 prefix",
             ));
         }
         // The files of a folder are as fast as a cache.
@@ -140,13 +142,13 @@ impl Repository {
             let created = closed().and_then(|new| new.init(&credentials, &KeyOptions::default(), &config()));
             created.map_err(|e| error("create a repository", e))?;
             if !has_config(&backend)? {
-                return Err(refused("it was written without an error, but is not there: use another target"));
+                return Err(refused("it was written without an error, but is missing: use another target"));
             }
         }
         let open = closed().and_then(|closed| closed.open(&credentials));
         let open = open.map_err(|e| match backend.failure() {
             None if !e.is_incorrect_password() => {
-                refused("its file `config` is damaged: restore that file, or use another folder or prefix")
+                refused("its file `config` is damaged: restore that file, or use another directory or prefix")
             }
             _ => error("open the repository", e),
         })?;
@@ -229,7 +231,8 @@ impl Repository {
         let freed = remove().map_err(|e| match (packs.damage(), packs.lost_index(), self.backend.failure()) {
             (None, Some(lost), None) => RepositoryError::Permanent(format!("remove unused data at {place}: {lost}")),
             (Some(damage), _, None) => RepositoryError::Permanent(format!(
-                "remove unused data at {place}: copies that stay need data that is lost ({damage}): remove these copies with `restic repair snapshots --forget`"
+                "remove unused data at {place}: retained copies need data that is lost ({damage}): remove \
+                 these copies with `restic repair snapshots --forget`"
             )),
             _ => self.backend.error("remove snapshots", &e),
         })?;
@@ -323,7 +326,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path().join("copies");
         let missing = open(&at, PASSWORD, false).err().unwrap().to_string();
-        assert!(missing.contains("there is none"), "{missing}");
+        assert!(missing.contains("it does not exist"), "{missing}");
         assert!(!at.exists());
         // An interrupted creation has left a key.
         std::fs::create_dir_all(at.join("keys")).unwrap();
@@ -332,7 +335,7 @@ mod tests {
         assert_eq!(files(&at.join("keys")).len(), 1);
         open(&at, PASSWORD, true).unwrap();
         let wrong = open(&at, "other", true).err().unwrap().to_string();
-        assert!(wrong.contains("the password does not open it"), "{wrong}");
+        assert!(wrong.contains("wrong password"), "{wrong}");
         std::fs::create_dir_all(at.join("data/bb")).unwrap();
         std::fs::write(at.join("data/bb").join("b".repeat(64)), "").unwrap();
         std::fs::remove_file(at.join("config")).unwrap();
@@ -350,7 +353,7 @@ mod tests {
         let why = || open(dir.path(), PASSWORD, false).err().unwrap().to_string();
         std::fs::write(dir.path().join("config"), &config[..config.len() - 1]).unwrap();
         assert!(
-            why().ends_with("`config` is damaged: restore that file, or use another folder or prefix"),
+            why().ends_with("`config` is damaged: restore that file, or use another directory or prefix"),
             "{}",
             why()
         );
@@ -369,7 +372,7 @@ mod tests {
         let backend = Backend::new(Box::new(faulty));
         let lossy = Repository::open_store(backend, PASSWORD, &user_at("a", 1_000_000), false).unwrap();
         let error = lossy.remove(&[first.id.to_hex().to_string()]).unwrap_err().to_string();
-        assert!(error.contains("was accepted, but is not there"), "{error}");
+        assert!(error.contains("was accepted, but is missing"), "{error}");
         let repository = open(dir.path(), PASSWORD, false).unwrap();
         assert_eq!(read(repository, &second.id.to_hex()).unwrap(), 100_000);
     }

@@ -92,7 +92,7 @@ impl S3 {
         let mut parts = rest.trim_end_matches('/').splitn(3, '/');
         let (host, bucket) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
         if host.is_empty() || bucket.is_empty() || host.contains('@') {
-            return Err(invalid(format!("a target on an S3 server is {name}://HOST/BUCKET/PREFIX")));
+            return Err(invalid(format!("an S3 target must have the form {name}://HOST/BUCKET/PREFIX")));
         }
         let prefix = parts.next().unwrap_or_default().trim_matches('/');
         let place = format!("{name}://{host}/{bucket}/{prefix}");
@@ -269,24 +269,27 @@ fn refusal(answer: &Answer) -> io::Error {
         (StatusCode::MOVED_PERMANENTLY, _) => {
             let region = answer.region.as_deref().unwrap_or("REGION");
             return invalid(format!(
-                "the bucket is in another region: name its server, such as s3.{region}.amazonaws.com"
+                "the bucket is in another region: specify its endpoint, such as s3.{region}.amazonaws.com"
             ));
         }
         (StatusCode::BAD_REQUEST, "") => {
             return io::Error::other(
-                "the server answered 400: if it has a region, give that with --login AWS_DEFAULT_REGION=REGION",
+                "the server returned 400: if it needs a region, set it with --login \
+                 AWS_DEFAULT_REGION=REGION",
             );
         }
         // Answers to HEAD have no text.
         (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, "") => {
             let status = answer.status.as_u16();
-            let why = format!("the server answered {status}: the login is wrong, or may not use this bucket");
+            let why = format!(
+                "the server returned {status}: the credentials are wrong, or have no access to this bucket"
+            );
             return io::Error::new(io::ErrorKind::PermissionDenied, why);
         }
         (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => io::ErrorKind::PermissionDenied,
         _ => io::ErrorKind::Other,
     };
-    io::Error::new(kind, format!("the server answered {} {code}{words}", answer.status.as_u16()))
+    io::Error::new(kind, format!("the server returned {} {code}{words}", answer.status.as_u16()))
 }
 
 impl Store for S3 {
@@ -311,7 +314,7 @@ impl Store for S3 {
             };
             // A bucket has a list even if it is empty. So this is the answer of a proxy, for example, and data that no listed
             // snapshot has would be removed.
-            let missing = || io::Error::other("the server answered 404 to a list of objects");
+            let missing = || io::Error::other("the server returned 404 when listing objects");
             let answer = self.send(&Method::GET, url, None, &Bytes::new())?.ok_or_else(missing)?;
             let text = String::from_utf8_lossy(&answer.body);
             let page = ListObjectsV2::parse_response(&text)

@@ -51,7 +51,7 @@ fn hidden(text: &str) -> io::Result<(File, String)> {
 impl Sftp {
     /// `rest`: user, host, port and path.
     pub(crate) fn new(rest: &str, login: &Login) -> io::Result<Sftp> {
-        let form = || invalid("a target on an SFTP server is sftp://USER@HOST/PATH".into());
+        let form = || invalid("an SFTP target must have the form sftp://USER@HOST/PATH".into());
         let (server, path) = rest.split_once('/').ok_or_else(form)?;
         let (user, host) = server.rsplit_once('@').map_or((None, server), |(user, host)| (Some(user), host));
         let path = path.trim_matches('/');
@@ -67,7 +67,9 @@ impl Sftp {
             return Err(form());
         }
         if user.is_some_and(|user| is_bad(user) || user.contains(':')) {
-            return Err(invalid("an SFTP target has no password in its URL: use the key SSH_KEY".into()));
+            return Err(invalid(
+                "an SFTP target URL must not contain a password: use the key SSH_KEY".into(),
+            ));
         }
         let mut connect: Vec<String> =
             ["ssh", "-oBatchMode=yes", "-oConnectTimeout=10", "-oServerAliveInterval=15"]

@@ -64,7 +64,7 @@ impl SideFolder {
         if self.store.size("config").map_err(&error)?.is_none() {
             let place = self.store.place();
             return Err(RepositoryError::Permanent(format!(
-                "write {name} at {place}: there is no repository any more: set the target again, which creates one"
+                "write {name} at {place}: the repository no longer exists: set the target again to create it"
             )));
         }
         for (name, _) in self.store.list(&self.name).map_err(&error)? {
@@ -77,7 +77,8 @@ impl SideFolder {
         match self.read(name)? == *data {
             true => Ok(()),
             false => Err(RepositoryError::Permanent(format!(
-                "write {} at {}: it was accepted, but has other data: use another target until that one is repaired",
+                "write {} at {}: it was accepted, but reads back differently: use another target until this \
+                 one is repaired",
                 self.path(name),
                 self.store.place()
             ))),
@@ -105,7 +106,7 @@ mod tests {
         let folder = SideFolder::new(&Access { url, ..Access::default() }, "cluster").unwrap();
         let data = Bytes::from_static(b"state");
         let refused = folder.write("a", &data).unwrap_err().to_string();
-        assert!(refused.contains("there is no repository any more"), "{refused}");
+        assert!(refused.contains("the repository no longer exists"), "{refused}");
         assert!(!dir.path().join("place").exists(), "a missing disk is not replaced by a folder");
         repository(&dir.path().join("place"));
         std::fs::create_dir(dir.path().join("place/cluster")).unwrap();

@@ -80,10 +80,10 @@ pub(crate) fn open(url: &str, login: &Login) -> io::Result<Box<dyn Store>> {
     if path.starts_with('/') && !path.trim_matches('/').is_empty() {
         return Ok(Box::new(Folder::new(path)));
     }
-    let forms = "s3://HOST/BUCKET/PREFIX, sftp://USER@HOST/PATH or the absolute path of a folder";
+    let forms = "s3://HOST/BUCKET/PREFIX, sftp://USER@HOST/PATH or the absolute path of a directory";
     // Other programs have a user and password before the host.
     let shown = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
-    Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{shown:?} is no target: use {forms}")))
+    Err(io::Error::new(io::ErrorKind::InvalidInput, format!("invalid target {shown:?}: use {forms}")))
 }
 
 #[cfg(test)]

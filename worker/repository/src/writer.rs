@@ -178,7 +178,8 @@ impl Writer {
         if let Some((id, _)) = self.packs.whole.iter().find(|(id, size)| packs.get(id) != Some(size)) {
             let (path, place) = (path(FileType::Pack, id), self.backend.store().place());
             return Err(RepositoryError::Temporary(format!(
-                "find the copy at {place} again: {path}, to which it may refer, has gone meanwhile: try again, and it is saved anew"
+                "verify the copy at {place}: {path}, which it may refer to, has disappeared: try again to \
+                 save it again"
             )));
         }
         snapshots
@@ -330,17 +331,17 @@ mod tests {
         let (name, _) = files(&dir.path().join("data")).into_iter().max_by_key(|(_, size)| *size).unwrap();
         backend.store().remove(&format!("data/{}/{name}", &name[..2])).unwrap();
         let error = writer.confirm(&[saved]).unwrap_err().to_string();
-        assert!(error.contains("has gone meanwhile"), "{error}");
+        assert!(error.contains("has disappeared"), "{error}");
         assert_eq!(open().snapshots().unwrap().len(), 1);
     }
 
     #[test]
     fn a_copy_counts_when_it_was_found_again() {
         let lies = refusal(Fault::KeepsNothing);
-        assert!(lies.contains("was accepted, but is not there"), "{lies}");
+        assert!(lies.contains("was accepted, but is missing"), "{lies}");
         let cuts = refusal(Fault::Cuts);
         assert!(cuts.contains("was accepted, but has"), "{cuts}");
         let damages = refusal(Fault::Damages);
-        assert!(damages.contains("cut, changed or damaged"), "{damages}");
+        assert!(damages.contains("truncated, modified or damaged"), "{damages}");
     }
 }

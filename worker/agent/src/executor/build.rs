@@ -154,7 +154,7 @@ impl BuildClient {
         question: BuildQuestion,
         answer: oneshot::Receiver<Result<T, String>>,
     ) -> Result<T, String> {
-        let gone = || "the client of the build is gone".to_owned();
+        let gone = || "the build client disconnected".to_owned();
         self.0.send(question).await.map_err(|_| gone())?;
         answer.await.map_err(|_| gone())?
     }

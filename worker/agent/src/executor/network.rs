@@ -105,7 +105,7 @@ pub trait NetworkService: Send + Sync {
 }
 
 fn no_networks() -> ExecError {
-    ExecError::Fatal("this node has no networks: `swarmctl node inspect` shows why".into())
+    ExecError::Fatal("networking is unavailable on this node: run `swarmctl node inspect` for details".into())
 }
 
 /// State of the certificate with which this node serves a name by HTTPS.
@@ -234,7 +234,7 @@ impl TaskNetworks for NoNetworks {
             true => Ok(TaskLinks::default()),
             false => {
                 let status = self.0.borrow();
-                let why = status.problems.first().map_or("it has none", |p| p.text.as_str());
+                let why = status.problems.first().map_or("networking is unavailable", |p| p.text.as_str());
                 Err(ExecError::Fatal(format!("attach to networks: not possible on this node: {why}")))
             }
         };

@@ -223,7 +223,7 @@ pub struct Work {
 pub struct NoAccess;
 
 fn no_access<T: Send + 'static>() -> BoxFuture<'static, Result<T, ExecError>> {
-    Box::pin(std::future::ready(Err(ExecError::Fatal("reach into a task: not possible on this node".into()))))
+    Box::pin(std::future::ready(Err(ExecError::Fatal("access a task: not supported on this node".into()))))
 }
 
 impl TaskAccess for NoAccess {

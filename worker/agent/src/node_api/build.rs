@@ -34,7 +34,7 @@ pub(super) async fn build_image(
     mut requests: Streaming<v1::BuildImageRequest>,
 ) -> Result<BoxStream<'static, Answer>, Status> {
     let Some(Input::Header(header)) = requests.message().await?.and_then(|first| first.message) else {
-        return Err(Status::invalid_argument("the first message says what to build"));
+        return Err(Status::invalid_argument("the first message must contain the build request"));
     };
     let (client, mut questions) = BuildClient::channel();
     let client = header.answers.then_some(client);
@@ -86,7 +86,7 @@ async fn receive(
                 context = None;
                 continue;
             }
-            Ok(Some(Input::Header(_))) => Err(io::Error::other("what to build is said once")),
+            Ok(Some(Input::Header(_))) => Err(io::Error::other("the build request must be sent only once")),
             Ok(None) => return,
             Err(status) => Err(io::Error::other(format!("receive the context: {}", status.message()))),
         };
@@ -173,7 +173,7 @@ fn build_in(header: v1::BuildHeader, client: Option<BuildClient>) -> Result<Buil
         "" | "default" | "none" | "host" => None,
         other => Some(other.parse::<NetworkId>().ok().filter(|id| is_of_node(*id)).ok_or_else(|| {
             Status::invalid_argument(format!(
-                "build with network {other}: it is default, host, none or a network of this node"
+                "invalid build network {other}: use default, host, none or a network on this node"
             ))
         })?),
     };
@@ -182,7 +182,7 @@ fn build_in(header: v1::BuildHeader, client: Option<BuildClient>) -> Result<Buil
         step_settings.map_err(|e| Status::invalid_argument(e.to_string()))?.unwrap_or_default();
     step_settings.check(header.memory_bytes).map_err(Status::invalid_argument)?;
     if !is_cgroup_parent(&step_settings.isolation.cgroup_parent) {
-        return Err(Status::invalid_argument("--cgroup-parent: write it without . and .."));
+        return Err(Status::invalid_argument("--cgroup-parent must not contain . or .."));
     }
     Ok(Build {
         dockerfile: header.dockerfile,

@@ -15,7 +15,7 @@ pub(super) async fn run(
     mut requests: Streaming<v1::ExecRequest>,
 ) -> Result<Answers<v1::ExecResponse>, Status> {
     let Some(Input::Start(start)) = requests.message().await?.and_then(|first| first.message) else {
-        return Err(Status::invalid_argument("the first message says what to run"));
+        return Err(Status::invalid_argument("the first message must specify the command"));
     };
     let session = executor.exec(task(&start.task_id)?, start_in(start)).await.map_err(status)?;
     let (input, mut output) = (session.input, session.output);

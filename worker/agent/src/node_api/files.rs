@@ -18,7 +18,7 @@ pub(super) async fn read(
     request: v1::ReadFilesRequest,
 ) -> Result<Answers<v1::ReadFilesResponse>, Status> {
     let v1::ReadFilesRequest { task_id, path, only_look, name, follow, without_mounts } = request;
-    let missing = Status::not_found(format!("no such file or folder in the task: {path}"));
+    let missing = Status::not_found(format!("no such file or directory in the task: {path}"));
     let wanted = ReadFiles { path, only_look, name, follow, without_mounts };
     let found = tasks.read_files(task(&task_id)?, wanted).await.map_err(status)?.ok_or(missing)?;
     let info = stream::once(std::future::ready(Ok(answer(Output::Info(found.info)))));
@@ -35,7 +35,7 @@ pub(super) async fn write(
     mut requests: Streaming<v1::WriteFilesRequest>,
 ) -> Result<v1::WriteFilesResponse, Status> {
     let Some(Input::Start(start)) = requests.message().await?.and_then(|first| first.message) else {
-        return Err(Status::invalid_argument("the first message says where the files go"));
+        return Err(Status::invalid_argument("the first message must specify the destination"));
     };
     let archive = requests.filter_map(async |request| match request {
         Ok(v1::WriteFilesRequest { message: Some(Input::Data(data)) }) => Some(Ok(data)),
@@ -43,7 +43,7 @@ pub(super) async fn write(
         // Pass the error on, so that an interrupted upload does not count as a complete archive.
         Err(status) => Some(Err(std::io::Error::other(status.message().to_owned()))),
     });
-    let missing = Status::not_found(format!("no such folder in the task: {}", start.path));
+    let missing = Status::not_found(format!("no such directory in the task: {}", start.path));
     let to = WriteFiles { path: start.path, owned_by_user: start.owned_by_user };
     match tasks.write_files(task(&start.task_id)?, to, archive.boxed()).await.map_err(status)? {
         true => Ok(v1::WriteFilesResponse {}),

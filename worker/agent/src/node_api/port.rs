@@ -19,7 +19,7 @@ pub(super) async fn open(
     mut requests: Streaming<v1::OpenPortRequest>,
 ) -> Result<Answers<v1::OpenPortResponse>, Status> {
     let Some(Input::Start(start)) = requests.message().await?.and_then(|first| first.message) else {
-        return Err(Status::invalid_argument("the first message names the port"));
+        return Err(Status::invalid_argument("the first message must specify the port"));
     };
     let port = u16::try_from(start.port).ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| Status::invalid_argument("port: must be between 1 and 65535"))?;

@@ -52,7 +52,9 @@ pub(crate) async fn run(context: &Context, id: &str, command: Command) -> Result
         }
         Command::SendImage(send) => send_image(context.clone(), send).await.map(|()| Report::default()),
         Command::StreamLogs(request) => stream_logs(context, id, request).await.map(|()| Report::default()),
-        Command::OpenCalls(_) | Command::Cancel(_) => Err(Status::internal("a command for another place")),
+        Command::OpenCalls(_) | Command::Cancel(_) => {
+            Err(Status::internal("command sent to the wrong handler"))
+        }
     }
 }
 

@@ -27,12 +27,14 @@ pub(super) async fn save(
     let dump = match (request.dump, method) {
         (Some(command), SaveMethod::Dumped) => Some(dump(executor, command).await?),
         (None, SaveMethod::Dumped) => {
-            return Err(Status::invalid_argument("dump: missing: name the task and the command"));
+            return Err(Status::invalid_argument("dump: missing: specify the task and the command"));
         }
         _ => None,
     };
     if request.volumes.is_empty() || (dump.is_some() && request.volumes.len() > 1) {
-        return Err(Status::invalid_argument("volumes: name the volumes to save; a dump is of one volume"));
+        return Err(Status::invalid_argument(
+            "volumes: specify the volumes to save; a dump takes exactly one",
+        ));
     }
     let save = SaveVolumes {
         repository: repository_in(request.repository)?,
@@ -135,15 +137,15 @@ pub(super) async fn put_backup(
     use v1::save_cluster_backup_request::Message;
     let first = messages.message().await?.and_then(|first| first.message);
     let Some(Message::Start(start)) = first else {
-        return Err(Status::invalid_argument("the first message of a backup names it"));
+        return Err(Status::invalid_argument("the first message must specify the backup name"));
     };
     let (name, mut data) = (backup_name(&start.name)?, Vec::new());
     while let Some(message) = messages.message().await? {
         let Some(Message::Data(part)) = message.message else {
-            return Err(Status::invalid_argument("a backup has one name"));
+            return Err(Status::invalid_argument("the backup name must be sent only once"));
         };
         if data.len() + part.len() > BACKUP_MAX {
-            return Err(Status::invalid_argument("the file is too large for the backup of a cluster"));
+            return Err(Status::invalid_argument("the file is too large for a cluster backup"));
         }
         data.extend_from_slice(&part);
     }
@@ -155,7 +157,7 @@ pub(super) async fn put_backup(
 /// Checks the name of a file, which must not lead to another folder.
 fn backup_name(name: &str) -> Result<String, Status> {
     let is_name = backup_file::read(name).is_some() && !name.contains('/');
-    is_name.then(|| name.to_owned()).ok_or_else(|| Status::invalid_argument("this is no name of a backup"))
+    is_name.then(|| name.to_owned()).ok_or_else(|| Status::invalid_argument("invalid backup name"))
 }
 
 /// Starts a command in a task, and returns its output. It gets no input.
@@ -182,7 +184,7 @@ fn successful(mut output: BoxStream<'static, Result<ExecOutput, ExecError>>) -> 
                 ExecOutput::Exit(code) => {
                     let words = String::from_utf8_lossy(&words);
                     let words = if words.trim().is_empty() { "no error output" } else { words.trim() };
-                    Err(ExecError::Fatal(format!("the dump command ended with exit code {code}: {words}")))?;
+                    Err(ExecError::Fatal(format!("the dump command exited with code {code}: {words}")))?;
                 }
             }
         }
@@ -214,7 +216,7 @@ mod tests {
         assert_eq!(whole, [Ok(Bytes::from_static(b"a")), Ok(Bytes::from_static(b"b"))]);
         let failed =
             read(vec![data(out, "a"), data(err, "no such database\n"), Ok(ExecOutput::Exit(3))]).await;
-        let why = "the dump command ended with exit code 3: no such database";
+        let why = "the dump command exited with code 3: no such database";
         assert_eq!(failed.last(), Some(&Err(ExecError::Fatal(why.into()))));
         let cut = read(vec![data(out, "a")]).await;
         assert!(matches!(cut[..], [Ok(_), Err(ExecError::Temporary(_))]), "{cut:?}");

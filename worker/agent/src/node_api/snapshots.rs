@@ -32,10 +32,10 @@ pub(super) fn take(
 ) -> Answers<v1::TakeOwnSnapshotsResponse> {
     Box::pin(try_stream! {
         let first = requests.message().await?;
-        let take = take_in(first.ok_or_else(|| Status::cancelled("take snapshots: no volumes were named"))?)?;
+        let take = take_in(first.ok_or_else(|| Status::cancelled("take snapshots: no volumes specified"))?)?;
         let steps = requests.take_while(|request| std::future::ready(request.is_ok())).map(drop).boxed();
         let events = executor.volumes().snapshots().map(|snapshots| snapshots.take_together(take, steps));
-        let mut events = events.ok_or_else(|| Status::failed_precondition("take snapshots: this node can have none"))?;
+        let mut events = events.ok_or_else(|| Status::failed_precondition("take snapshots: not supported on this node"))?;
         while let Some(event) = events.next().await {
             let event = event.map_err(status)?;
             yield event_out(event);

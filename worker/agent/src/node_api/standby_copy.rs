@@ -23,7 +23,8 @@ pub(super) async fn fetch(
     dialer: Option<&dyn Dialer>,
     request: v1::FetchSnapshotRequest,
 ) -> Result<v1::FetchSnapshotResponse, Status> {
-    let dialer = dialer.ok_or_else(|| Status::permission_denied("only the leader starts a standby copy"))?;
+    let dialer =
+        dialer.ok_or_else(|| Status::permission_denied("only the leader can start a standby copy"))?;
     let (node, addr) = (&request.node_id, &request.addr);
     let id: NodeId = node.parse().map_err(|_| Status::invalid_argument("node_id: malformed"))?;
     let channel = dialer.dial_node(id, addr.clone()).await;
@@ -64,7 +65,8 @@ fn is_requested(start: &v1::VolumeStart, request: &v1::FetchSnapshotRequest) -> 
 }
 
 async fn next(messages: &mut Streaming<v1::ReadOwnVolumeResponse>) -> Result<Message, Status> {
-    let silent = |_| Status::deadline_exceeded(format!("the source was silent for {} s", PATIENCE.as_secs()));
+    let silent =
+        |_| Status::deadline_exceeded(format!("the source sent nothing for {} s", PATIENCE.as_secs()));
     let response = tokio::time::timeout(PATIENCE, messages.message()).await.map_err(silent)??;
     response
         .and_then(|response| response.message)

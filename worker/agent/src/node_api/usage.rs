@@ -43,14 +43,14 @@ pub(super) async fn history(
     let executor = Arc::clone(executor);
     let read = move || {
         let Some(history) = executor.tasks().history() else {
-            return Err(Status::unimplemented("this node keeps no history of its usage"));
+            return Err(Status::unimplemented("this node keeps no usage history"));
         };
         let is_wanted = |series: &Series| is_named(series, &request.references);
         let found = history.read(Timestamp(request.since_ms), request.step_ms, is_wanted);
-        found.map_err(|e| Status::unavailable(format!("read the history of the usage: {e}")))
+        found.map_err(|e| Status::unavailable(format!("read the usage history: {e}")))
     };
     let found = tokio::task::spawn_blocking(read).await;
-    let found = found.map_err(|e| Status::internal(format!("read the history of the usage: {e}")))??;
+    let found = found.map_err(|e| Status::internal(format!("read the usage history: {e}")))??;
     Ok(v1::GetUsageHistoryResponse { series: found.into_iter().map(series_out).collect() })
 }
 

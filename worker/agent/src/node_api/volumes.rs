@@ -117,7 +117,7 @@ pub(super) fn write(
                     yield v1::WriteOwnVolumeResponse { content: None };
                 }
                 Some(Input::Data(_) | Input::Content(_)) | None => {
-                    Err(Status::invalid_argument("data of a volume begins with a message that describes it"))?;
+                    Err(Status::invalid_argument("volume data must begin with a message that describes it"))?;
                 }
             }
         }
@@ -129,7 +129,7 @@ fn piece_in(request: Result<v1::WriteOwnVolumeRequest, Status>) -> Result<Volume
         Some(Input::Data(data)) => Ok(VolumePiece::Data(data)),
         Some(Input::Content(content)) => Ok(VolumePiece::End(content_in(content))),
         Some(Input::Start(_) | Input::Put(_)) | None => {
-            Err(Status::invalid_argument("the data of a volume ends with a message about its content"))
+            Err(Status::invalid_argument("volume data must end with a message that summarizes its content"))
         }
     }
 }
@@ -154,7 +154,7 @@ pub(super) async fn write_pass(
                 return Ok(());
             }
         }
-        Err(Status::cancelled("the copy was broken off"))
+        Err(Status::cancelled("the copy was interrupted"))
     };
     let written = writer.pass(start, ReceiverStream::new(pieces).boxed());
     let (passed, written) = tokio::join!(pass_on, written);

@@ -29,7 +29,7 @@ impl Records {
             match wire.map(Container::try_from) {
                 Ok(Ok(container)) => all.push(container),
                 Ok(Err(_)) | Err(_) => {
-                    tracing::warn!(file = %path.display(), "record of a container is damaged, removing the container");
+                    tracing::warn!(file = %path.display(), "container record is damaged, removing the container");
                     fs::remove_file(path)?;
                 }
             }

@@ -23,7 +23,7 @@ impl Shared {
     }
 
     pub(super) fn keep(&self, container: &Container) -> Result<(), Refusal> {
-        self.records.keep(container).map_err(|e| Refusal::Failed(format!("keep the container's record: {e}")))
+        self.records.keep(container).map_err(|e| Refusal::Failed(format!("save the container record: {e}")))
     }
 
     pub(super) fn look<T>(&self, container_id: &str, look: impl FnOnce(&Entry) -> T) -> Result<T, Refusal> {
@@ -54,7 +54,7 @@ impl Shared {
             tracing::warn!(
                 container.id = %id,
                 error = %e,
-                "cannot write the record of a container, a restarted daemon uses the old one"
+                "cannot write a container record, a restarted daemon will use the old one"
             );
         }
         self.send_difference(&before, &entry.container);
@@ -139,7 +139,7 @@ impl Shared {
                     if marked.is_some()
                         && let Err(e) = self.remove(id).await
                     {
-                        tracing::warn!(container.id = %id, error = %e, "cannot remove a container that has ended");
+                        tracing::warn!(container.id = %id, error = %e, "cannot remove an exited container");
                     }
                     return;
                 }
@@ -180,7 +180,7 @@ impl Shared {
             match waited {
                 Ok(exit) => return exit,
                 Err(ExecError::Temporary(why)) => {
-                    tracing::warn!(container.id = %id, error = why, "cannot wait for a container to end, trying again");
+                    tracing::warn!(container.id = %id, error = why, "cannot wait for a container to exit, trying again");
                     tokio::time::sleep(RETRY).await;
                 }
                 // The container's files were removed by another program.
@@ -300,7 +300,7 @@ impl Shared {
             tracing::warn!(
                 container.id = %id,
                 error = %e,
-                "cannot write the record of a container, a restarted daemon uses the old one"
+                "cannot write a container record, a restarted daemon will use the old one"
             );
         }
         lock(&self.all).by_id.insert(id, Entry { container, ends: 0, starts: false });

@@ -81,11 +81,11 @@ fn a_task_waits_for_the_one_whose_place_it_takes() {
             false,
         ),
     ] {
-        let text = if must_wait { "waits for task " } else { "" };
+        let text = if must_wait { "waiting for task " } else { "" };
         assert!(waits(&tasks).starts_with(text) && waits(&tasks).is_empty() != must_wait, "{why}");
     }
     let tasks = [task("old", "db.1", Remove, data()), new("db.1")];
-    assert_eq!(waits(&tasks), "waits for task db.1 (old) to stop: it still writes to volume data");
+    assert_eq!(waits(&tasks), "waiting for task db.1 (old) to stop: it is still writing to volume data");
 }
 
 #[test]

@@ -198,7 +198,7 @@ fn only_failures_that_may_pass_are_tried_again() {
     assert_eq!((kind, requests), (io::ErrorKind::PermissionDenied, 1));
     assert!(text.contains("SignatureDoesNotMatch") && !text.contains("X-Amz"), "{text}");
     let (_, text) = attempt(&[(403, "")]).0.unwrap_err();
-    assert_eq!(text, "the server answered 403: the login is wrong, or may not use this bucket");
+    assert_eq!(text, "the server returned 403: the credentials are wrong, or have no access to this bucket");
     assert_eq!(attempt(&[(507, "XMinioStorageFull")]).0.unwrap_err().0, io::ErrorKind::StorageFull);
     assert!(attempt(&[(404, "NoSuchBucket")]).0.unwrap_err().1.contains("create it first"));
     // Nothing listens there.

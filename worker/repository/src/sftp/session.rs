@@ -36,10 +36,12 @@ fn changed_key(text: &str) -> Option<String> {
     let file = rest.split(' ').next().filter(|file| !file.starts_with("/proc/"));
     Some(match file {
         Some(file) => format!(
-            "the key of the server is {key}, and not that in {file} of this node: if it is right, remove the old one there"
+            "the server's host key is {key}, which does not match {file} on this node: if the new key is \
+             correct, remove the old one from that file"
         ),
         None => format!(
-            "the key of the server is {key}, and not the known one: if it is right, set the target again"
+            "the server's host key is {key}, which does not match the known key: if the new key is correct, \
+             set the target again"
         ),
     })
 }
@@ -52,7 +54,7 @@ impl Session {
         let mut child = spawned.map_err(|e| match e.kind() {
             io::ErrorKind::NotFound => io::Error::new(
                 e.kind(),
-                format!("this node has no program {program}: install openssh-client"),
+                format!("{program} was not found on this node: install openssh-client"),
             ),
             _ => e,
         })?;
@@ -319,10 +321,11 @@ mod tests {
         let known = changed_key(&words("/proc/7/fd/4")).unwrap();
         assert_eq!(
             known,
-            "the key of the server is SHA256:w7Cn/P, and not the known one: if it is right, set the target again"
+            "the server's host key is SHA256:w7Cn/P, which does not match the known key: if the new key is \
+             correct, set the target again"
         );
         let own = changed_key(&words("/root/.ssh/known_hosts")).unwrap();
-        assert!(own.contains("not that in /root/.ssh/known_hosts of this node"), "{own}");
+        assert!(own.contains("does not match /root/.ssh/known_hosts on this node"), "{own}");
         assert_eq!(changed_key("ssh: connect to host nas port 22: Connection refused"), None);
     }
 }

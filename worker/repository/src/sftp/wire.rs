@@ -39,7 +39,7 @@ pub(super) struct About {
 }
 
 pub(super) fn malformed() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionAborted, "the server's answer is malformed")
+    io::Error::new(io::ErrorKind::ConnectionAborted, "malformed response from the server")
 }
 
 /// Adds a text with its length.
@@ -101,6 +101,6 @@ impl<'a> Fields<'a> {
             3 => io::ErrorKind::PermissionDenied,
             _ => io::ErrorKind::Other,
         };
-        Err(io::Error::new(kind, format!("the server answered: {text}")))
+        Err(io::Error::new(kind, format!("the server returned: {text}")))
     }
 }
