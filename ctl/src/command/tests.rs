@@ -393,7 +393,7 @@ async fn an_older_manager_gets_no_change_from_a_dry_run() {
     let (outcomes, fake) = run_all(Fake::default(), &lines).await;
     for (line, outcome) in lines.iter().zip(outcomes) {
         let text = outcome.unwrap_err().to_string();
-        assert!(text.starts_with("no dry run, and nothing was changed: "), "{line}: {text}");
+        assert!(text.starts_with("dry run failed, and nothing was changed: "), "{line}: {text}");
     }
     assert!(fake.sent.lock().unwrap().is_empty() && fake.demoted.lock().unwrap().is_empty());
 }
@@ -403,7 +403,7 @@ async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
     let lines = ["service rollback --to 7 --dry-run web", "service rollback --to 6 --dry-run web"];
     let (outcomes, fake) = run_all(Fake::default(), &lines).await;
     let texts: Vec<_> = outcomes.iter().map(|o| o.as_ref().unwrap_err().to_string()).collect();
-    assert!(texts[0].starts_with("no dry run, and nothing was changed: "), "{texts:?}");
+    assert!(texts[0].starts_with("dry run failed, and nothing was changed: "), "{texts:?}");
     assert!(texts[1].contains("available versions are 7 to 7"), "{texts:?}");
     let spec = Some((&testing::service("web").image("image:0").build()).into());
     let update = v1::UpdateServiceRequest { service_id: "s1".into(), version: 0, spec, rollback: false };

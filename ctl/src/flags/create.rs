@@ -373,7 +373,7 @@ mod tests {
         assert!(refused("--replicas -1 x").contains("--replicas"));
         assert!(refused("--max-concurrent 2 x").contains("replicated-job"));
         assert!(refused("--mode global-job --update-delay 1s x").contains("not supported for jobs"));
-        assert!(refused("--secret a --secret source=b,target=a x").contains("two files for one target"));
+        assert!(refused("--secret a --secret source=b,target=a x").contains("duplicate target"));
         assert!(refused("").contains("IMAGE"));
         assert_eq!(spec("--placement-pref spread=node.hostname x").unwrap().task.placement.spread, []);
         assert!(!spec("--read-only=false x").unwrap().task.container.read_only);
@@ -389,7 +389,7 @@ mod tests {
         let retried = spec("--schedule @hourly --restart-max-attempts 2 x").unwrap();
         assert_eq!(retried.task.restart.condition.as_str(), "any");
         assert!(spec("--timeout 1h x").unwrap_err().contains("add --schedule"));
-        assert!(spec("--schedule @hourly --mode global x").unwrap_err().contains("only a job"));
+        assert!(spec("--schedule @hourly --mode global x").unwrap_err().contains("only jobs"));
         let overlapping = spec("--schedule @hourly --mode global-job --schedule-overlap allow x");
         assert!(overlapping.unwrap_err().contains("cannot overlap"));
     }

@@ -52,7 +52,7 @@ mod tests {
     fn refusals_name_the_cause() {
         for (error, expected) in [
             (cpus("two"), "`two` is not a number of CPUs: use a value such as 0.5 or 2"),
-            (cpus("1/3"), "`1/3` is too precise: nine digits after the point are kept"),
+            (cpus("1/3"), "`1/3` is too precise: at most nine decimal places are supported"),
             (super::super::size::parse("-1m"), "`-1m` is negative: it must be 0 or more"),
             (
                 super::super::size::parse("lots"),

@@ -37,9 +37,11 @@ mod tests {
         ] {
             assert_eq!(parse(text), Ok(HostName { name: name.into(), ip: ip.parse().unwrap() }), "{text}");
         }
-        for (text, part) in
-            [("db", "is not NAME:IP"), ("db:x", "`x` is not an IP address"), ("a b:1.1.1.1", "no host name")]
-        {
+        for (text, part) in [
+            ("db", "is not NAME:IP"),
+            ("db:x", "`x` is not an IP address"),
+            ("a b:1.1.1.1", "not a valid host name"),
+        ] {
             assert!(parse(text).unwrap_err().contains(part), "{text}");
         }
         let host = parse("db:10.0.0.5").unwrap();

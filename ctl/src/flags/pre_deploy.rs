@@ -62,7 +62,7 @@ mod tests {
         }
         let step = PreDeploy::new(vec!["up".into(), "a b".into()]);
         assert_eq!(spec.pre_deploy.as_deref(), Some(&PreDeploy { on_rollback: vec!["down".into()], ..step }));
-        assert!(command("up && seed").apply(&mut spec).unwrap_err().contains("no shell reads this"));
+        assert!(command("up && seed").apply(&mut spec).unwrap_err().contains("not run by a shell"));
         command("").apply(&mut spec).unwrap();
         assert_eq!(spec.pre_deploy, None);
     }

@@ -156,7 +156,7 @@ mod tests {
             --- quiet
             abc
             --- {{.X}}
-            template: `{{.X}}`: there is no field `X`; there are: ID Name Self"#]]
+            template: `{{.X}}`: unknown field `X`; available fields: ID Name Self"#]]
         .assert_eq(&text);
     }
 }

@@ -116,7 +116,7 @@ async fn what_an_admin_has_open_ends_with_the_certificate() {
     for bobs in others {
         for status in bobs.ended().await {
             assert_eq!(status.code(), Code::Unauthenticated, "{status:?}");
-            assert!(status.message().contains("bob has ended"), "{status:?}");
+            assert!(status.message().contains("bob has expired"), "{status:?}");
         }
     }
 }
@@ -161,7 +161,7 @@ async fn admins_are_listed_and_renew_their_certificates() {
     let next = renew(&alice).await.unwrap();
     assert!(next.identity().unwrap().expires > alice.identity().unwrap().expires);
     assert_eq!(next.identity().unwrap().node, "alice".into());
-    for (again, why) in [(&alice, "renewed already"), (&ci, "for a limited time")] {
+    for (again, why) in [(&alice, "already renewed"), (&ci, "for a limited time")] {
         let refused = renew(again).await.expect_err("it is refused");
         assert!(refused.code() == Code::FailedPrecondition && refused.message().contains(why), "{refused:?}");
     }

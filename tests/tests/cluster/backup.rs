@@ -68,7 +68,7 @@ async fn reachable(managers: usize, workers: usize) -> Cluster {
 #[tokio::test]
 async fn a_lost_cluster_is_restored_elsewhere_and_the_containers_of_its_worker_go_on() {
     let mut cluster = reachable(2, 1).await;
-    cluster.expect_log(&["the cluster was restored elsewhere while this manager was away"]);
+    cluster.expect_log(&["the cluster was restored elsewhere while this manager was offline"]);
     let mut control = cluster.any().control();
     let secret = v1::DataSpec {
         annotations: Some(v1::Annotations { name: "password".into(), ..v1::Annotations::default() }),
@@ -96,14 +96,14 @@ async fn a_lost_cluster_is_restored_elsewhere_and_the_containers_of_its_worker_g
 
     cluster.add("new").await;
     let refused = restore(&cluster, "new", &keys, &file).await.unwrap_err();
-    assert!(refused.message().contains("of this cluster still runs"), "{refused}");
+    assert!(refused.message().contains("of this cluster is still running"), "{refused}");
     let refused = restore(&cluster, "w1", &keys, &file).await.unwrap_err();
     assert!(refused.message().contains("already part of a swarm"), "{refused}");
     for name in ["m1", "m2"] {
         cluster.host_mut(name).kill().await;
     }
     let cut = restore(&cluster, "new", &keys, &file[..file.len() - 1]).await.unwrap_err();
-    assert!(cut.message().contains("its end is missing"), "{cut}");
+    assert!(cut.message().contains("is truncated"), "{cut}");
     assert_eq!(cluster.host("new").info().await.state, "inactive", "a refused restore changes nothing");
 
     let worker = cluster.host("w1").addr();
@@ -126,7 +126,7 @@ async fn a_lost_cluster_is_restored_elsewhere_and_the_containers_of_its_worker_g
     // The backup does not contain the new manager: only the worker can name it.
     cluster.add("second").await;
     let refused = restore(&cluster, "second", &keys, &file).await.unwrap_err();
-    let first = format!("the manager {} of this cluster still runs", cluster.host("new").addr());
+    let first = format!("the manager {} of this cluster is still running", cluster.host("new").addr());
     assert!(refused.message().contains(&first), "{refused}");
 
     // A former manager that starts again becomes a worker of the restored cluster. Alone it had no quorum.
@@ -160,7 +160,7 @@ async fn becomes_worker(cluster: &Cluster, host: &str, leader: &str) {
 #[tokio::test]
 async fn a_manager_that_could_go_on_alone_follows_the_restored_cluster() {
     let mut cluster = reachable(1, 0).await;
-    cluster.expect_log(&["the cluster was restored elsewhere while this manager was away"]);
+    cluster.expect_log(&["the cluster was restored elsewhere while this manager was offline"]);
     let (keys, file) = backup(cluster.any().control()).await;
     let late = v1::CreateServiceRequest { spec: Some(service("late", "image:1", 1)) };
     cluster.any().control().create_service(late).await.unwrap();
@@ -177,7 +177,7 @@ async fn a_manager_that_could_go_on_alone_follows_the_restored_cluster() {
 #[tokio::test]
 async fn the_state_of_a_lost_manager_remains_after_a_restore_at_a_known_address() {
     let mut cluster = reachable(2, 0).await;
-    cluster.expect_log(&["the cluster was restored elsewhere while this manager was away"]);
+    cluster.expect_log(&["the cluster was restored elsewhere while this manager was offline"]);
     let (keys, file) = backup(cluster.any().control()).await;
     let late = v1::CreateServiceRequest { spec: Some(service("late", "image:1", 1)) };
     cluster.any().control().create_service(late).await.unwrap();

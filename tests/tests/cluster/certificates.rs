@@ -63,7 +63,7 @@ async fn a_new_leader_goes_on_with_the_order_of_the_one_before() {
     server.behave(|behaviour| behaviour.holds = true);
     let mut cluster = Cluster::start(3, 0).await;
     // The clock jumps.
-    cluster.expect_log(&["node", "leader", "raft", "certificate of a domain"]);
+    cluster.expect_log(&["node", "leader", "raft", "domain certificate"]);
     let mut control = cluster.any().control();
     control.set_acme_account(account(&server, true)).await.unwrap();
     serve_domain(&mut control).await;
@@ -92,7 +92,7 @@ async fn refusals_and_nonsense_are_shown_and_not_repeated_at_once() {
     let server = AcmeServer::start([127, 0, 0, 1].into());
     let cluster = Cluster::start(1, 0).await;
     // The clock jumps, and once the authority's server is not trusted.
-    cluster.expect_log(&["node", "certificate of a domain", "failed to verify TLS certificate"]);
+    cluster.expect_log(&["node", "domain certificate", "failed to verify TLS certificate"]);
     let mut control = cluster.any().control();
     let terms = control.set_acme_account(account(&server, false)).await.unwrap_err();
     assert!(terms.message().contains("/terms, and accept them with --accept-terms"), "{terms}");

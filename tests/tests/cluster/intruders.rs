@@ -220,7 +220,7 @@ async fn no_secret_is_answered_or_logged() {
     secrets.push(bad.rsplit('-').next().unwrap().to_owned());
     secrets.extend(backup_keys);
     let log = capture().text();
-    assert!(log.contains("this manager leads"), "the log is kept");
+    assert!(log.contains("this manager is now the leader"), "the log is kept");
     for secret in secrets {
         let told: Vec<_> = answers.iter().filter(|a| a.contains(&secret)).collect();
         assert!(told.is_empty(), "`{secret}` was answered: {told:?}");

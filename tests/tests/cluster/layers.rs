@@ -41,7 +41,7 @@ async fn read(
 }
 
 fn is_refused(read: &[Result<Vec<u8>, String>; 2]) -> bool {
-    read.iter().all(|read| read.as_ref().is_err_and(|why| why.contains("has not offered this")))
+    read.iter().all(|read| read.as_ref().is_err_and(|why| why.contains("has not authorized this transfer")))
 }
 
 #[tokio::test]

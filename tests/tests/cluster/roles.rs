@@ -360,7 +360,7 @@ async fn a_manager_goes_on_alone() {
         |name: &str, replicas| v1::CreateServiceRequest { spec: Some(service(name, "app:1", replicas)) };
     cluster.any().control().create_service(create("web", 4)).await.unwrap();
     let refused = cluster.host("m1").local().init(force()).await.unwrap_err();
-    assert!(refused.message().contains("can still agree"), "{refused}");
+    assert!(refused.message().contains("still have a quorum"), "{refused}");
     let refused = cluster.host("w1").local().init(force()).await.unwrap_err();
     assert!(refused.message().contains("not a manager"), "{refused}");
 
@@ -390,5 +390,5 @@ async fn a_manager_goes_on_alone() {
     set_role(&cluster, "m2", v1::Role::Manager).await.unwrap();
     becomes(&cluster, "m2", Role::Manager).await;
     let again = cluster.host("m1").local().init(force()).await.unwrap_err();
-    assert!(again.message().contains("can still agree"), "{again}");
+    assert!(again.message().contains("still have a quorum"), "{again}");
 }

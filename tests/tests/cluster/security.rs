@@ -328,7 +328,7 @@ fn not_yet<T>(found: Option<T>) -> Result<T, String> {
 #[tokio::test]
 async fn a_node_with_a_description_that_is_too_large_is_refused_alone() {
     let mut w2 = Sender::new().await;
-    w2.cluster.expect_log(&["node refused: its description is too large"]);
+    w2.cluster.expect_log(&["node rejected: its description is too large"]);
     let mut description = w2.description.clone();
     description.engine_labels.insert("disk".into(), large());
     let request = v1::SessionRequest { description: Some(description), ..Default::default() };

@@ -245,7 +245,7 @@ async fn a_cluster_goes_on_where_it_was() {
         .await;
         let mut cluster = Cluster::found(recorded.0.path(), &[("m1", M1), ("w1", W1)], recorded.clock());
         // The recorded cluster has a backup target, and the executors of this test have no volumes to write to it.
-        cluster.expect_log(&["backup of the cluster cannot be copied"]);
+        cluster.expect_log(&["cluster backup cannot be copied"]);
         for host in &cluster.hosts {
             have_containers(host, &recorded.running(&host.name)).await;
         }

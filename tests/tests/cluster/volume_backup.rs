@@ -90,7 +90,7 @@ async fn a_target_can_be_set_again_after_its_folder_was_shared() {
     let (w1, w2) = replace_workers(&mut cluster, &mut control, &nodes, [&folders[0], &folders[1]]).await;
     let target = v1::SetBackupTargetRequest { url: "/backups".into(), ..Default::default() };
     let refused = control.set_backup_target(target.clone()).await.unwrap_err();
-    assert!(refused.message().contains("Every node must have the same folder"), "{refused}");
+    assert!(refused.message().contains("Every node must have the same directory"), "{refused}");
     let stored = control.get_backup_target(v1::GetBackupTargetRequest {}).await.unwrap().into_inner();
     assert_eq!(stored, v1::GetBackupTargetResponse::default());
 

@@ -183,9 +183,9 @@ fn called_as_docker(h: &Hosts) {
     for (line, why) in [
         ("volume create --type block disk", "(CSI) are not supported"),
         ("start --checkpoint one --checkpoint-dir /tmp db", "checkpoints are not supported"),
-        ("swarm update --external-ca url=https://ca", "certificate authority of its own"),
+        ("swarm update --external-ca url=https://ca", "uses its built-in CA"),
         ("manifest inspect demo:1", "imagetools inspect"),
-        ("plugin install x", "takes no plugins"),
+        ("plugin install x", "does not support plugins"),
     ] {
         let said = docker(h, line);
         assert!(said.code != 0 && said.err.contains(why), "docker {line}\n{said}");

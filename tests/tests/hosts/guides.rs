@@ -231,7 +231,7 @@ fn recovering_from_outages() {
     guide.replace(STORAGE, &set_backup_target(&reader));
     reader.hosts.ok("m1", "volume backup db-data");
     until("the target has the cluster backup", || {
-        fs::read_to_string(reader.hosts.cluster.log("m1")).unwrap().contains("backup of the cluster copied")
+        fs::read_to_string(reader.hosts.cluster.log("m1")).unwrap().contains("cluster backup copied")
     });
 
     // Lost node.

@@ -35,7 +35,7 @@ fn a_service_is_reached_by_name_on_every_node() {
     assert!(requests.lines().any(|line| line.contains("\"node\":\"w1\"") && line.contains("\"status\":200")));
     let flags = "--name shop --domain shop.localhost --env V=1 --update-monitor 100ms";
     let said = hosts.ctl("m1", &format!("service create {flags} {PAGE}"));
-    assert!(said.err.contains("https://shop.localhost answers on all 2 nodes"), "{said}");
+    assert!(said.err.contains("https://shop.localhost is served on all 2 nodes"), "{said}");
     hosts.ok("m1", "service rm shop");
     hosts.ok("m1", "service update -q --env-add V=2 web");
     assert_eq!(call("m1").out, "page 2\n");
@@ -240,7 +240,8 @@ fn upgrade(h: &Hosts, host: &str, folder: &Path, programs: &Path) {
     fs::copy(programs.join("swarmd"), &beside).unwrap();
     fs::rename(&beside, folder.join("swarmd")).unwrap();
     let log = h.cluster.state_dir(host).with_file_name("run").join("https/log");
-    let ended = || fs::read_to_string(&log).unwrap().matches("ends after the requests under way").count();
+    let ended =
+        || fs::read_to_string(&log).unwrap().matches("will exit after in-flight requests finish").count();
     let before = ended();
     kill(Pid::from_raw(h.cluster.daemon_pid(host).unwrap()), Signal::SIGTERM).unwrap();
     until("the daemon has stopped", || h.cluster.daemon_pid(host).is_none());

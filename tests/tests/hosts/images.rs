@@ -124,7 +124,7 @@ fn steps_come_from_marked_nodes(h: &Hosts) {
             h.ok("m1", &format!("image build -q --node {node} -t steps:{content} {}", context.display()));
         }
         let log = std::fs::read_to_string(h.cluster.log("m1")).unwrap();
-        log.matches("step of a build taken from another node").count()
+        log.matches("build step fetched from another node").count()
     };
     assert_eq!(taken_after_builds("unmarked"), 0);
     h.ok("m1", "node update --label-add swarm.builder=true w1");

@@ -275,7 +275,7 @@ fn join_with_a_silent_address_stays_pending() {
     let err = String::from_utf8_lossy(&ended.stderr);
     assert!(!ended.status.success() && err.contains("will continue in the background"), "{err}");
     assert_eq!(hosts.state("w1"), "pending");
-    hosts.refused("w1", "init", "on its way into a swarm");
+    hosts.refused("w1", "init", "already joining a swarm");
     daemon_restart_continues_a_pending_join(&mut hosts);
     hosts.end();
 }

@@ -45,7 +45,7 @@ fn losing_the_majority_is_refused_or_warned_about() {
     hosts.refused(&leader, &format!("node demote {}", others[1]), "loss of quorum");
     let left = hosts.ctl(others[1], "leave --force");
     assert!(left.code == 0 && left.err.contains("loss of quorum"), "{left}");
-    assert!(left.err.contains("If they have none, nothing in the swarm can be changed"), "{left}");
+    assert!(left.err.contains("Otherwise, the swarm cannot be changed"), "{left}");
     hosts.end();
 }
 

@@ -120,11 +120,7 @@ fn networks_with_the_same_addresses_do_not_meet(h: &Hosts) {
     h.ok("m1", "network create --subnet 10.77.0.0/24 first");
     h.refused("m1", "network create --subnet 10.77.0.0/24 twin", "--opt overlap");
     h.ok("m1", "network create --subnet 10.77.0.0/24 --opt overlap twin");
-    h.refused(
-        "m1",
-        "service create --network first --network twin demo:1 sleep 9",
-        "they have the same addresses",
-    );
+    h.refused("m1", "service create --network first --network twin demo:1 sleep 9", "their subnets overlap");
     create_on(h, "first", "here", "--mode global");
     create_on(h, "twin", "there", "--mode global");
     let seats = ["here", "there"].map(|name| {

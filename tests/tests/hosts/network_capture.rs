@@ -64,7 +64,7 @@ fn nothing_is_readable_while_nodes_join_and_keys_change() {
     let mut hosts = Hosts::bare(1, 3);
     // w3 has no image until the test loads it there.
     hosts.expect_log(&["No such image: demo:1"]);
-    hosts.expect_log(&["names outside the cluster cannot be looked up", "no resolver of /etc/resolv.conf"]);
+    hosts.expect_log(&["cannot resolve external names", "no resolver in /etc/resolv.conf"]);
     hosts.init("m1", "--dispatcher-heartbeat 5s");
     for host in ["w1", "w2"] {
         join(&hosts, host);

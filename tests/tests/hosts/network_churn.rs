@@ -19,8 +19,7 @@ const NODES: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
 const CHANGES: u64 = 100;
 /// The name of a service without tasks does not exist, so queries for it are forwarded, and these hosts have no
 /// reachable resolver.
-const NO_RESOLVER: &[&str] =
-    &["names outside the cluster cannot be looked up", "no resolver of /etc/resolv.conf"];
+const NO_RESOLVER: &[&str] = &["cannot resolve external names", "no resolver in /etc/resolv.conf"];
 
 /// Both parts have one cluster, because its end takes long: each address is free 40 s after its task.
 #[test]

@@ -26,7 +26,7 @@ fn networks_work_without_daemons_and_managers() {
         "restored network state that another program had changed",
         "the device sw-wg0 was changed",
     ]);
-    hosts.expect_log(&["the tunnel's process exited unexpectedly", "unfinished last write of the raft log"]);
+    hosts.expect_log(&["the tunnel process exited unexpectedly", "unfinished last write of the raft log"]);
     hosts.ok("m1", "network create app");
     let service = "service create -d --stop-grace-period 200ms --name web --replicas 2 --constraint node.role==worker --network app";
     hosts.ok("m1", &format!("{service} -p 8080:80 {WHO}"));

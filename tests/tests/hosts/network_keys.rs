@@ -13,7 +13,7 @@ use crate::network_update::{SERVER, patient};
 #[test]
 fn keys_change_and_nothing_is_lost() {
     let hosts = patient(1, 2);
-    hosts.refused("m1", "update --key-rotation 10ms", "must live for at least 1s");
+    hosts.refused("m1", "update --key-rotation 10ms", "must be valid for at least 1s");
     hosts.ok("m1", "network create app");
     let flags = "--name web --mode global --network app --stop-grace-period 200ms";
     hosts.ok("m1", &format!("service create -d {}", hosts.server(SERVER, flags, 0)));

@@ -16,9 +16,9 @@ use crate::network_update::patient;
 #[test]
 fn names_of_every_kind() {
     let mut hosts = patient(1, 1);
-    hosts.expect_log(&["names outside the cluster cannot be looked up", "no resolver of /etc/resolv.conf"]);
+    hosts.expect_log(&["cannot resolve external names", "no resolver in /etc/resolv.conf"]);
     // logged after the flood, if the machine is fast enough to exceed the limit
-    hosts.expect_log(&["asks for names more than"]);
+    hosts.expect_log(&["DNS queries per second"]);
     hosts.ok("m1", "network create --ipv6 --subnet 10.40.0.0/24 --subnet fd00:40::/64 front");
     hosts.ok("m1", "network create --subnet 10.41.0.0/24 back");
     hosts.ok("m1", "network create --subnet 10.42.0.0/24 --internal inner");

@@ -54,7 +54,7 @@ fn blocking_rules_and_full_tables_are_reported() {
     let mut hosts = super::probe::up(1, 1);
     hosts.expect_log(&[
         "subject=\"firewall\" problem=\"chain f of table inet own drops",
-        "subject=\"conntrack\" problem=\"host: the table of tracked connections is",
+        "subject=\"conntrack\" problem=\"host: the connection tracking table is",
     ]);
     let (task, _) = begin(&hosts);
     forwarding_works_despite_a_dropping_firewall(&hosts, &task);
@@ -66,13 +66,14 @@ fn blocking_rules_and_full_tables_are_reported() {
 #[test]
 fn blocked_tunnel_is_reported() {
     let mut hosts = super::probe::up(1, 1);
-    hosts.expect_log(&["4790/udp does not answer"]);
+    hosts.expect_log(&["4790/udp is not responding"]);
     let rule = "add table ip between; add chain ip between in { type filter hook input priority 0; }; \
                 add rule ip between in udp dport 4790 drop";
     let said = hosts.sh("w1", &format!("nft '{rule}'"));
     assert_eq!(said.code, 0, "{said}");
     begin_with(&hosts, || {
-        let from = until_problem(&hosts, &["way to node", "4790/udp does not answer", "pass UDP port 4790"]);
+        let from =
+            until_problem(&hosts, &["way to node", "4790/udp is not responding", "allow UDP port 4790"]);
         assert!(from.contains(&addr(&hosts, "m1").to_string()), "{from}");
         assert_eq!(hosts.sh("w1", "nft delete table ip between").code, 0);
         until_in(SAID, "the problem is gone", || problems(&hosts, "m1", "w1").is_empty());
@@ -291,7 +292,7 @@ fn rules_against_our_devices_are_reported(h: &Hosts) {
     let made = h.ctl("m1", &format!("service create -q --name late -p 8084:80 {PAGE}"));
     assert!(made.code == 0 && made.err.contains("on w1, chain f of table inet own drops"), "{made}");
     h.ok("m1", "service rm late");
-    let lines = said.split_once("let ours pass (").unwrap().1.split_once("), or").unwrap().0;
+    let lines = said.split_once("allow swarmd's traffic (").unwrap().1.split_once("), or").unwrap().0;
     let done = h.sh("w1", lines);
     assert_eq!(done.code, 0, "{lines}: {done}");
     until_no_problem(h);

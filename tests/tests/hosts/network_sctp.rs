@@ -60,7 +60,7 @@ fn sctp_is_led_to_tasks() {
         until("the nodes say that their kernel has no SCTP", || {
             ["m1", "w1"].iter().all(|host| {
                 let problems = &hosts.inspect("m1", &format!("node inspect {host}"))["Network"]["Problems"];
-                problems.to_string().contains("the kernel of this node has no SCTP")
+                problems.to_string().contains("this node's kernel has no SCTP")
             })
         });
     }

@@ -13,7 +13,7 @@ const WHO: &str = "demo:1 sh -c 'mkdir -p /w/cgi-bin; printf \"#!/bin/sh\\necho;
 #[test]
 fn external_containers_join_networks() {
     let mut hosts = Hosts::patient(1, 2);
-    hosts.expect_log(&["names outside the cluster cannot be looked up", "no resolver of /etc/resolv.conf"]);
+    hosts.expect_log(&["cannot resolve external names", "no resolver in /etc/resolv.conf"]);
     hosts.ok("m1", "network create --attachable back");
     hosts.ok("m1", "network create closed");
     let on = "--stop-grace-period 200ms --hostname web --constraint node.hostname==w2 --network back";
@@ -116,8 +116,12 @@ fn refused_connect_leaves_nothing(h: &Hosts, taken: &str) {
     assert_eq!(connected(h), ["tool on w1"]);
     let free = taken.rsplit_once('.').map(|(net, _)| format!("{net}.200")).unwrap();
     assert_eq!(h.ok("w2", &format!("network connect --name other --ip {free} back {pid}")).trim(), free);
-    h.refused("w2", "network disconnect back 1", "no container 1 of this node");
-    h.refused("w1", "network disconnect back other", "no container other of this node is on network back");
+    h.refused("w2", "network disconnect back 1", "no container 1 on this node");
+    h.refused(
+        "w1",
+        "network disconnect back other",
+        "no container other on this node is connected to network back",
+    );
     h.ok("w2", &format!("network disconnect back {pid}"));
     until("the container is gone", || connected(h) == ["tool on w1"]);
     // A network that the container reaches by itself must not overlap.
@@ -216,7 +220,7 @@ fn node_specific_network_settings() {
         hosts.refused(
             host,
             &format!("network create --config-only {flags} rack"),
-            "a network config rack already",
+            "network config rack already exists",
         );
     }
     hosts.ok("m1", "network create -d macvlan --config-from rack lan");

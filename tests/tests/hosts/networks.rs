@@ -20,8 +20,8 @@ pub(crate) const WHO: &str = "demo:1 sh -c 'mkdir -p /w/cgi-bin; printf \"#!/bin
 fn ports_names_and_addresses() {
     let mut hosts = Hosts::patient(1, 2);
     // These hosts reach no resolver outside the cluster.
-    hosts.expect_log(&["names outside the cluster cannot be looked up", "no resolver of /etc/resolv.conf"]);
-    hosts.expect_log(&["another program of this node listens there, and keeps it: service `d6`"]);
+    hosts.expect_log(&["cannot resolve external names", "no resolver in /etc/resolv.conf"]);
+    hosts.expect_log(&["another program on this node is listening on it and keeps it: service `d6`"]);
     hosts.ok("m1", "network create app");
     published_port_works_on_every_node_with_client_address(&hosts);
     services_reach_each_other_by_name(&hosts);
@@ -256,7 +256,7 @@ fn ports_of_one_address(h: &Hosts) {
     until("on one node", || open("client", &addr(h, "w2").to_string(), 8083));
     let others = [("[::1]", 8081), ("127.0.0.1", 8082), (&addr(h, "m1").to_string(), 8083)];
     assert!(others.iter().all(|(to, port)| !open("m1", to, *port)), "each on its own address only");
-    h.refused("m1", "service create -d --name p -p 2377:80 demo:1", "by which managers are reached");
+    h.refused("m1", "service create -d --name p -p 2377:80 demo:1", "reserved for manager traffic");
     // On a bridge network each node has only its own tasks.
     for task in &tasks {
         let own = own_addr(h, task, "eth0");
@@ -283,7 +283,9 @@ fn host_mode_port_and_a_port_in_use(h: &Hosts) {
     until("it answers where it is", || answers(h, "client", "w1", 8084) && answers(h, "client", "w1", 8086));
     assert!(!answers(h, "client", "w2", 8084));
     let of_w2 = format!("curl -s -m 5 {}:8086", addr(h, "w2"));
-    until("w2 says it", || h.ok("m1", "node inspect --pretty w2").contains("listens there, and keeps it"));
+    until("w2 says it", || {
+        h.ok("m1", "node inspect --pretty w2").contains("is listening on it and keeps it")
+    });
     assert_eq!(h.sh("client", &of_w2).out, "mine");
     program.0.kill().unwrap();
     let limit = Duration::from_secs(60);

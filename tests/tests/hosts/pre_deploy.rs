@@ -53,7 +53,8 @@ fn a_release_whose_migration_fails_loses_no_request() {
     let output = deploy("two", FAILS);
     assert!(load.all_answered("during the failed release") > 10);
     assert_eq!(output.code, 1, "{output}");
-    for part in ["shop_web runs as before", "the pre-deploy step failed", "| no table users in two"] {
+    for part in ["shop_web keeps running unchanged", "the pre-deploy step failed", "| no table users in two"]
+    {
         assert!(output.err.contains(part), "no `{part}`:\n{output}");
     }
     assert_eq!(tasks(), before);

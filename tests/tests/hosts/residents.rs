@@ -23,10 +23,10 @@ fn killed_processes_are_replaced() {
     let mut h = Hosts::patient(1, 0);
     // Effects of a kill while the daemon starts or configures the process.
     h.expect_log(&[
-        "domains of services cannot be served by HTTPS",
+        "cannot serve service domains over HTTPS",
         "node has a problem with its networks",
         "no certificate for a domain",
-        "process for HTTPS did not answer",
+        "HTTPS process did not respond",
         "DNS sockets cannot be preserved",
     ]);
     h.ok("m1", "network create app");

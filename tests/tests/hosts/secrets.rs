@@ -71,7 +71,7 @@ fn files_have_target_owner_and_mode(h: &Hosts) {
     h.refused(
         "m2",
         &format!("service create --network none --secret c35 --secret source=key,target=c35 {RUN}"),
-        "two files for one target",
+        "duplicate target",
     );
     h.refused("m2", &format!("service create --network none --secret none {RUN}"), "none");
     h.ok("m2", "service rm c35");
@@ -112,7 +112,7 @@ fn a_new_version_is_rolled_out_and_back(h: &Hosts) {
     assert_eq!(secret("follows"), "two", "the text of version 2");
     let history = h.rows("m2", "service history follows");
     assert_eq!(history.len(), 4, "{history:?}");
-    h.refused("m2", "service rollback --to 9 follows", "it has the versions 1 to 4");
+    h.refused("m2", "service rollback --to 9 follows", "available versions are 1 to 4");
     h.ok("m2", "service rm follows pinned");
     h.ok("m2", "secret rm rotated");
 }

@@ -153,7 +153,7 @@ fn local(command: &mut Command) {
 fn a_port_that_is_taken_is_found_before_anything_changes(machines: &Machines) {
     let script = "import socket, time; s = socket.create_server(('', 2377)); time.sleep(1000)";
     machines.on("m1", &format!("python3 -c \"{script}\" > /dev/null 2>&1 & echo $! > /run/other.pid"));
-    until("the port is taken", || machines.ctl("init --ssh root@m1").err.contains("port 2377/tcp is taken"));
+    until("the port is taken", || machines.ctl("init --ssh root@m1").err.contains("port 2377/tcp is in use"));
     assert_eq!(machines.on("m1", "ls /usr/local/bin").out, "systemctl\n", "nothing was installed");
     machines.on("m1", "kill $(cat /run/other.pid)");
 }
@@ -194,7 +194,7 @@ fn an_upgrade_replaces_the_programs(machines: &Machines) {
     let again = machines.ok(url);
     server.kill().unwrap();
     server.wait().unwrap();
-    assert_eq!(again.err.matches("has these programs already").count(), 3, "{again}");
+    assert_eq!(again.err.matches("already has these binaries").count(), 3, "{again}");
 }
 
 /// The package had two programs. The former ones are one program by two names.

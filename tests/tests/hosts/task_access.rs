@@ -88,7 +88,7 @@ fn files(h: &Hosts, host: &str) {
         &format!("cp web.1:/nowhere {}", path("x")),
         "Could not find the file /nowhere in container web.1",
     );
-    h.refused(host, &format!("cp {} web.1:/no/where", path("from")), "no such folder in the task: /no");
+    h.refused(host, &format!("cp {} web.1:/no/where", path("from")), "no such directory in the task: /no");
     // The path cannot leave the container's root.
     h.ok(host, &format!("cp web.1:/bin/../../../../etc/hostname {}", path("hostname")));
     let own = h.ok(host, "exec web.1 cat /etc/hostname");
@@ -148,7 +148,7 @@ fn from_its_worker(h: &Hosts) {
     assert_eq!(h.ok("w1", "ps --format {{.Names}}"), "web.1\n");
     assert!(h.ok("w1", "logs --raw web.1").contains("first"));
     assert_eq!(h.rows("w1", "stats --no-stream --format json web").len(), 1);
-    h.refused("w1", "exec web.7 true", "workers know only their own");
+    h.refused("w1", "exec web.7 true", "workers only know their own tasks");
 }
 
 /// The program waits for a slow reader; the hosts buffer only little.
@@ -210,6 +210,6 @@ fn a_lost_node(h: &Hosts, host: &str) {
     until_in(Duration::from_secs(30), "exec ends", || running.try_wait().unwrap().is_some());
     let output = running.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("w1") && said.contains("went away"), "{said}");
+    assert!(said.contains("w1") && said.contains("disconnected"), "{said}");
     h.cluster.heal("w1").unwrap();
 }

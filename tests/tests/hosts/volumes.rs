@@ -112,7 +112,7 @@ fn a_database_waits_for_its_data(h: &Hosts) {
 
 fn commands_reach_every_node(h: &Hosts) {
     h.ok("m2", "volume create -o type=tmpfs -o device=tmpfs -o o=size=1m scratch");
-    h.refused("m1", "volume create -o type=nfs -o device=:/x scratch", "exists already, with the options");
+    h.refused("m1", "volume create -o type=nfs -o device=:/x scratch", "already exists with the options");
     let volume = h.inspect("m1", "volume inspect scratch");
     assert_eq!(volume["Options"]["o"], "size=1m");
     assert!(h.ok("m2", "volume ls -q").lines().eq(["db", "scratch"]));

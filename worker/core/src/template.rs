@@ -142,10 +142,10 @@ mod tests {
     #[test]
     fn errors_name_the_action() {
         for (text, want) in [
-            ("{{.Task.Nope}}", "`{{.Task.Nope}}`: there is no field `Nope`; there are: ID Name Slot"),
+            ("{{.Task.Nope}}", "`{{.Task.Nope}}`: unknown field `Nope`; available fields: ID Name Slot"),
             ("{{.Service.Labels.none}}", "the service has no label `none`"),
-            ("{{}}", "`{{}}`: something is missing at its end"),
-            ("x{{.Task.ID", "`{{.Task.ID}}`: there is no `}}` after `{{`"),
+            ("{{}}", "`{{}}`: unexpected end of action"),
+            ("x{{.Task.ID", "`{{.Task.ID}}`: missing `}}` after `{{`"),
         ] {
             let error = expand(text, &task(), &node()).unwrap_err().to_string();
             assert!(error.contains(want), "{text}: {error}");

@@ -441,6 +441,6 @@ mod tests {
     async fn a_cluster_that_is_not_there() {
         let mut out = Vec::new();
         let error = parse("kill w1 --name nothere").unwrap().run(None, &mut out).await.unwrap_err();
-        assert_eq!(error.to_string(), "open cluster `nothere`: there is none of that name");
+        assert_eq!(error.to_string(), "open cluster `nothere`: no such cluster");
     }
 }

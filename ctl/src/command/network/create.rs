@@ -248,7 +248,7 @@ mod tests {
             ("--subnet 10.9.0.1/24 n", "it should be 10.9.0.0/24"),
             ("--subnet 10.9.0.0/24 --gateway 10.9.0.0 n", "invalid gateway"),
             ("--ingress --internal n", "invalid ingress"),
-            ("--config-from rack n", "invalid config-from: only a macvlan"),
+            ("--config-from rack n", "invalid config-from: only macvlan"),
             ("-d macvlan --config-from rack -o parent=eth0 n", "invalid config-from: subnets and options"),
             ("--config-only --attachable n", "--attachable"),
             ("host", "invalid name: `host` is a pre-defined network"),

@@ -59,35 +59,38 @@ fn as_go_has_it() {
 #[test]
 fn refusals_say_what_is_there() {
     for (template, part) in [
-        ("{{.Name", "there is no `}}` after `{{`"),
+        ("{{.Name", "missing `}}` after `{{`"),
         (
             "{{.Nope}}",
-            "there is no field `Nope`; there are: Name N Ratio On Off Spec PreviousSpec UpdateStatus Schedule PreDeploy",
+            "unknown field `Nope`; available fields: Name N Ratio On Off Spec PreviousSpec UpdateStatus Schedule PreDeploy",
         ),
-        ("{{.Spec.ContainerSpec.Usr}}", "there is no field `Usr`; there are: Image Env Labels Command Args"),
+        (
+            "{{.Spec.ContainerSpec.Usr}}",
+            "unknown field `Usr`; available fields: Image Env Labels Command Args",
+        ),
         (
             "{{.UpdateStatus.Stat}}",
-            "there is no field `Stat`; there are: State StartedAt CompletedAt Message",
+            "unknown field `Stat`; available fields: State StartedAt CompletedAt Message",
         ),
         (
             "{{range .Spec.Ports}}{{.Port}}{{end}}",
-            "there is no field `Port`; there are: TargetPort PublishedPort",
+            "unknown field `Port`; available fields: TargetPort PublishedPort",
         ),
         ("{{.Name.First}}", "`web` has no fields"),
-        ("{{Name}}", "`{{Name}}`: there is no function `Name`; there are: and eq"),
-        ("{{if .On}}", "`{{if .On}}`: there is no `{{end}}` for it"),
-        ("{{end}}", "there is no if, with, range, define or block before it"),
+        ("{{Name}}", "`{{Name}}`: unknown function `Name`; available functions: and eq"),
+        ("{{if .On}}", "`{{if .On}}`: missing `{{end}}`"),
+        ("{{end}}", "no matching if, with, range, define or block"),
         ("{{break}}", "break outside of range"),
-        ("{{}}", "something is missing"),
-        ("{{.a b,c}}", "`,` is not expected"),
+        ("{{}}", "unexpected end of action"),
+        ("{{.a b,c}}", "unexpected `,`"),
         ("{{.Name .N}}", "only functions take arguments"),
-        ("{{$x}}", "there is no variable $x"),
-        ("{{\"a}}", "there is no `}}` after `{{`"),
-        ("{{index .Spec.Ports 2}}", "there is no item 2 of 2"),
+        ("{{$x}}", "undefined variable $x"),
+        ("{{\"a}}", "missing `}}` after `{{`"),
+        ("{{index .Spec.Ports 2}}", "2 is out of range (length 2)"),
         ("{{lt .Name 1}}", "cannot be compared"),
-        ("{{printf \"%d\" .Name}}", "`%d` does not fit `web`"),
-        ("{{template \"x\"}}", "there is no template \"x\""),
-        ("{{range .Name}}{{end}}", "is no list"),
+        ("{{printf \"%d\" .Name}}", "`%d` cannot format `web`"),
+        ("{{template \"x\"}}", "template \"x\" is not defined"),
+        ("{{range .Name}}{{end}}", "is not a list"),
     ] {
         let said = show(template).map_err(|e| e.to_string());
         assert!(said.as_ref().is_err_and(|said| said.contains(part)), "{template}: {said:?}");

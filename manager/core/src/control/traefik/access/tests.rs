@@ -117,7 +117,7 @@ fn a_doubt_closes_the_name() {
         (format!("{auth}.trustforwardheader=true"), "has no address"),
         (format!("{auth}.address=http://server:9000"), "may be one_server or two_server"),
         (format!("{auth}.address=http://gone:9000"), "no service gone"),
-        (format!("{auth}.address=http://127.0.0.1:4181"), "name the service"),
+        (format!("{auth}.address=http://127.0.0.1:4181"), "use the service name"),
         (format!("{LOGIN} {auth}.forwardbody=true"), "forwardbody is not supported"),
         (format!("{LOGIN} {auth}.tls.ca=/ca.pem"), "Traefik's files"),
         (format!("{LOGIN} {auth}.authresponseheadersregex=User$"), "name prefixes"),
