@@ -90,7 +90,7 @@ pub fn own_certificate(text: &str) -> Result<(String, String), String> {
     let domain: Domain = name.trim().parse().map_err(|e: crate::domain::DomainError| e.to_string())?;
     let secret = secret.trim();
     if secret.is_empty() {
-        return Err(format!("`{text}` names no secret: write {}=SECRET", domain.name));
+        return Err(format!("`{text}` does not specify a secret: use {}=SECRET", domain.name));
     }
     Ok((domain.name, secret.to_owned()))
 }
@@ -107,8 +107,8 @@ pub fn dns_hook(text: &str) -> Result<String, String> {
     match text.is_empty() || text.starts_with('/') || is_url {
         true => Ok(text.trim_end_matches('/').to_owned()),
         false => Err(format!(
-            "`{text}` cannot set entries in DNS: give the whole path of a program, which every manager has, or a URL that \
-             begins with https://"
+            "`{text}` cannot set DNS records: specify the absolute path of a program that exists on every \
+             manager, or a URL that begins with https://"
         )),
     }
 }
@@ -122,8 +122,8 @@ mod tests {
         let pair = |name: &str, secret: &str| Ok((name.to_owned(), secret.to_owned()));
         assert_eq!(own_certificate("a.example=tls"), pair("a.example", "tls"));
         assert_eq!(own_certificate(" *.A.Example = tls\r\n"), pair("*.a.example", "tls"));
-        assert!(own_certificate("a.example").unwrap_err().contains("write a.example=SECRET"));
-        assert!(own_certificate("10.0.0.1=tls").unwrap_err().contains("is an address"));
+        assert!(own_certificate("a.example").unwrap_err().contains("use a.example=SECRET"));
+        assert!(own_certificate("10.0.0.1=tls").unwrap_err().contains("is an IP address"));
     }
 
     #[test]
@@ -131,7 +131,7 @@ mod tests {
         for text in ["", "/usr/local/bin/txt", "https://ann:x@dns.lab/api", "http://10.0.0.1:8080"] {
             assert_eq!(dns_hook(&format!(" {text}\r\n")).as_deref(), Ok(text));
         }
-        assert!(dns_hook("txt.sh").unwrap_err().contains("whole path"));
+        assert!(dns_hook("txt.sh").unwrap_err().contains("absolute path"));
     }
 
     #[test]

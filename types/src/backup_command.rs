@@ -152,6 +152,6 @@ mod tests {
     fn an_open_quote_is_refused_without_the_text() {
         let why =
             commands(&labels(&[("archive-pre", "mysqldump '-ps3cret")]), Moment::BeforeBackup).unwrap_err();
-        assert!(why.contains("archive-pre has an open quote") && !why.contains("s3cret"), "{why}");
+        assert!(why.contains("archive-pre has an unterminated quote") && !why.contains("s3cret"), "{why}");
     }
 }

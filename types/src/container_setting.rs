@@ -103,7 +103,7 @@ pub(crate) fn check(spec: &ContainerSpec) -> Result<(), Invalid> {
         return invalid("dns-search", format!("{odd:?} {HOSTNAME}"));
     }
     if let Some(odd) = spec.dns.options.iter().find(|o| o.is_empty() || o.contains(char::is_whitespace)) {
-        return invalid("dns-option", format!("{odd:?} is no option of resolv.conf(5)"));
+        return invalid("dns-option", format!("{odd:?} is not a valid resolv.conf(5) option"));
     }
     if !(-1000..=1000).contains(&spec.oom_score_adj) {
         return invalid("oom-score-adj", format!("{} is not between -1000 and 1000", spec.oom_score_adj));
@@ -123,7 +123,7 @@ fn sysctl(name: &str, value: &str) -> Result<(), Invalid> {
         return invalid(
             "sysctl",
             format!(
-                "`{name}` is a setting of the whole host: a container has its own net.*, fs.mqueue.* and kernel.{{msg,sem,shm}}*"
+                "`{name}` is a host-wide setting: a container can only set net.*, fs.mqueue.* and kernel.{{msg,sem,shm}}*"
             ),
         );
     }

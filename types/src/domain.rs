@@ -50,25 +50,25 @@ pub struct Domain {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DomainError {
     /// There is no name.
-    #[error("`{0}` has no name: write NAME[/PATH][:PORT], such as app.example.com")]
+    #[error("`{0}` has no name: expected NAME[/PATH][:PORT], such as app.example.com")]
     Missing(String),
     /// The name is an IP address.
-    #[error("`{0}` is an address: a name is needed, such as app.example.com")]
+    #[error("`{0}` is an IP address: use a host name, such as app.example.com")]
     Address(String),
     /// The name has letters that DNS does not have.
     #[error("`{0}`: write the name in its ASCII form, which begins with xn--")]
     Unicode(String),
     /// The name cannot be looked up in DNS.
-    #[error("`{0}` is not a name that can be looked up: use letters, digits, `-` and dots")]
+    #[error("`{0}` is not a valid DNS name: use letters, digits, `-` and dots")]
     Name(String),
     /// A wildcard is not the whole first label.
-    #[error("`{0}`: a `*` can only stand for the whole first part, as in *.example.com")]
+    #[error("`{0}`: a `*` is only allowed as the entire first label, as in *.example.com")]
     Wildcard(String),
     /// The port is not a number from 1 to 65535.
-    #[error("`{0}` is not a port: use 1 to 65535")]
+    #[error("invalid port `{0}`: use 1 to 65535")]
     Port(String),
     /// The port comes before the path.
-    #[error("the port comes last, as in example.com/api:9000: `{0}`")]
+    #[error("the port must come last, as in example.com/api:9000: `{0}`")]
     PortFirst(String),
     /// The path has characters or parts that clients and servers read differently.
     #[error("path `{0}`: use letters, digits and `-._~` between single slashes")]
@@ -241,24 +241,24 @@ mod tests {
         for (text, reason) in [
             ("", "has no name"),
             ("/api", "has no name"),
-            ("10.0.0.1", "is an address"),
-            ("10.0.0.1:80", "is an address"),
-            ("[::1]:80", "is an address"),
+            ("10.0.0.1", "is an IP address"),
+            ("10.0.0.1:80", "is an IP address"),
+            ("[::1]:80", "is an IP address"),
             ("bücher.example", "xn--"),
-            ("a_b.example", "can be looked up"),
-            ("example..com", "can be looked up"),
-            ("-a.example", "can be looked up"),
-            ("example.1", "can be looked up"),
-            ("a.*.example", "whole first part"),
-            ("*", "whole first part"),
+            ("a_b.example", "not a valid DNS name"),
+            ("example..com", "not a valid DNS name"),
+            ("-a.example", "not a valid DNS name"),
+            ("example.1", "not a valid DNS name"),
+            ("a.*.example", "entire first label"),
+            ("*", "entire first label"),
             ("example.com:0", "1 to 65535"),
             ("example.com:http", "1 to 65535"),
-            ("example.com:9000/api", "port comes last"),
+            ("example.com:9000/api", "port must come last"),
             ("example.com/a//b", "single slashes"),
             ("example.com/../b", "single slashes"),
             ("example.com/a?b", "letters, digits"),
             ("example.com/%61", "letters, digits"),
-            ("example.com,gzip", "is no option"),
+            ("example.com,gzip", "unknown domain option"),
         ] {
             let read = read(text);
             assert!(read.starts_with("error") && read.contains(reason), "{text:?}: {read}");

@@ -106,7 +106,8 @@ pub(crate) fn check(spec: &ServiceSpec) -> Result<(), String> {
     };
     if !spec.mode.is_job() {
         return Err(
-            "only a job can have one: create the service with the mode replicated-job or global-job".into()
+            "only jobs can have a schedule: create the service with the mode replicated-job or global-job"
+                .into(),
         );
     }
     if spec.mode == Mode::GlobalJob && schedule.overlap == Overlap::Allow {

@@ -60,10 +60,10 @@ impl KernelLimits {
             if self.real_time_period_us == 0 { REAL_TIME_PERIOD_US } else { self.real_time_period_us };
         match () {
             () if !is_weight(self.io_weight) || self.io_weights.iter().any(|one| !is_weight(one.value)) => {
-                Err("the weight of block I/O is not from 10 to 1000")
+                Err("the block I/O weight must be between 10 and 1000")
             }
             () if self.swappiness.is_some_and(|percent| percent > 100) => {
-                Err("the swappiness of memory is not from 0 to 100")
+                Err("memory swappiness must be between 0 and 100")
             }
             () if self.real_time_runtime_us > period => {
                 Err("the real-time runtime is longer than its period: set both")

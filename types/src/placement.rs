@@ -107,7 +107,7 @@ pub enum InvalidConstraint {
     UnknownKey(String),
     /// The right side is empty or contains forbidden characters.
     #[error(
-        "constraint `{0}` has an invalid value: letters, digits, blanks and `-_.:/*()?+[]\\^$|` are allowed"
+        "constraint `{0}` has an invalid value: letters, digits, spaces and `-_.:/*()?+[]\\^$|` are allowed"
     )]
     BadValue(String),
     /// The value of `node.role` is neither manager nor worker, or that of `node.ip` is not an address.
@@ -130,7 +130,7 @@ impl Constraint {
         }
         let sense = match subject {
             Subject::Role if !is_one_of(value, &["manager", "worker"]) => {
-                Some("the role is manager or worker")
+                Some("the role must be manager or worker")
             }
             Subject::Ip if parse_network(value).is_none() => Some("not an IP address or CIDR block"),
             _ => None,

@@ -112,7 +112,7 @@ pub(crate) fn check(spec: &ServiceSpec) -> Result<(), String> {
     match sources.0.keys().find(|port| !published.contains(*port)) {
         None => Ok(()),
         Some(port) => Err(format!(
-            "`{}` is for a port that the service does not publish: write the port as in --publish \
+            "`{}` is for a port that the service does not publish: specify the port as in --publish \
              (PUBLISHED:TARGET), or remove the label",
             label_name(port, port)
         )),
@@ -127,8 +127,10 @@ pub fn parse(list: &str) -> Result<Vec<IpNet>, String> {
     let words = list.split(|c: char| c == ',' || c.is_whitespace()).filter(|word| !word.is_empty());
     let nets = words.map(subnet).collect::<Result<BTreeSet<IpNet>, String>>()?;
     match nets.len() {
-        0 => Err("a source is missing: an address, or a subnet such as 10.0.0.0/8".into()),
-        count if count > MOST => Err(format!("{count} sources are more than {MOST}: use larger subnets")),
+        0 => Err("a source is missing: specify an address, or a subnet such as 10.0.0.0/8".into()),
+        count if count > MOST => {
+            Err(format!("{count} sources exceed the maximum of {MOST}: use larger subnets"))
+        }
         _ => Ok(nets.into_iter().collect()),
     }
 }
@@ -140,12 +142,14 @@ pub fn join(nets: &[IpNet], separator: &str) -> String {
 
 fn subnet(word: &str) -> Result<IpNet, String> {
     let net = word.parse::<IpNet>().ok().or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from));
-    let net = net.ok_or_else(|| format!("`{word}` is no address, and no subnet such as 10.0.0.0/8"))?;
+    let net = net.ok_or_else(|| {
+        format!("invalid source `{word}`: expected an address or a subnet such as 10.0.0.0/8")
+    })?;
     if net.addr().to_canonical() != net.addr() {
         return Err(format!("no client has the address `{word}`: write it as an IPv4 address"));
     }
     if net != net.trunc() {
-        return Err(format!("`{word}` has host bits: write {} or {}", net.trunc(), net.addr()));
+        return Err(format!("`{word}` has host bits set: use {} or {}", net.trunc(), net.addr()));
     }
     Ok(net)
 }
@@ -203,9 +207,9 @@ mod tests {
             ("80:80/udp", "10.0.0.0/8", "does not publish"),
             ("web", "10.0.0.0/8", "invalid containerPort: web"),
             ("80:80", "", "a source is missing"),
-            ("80:80", "office", "`office` is no address"),
-            ("80:80", "10.0.0.0/33", "is no address"),
-            ("80:80", "10.1.2.3/8", "write 10.0.0.0/8 or 10.1.2.3"),
+            ("80:80", "office", "invalid source `office`"),
+            ("80:80", "10.0.0.0/33", "invalid source"),
+            ("80:80", "10.1.2.3/8", "use 10.0.0.0/8 or 10.1.2.3"),
             ("80:80", "::ffff:10.0.0.1", "write it as an IPv4 address"),
         ] {
             let error = check(&spec(&["80:80"], &[(ports, nets)])).unwrap_err();

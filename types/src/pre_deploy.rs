@@ -22,7 +22,9 @@ const SHELL_WORDS: [&str; 6] = ["&&", "||", "|", ">", "<", ";"];
 pub fn split_command(text: &str) -> Result<Vec<String>, String> {
     let words = crate::text::words::split(text).map_err(|why| format!("`{text}` {why}"))?;
     if let Some(word) = words.iter().find(|word| SHELL_WORDS.contains(&word.as_str())) {
-        return Err(format!("no shell reads this, and the program gets `{word}` as a word: use sh -c \"…\""));
+        return Err(format!(
+            "this command is not run by a shell, so `{word}` is passed as a literal argument: use sh -c \"…\""
+        ));
     }
     Ok(words)
 }
@@ -61,7 +63,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
         // Any other schedule belongs to a job.
         "a service with the labels of swarm-cronjob has no tasks to replace: remove the step or the labels"
     } else if spec.task.container.mounts.iter().any(|mount| mount.source.contains(".Service.ID")) {
-        "the step has an id of its own, and would get another volume: use .Service.Name in the mount"
+        "the step has its own ID and would get a different volume: use .Service.Name in the mount"
     } else {
         return Ok(());
     };

@@ -74,16 +74,16 @@ pub struct Rights {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RightsError {
     /// The role is unknown.
-    #[error("`{0}` is no role: there are viewer, operator and admin")]
+    #[error("unknown role `{0}`: use viewer, operator or admin")]
     Role(String),
     /// A limit is unknown.
-    #[error("`{0}` is no limit of a role")]
+    #[error("invalid role restriction `{0}`")]
     Limit(String),
     /// The name of a stack is not valid.
-    #[error("`{0}` is no name of a stack: it has 1 to 63 letters, digits, `-`, `_` and `.`")]
+    #[error("invalid stack name `{0}`: use 1 to 63 letters, digits, `-`, `_` and `.`")]
     Stack(String),
     /// There are too many stacks.
-    #[error("a certificate is for at most 32 stacks")]
+    #[error("a certificate can be limited to at most 32 stacks")]
     TooMany,
     /// An admin has a limit.
     #[error("an admin can lift any limit by issuing another certificate: choose the role operator or viewer")]

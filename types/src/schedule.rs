@@ -100,8 +100,8 @@ impl Schedule {
         let line = known.map_or(text, |(_, fields)| *fields);
         let Some(fields) = six_fields(line).map(field::plain) else {
             return Err(format!(
-                "`{text}` is no schedule: use hourly, daily, weekly, monthly, or five fields as in `30 2 * * *` (minute, hour, \
-                 day, month, day of the week)"
+                "invalid schedule `{text}`: use hourly, daily, weekly, monthly, or five fields as in `30 \
+                 2 * * *` (minute, hour, day, month, day of the week)"
             ));
         };
         let times = Arc::new(Times::Fields(Fields::parse(fields.each_ref().map(String::as_str))?));
@@ -187,7 +187,7 @@ impl Schedule {
             Some(name) => format!(
                 "a step cannot exceed the range of its field ({name}); use @every for longer intervals"
             ),
-            None if is_shifted => "the first of six fields is the second".to_owned(),
+            None if is_shifted => "with six fields, the first is seconds".to_owned(),
             None => return None,
         };
         Some(format!("schedule `{}` runs {}: {why}", self.text, self.in_words()))
@@ -279,9 +279,9 @@ mod tests {
     #[test]
     fn a_wrong_schedule_names_the_field() {
         let why = |text: &str| Schedule::parse(text).unwrap_err();
-        assert!(why("often").starts_with("`often` is no schedule"), "{}", why("often"));
+        assert!(why("often").starts_with("invalid schedule `often`"), "{}", why("often"));
         assert!(why("").contains("use hourly"));
-        assert!(why("CRON_TZ=Asia/Tokio 0 3 * * *").starts_with("there is no time zone `Asia/Tokio`"));
+        assert!(why("CRON_TZ=Asia/Tokio 0 3 * * *").starts_with("unknown time zone `Asia/Tokio`"));
         assert!(
             why("0 0 * * fri#6").starts_with("day of the week") && why("0 0 * * l").starts_with("day of")
         );
@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn likely_mistakes_get_a_warning() {
         let warning = |text: &str| Schedule::parse(text).unwrap().warning().unwrap_or_default();
-        assert!(warning("0 9 * * * *").ends_with("the first of six fields is the second"));
+        assert!(warning("0 9 * * * *").ends_with("with six fields, the first is seconds"));
         assert!(warning("*/90 * * * *").contains("(minute); use @every"));
         for text in [
             "daily",

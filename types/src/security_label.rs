@@ -143,16 +143,14 @@ impl LabelOptions {
     /// A value is too long, or has a character that separates fields there.
     pub fn check(&self) -> Result<(), String> {
         if self.apparmor.len() > MAX_PROFILE || self.apparmor.contains(char::is_control) {
-            return Err(format!(
-                "the name of an AppArmor profile is one line of at most {MAX_PROFILE} bytes"
-            ));
+            return Err(format!("an AppArmor profile name must be one line of at most {MAX_PROFILE} bytes"));
         }
         for (name, value) in self.selinux.parts() {
             let others = if name == "level" { "_.-:," } else { "_.-" };
             let is_allowed = |c: char| c.is_ascii_alphanumeric() || others.contains(c);
             if value.len() > MAX_PART || !value.chars().all(is_allowed) {
                 return Err(format!(
-                    "the {name} of an SELinux label has at most {MAX_PART} letters, digits and `{others}`"
+                    "the {name} of an SELinux label must have at most {MAX_PART} letters, digits and `{others}`"
                 ));
             }
         }

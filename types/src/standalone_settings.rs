@@ -41,17 +41,17 @@ impl StandaloneSettings {
         let both = u64::try_from(self.memory_and_swap_bytes).unwrap_or(0);
         match () {
             () if (1..DISK_BYTES_MIN).contains(&self.disk_bytes) => {
-                Err("the limit of the container's files is below 1 MiB: use a higher one")
+                Err("the container's storage limit is below 1 MiB: use a higher one")
             }
             () if self.domain_name.len() > DOMAIN_NAME_MAX => {
                 Err("the domain name is longer than 64 bytes: use a shorter one")
             }
-            () if self.memory_and_swap_bytes < -1 => Err("the limit of memory and swap is less than -1"),
+            () if self.memory_and_swap_bytes < -1 => Err("the memory+swap limit is less than -1"),
             () if both > 0 && memory_bytes == 0 => {
-                Err("a limit of memory and swap needs a memory limit: set both")
+                Err("a memory+swap limit requires a memory limit: set both")
             }
             () if both > 0 && both < memory_bytes => {
-                Err("the limit of memory and swap is less than the memory limit: set both at the same time")
+                Err("the memory+swap limit is less than the memory limit: set both at the same time")
             }
             () if memory_bytes > 0 && self.memory_reservation_bytes > memory_bytes => {
                 Err("the memory limit is less than the memory reservation: set both at the same time")

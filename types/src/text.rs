@@ -14,7 +14,7 @@ pub mod words;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AmountError {
     /// The text has another format. The message should show an example.
-    #[error("has another format")]
+    #[error("has an invalid format")]
     Format,
     /// The number is less than 0.
     #[error("is negative: it must be 0 or more")]
@@ -23,6 +23,6 @@ pub enum AmountError {
     #[error("is too large")]
     TooLarge,
     /// The number has more digits than are stored.
-    #[error("is too precise: nine digits after the point are kept")]
+    #[error("is too precise: at most nine decimal places are supported")]
     TooPrecise,
 }

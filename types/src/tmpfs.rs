@@ -44,7 +44,8 @@ pub fn parse(text: &str) -> Result<Mount, String> {
             _ => {
                 let values = VALUES.join("=, ");
                 return Err(format!(
-                    "`{option}` is no option of a tmpfs: there are size=, mode=, {values}=, exec, suid, dev, ro and noatime"
+                    "unknown tmpfs option `{option}`: valid options are size=, mode=, {values}=, exec, \
+                     suid, dev, ro and noatime"
                 ));
             }
         }

@@ -80,7 +80,7 @@ impl fmt::Display for Trouble {
             Trouble::NotReady(nodes) if nodes.len() == 1 => write!(f, "{} is not ready", nodes[0]),
             Trouble::NotReady(nodes) => write!(f, "{} are not ready", nodes.join(", ")),
             Trouble::Incomplete(services) => {
-                write!(f, "fewer tasks run than wanted: {}", services.join(", "))
+                write!(f, "fewer tasks are running than desired: {}", services.join(", "))
             }
             Trouble::Quorum(name) => {
                 write!(

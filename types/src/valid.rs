@@ -61,7 +61,10 @@ fn object_name(name: &str) -> Result<(), Invalid> {
         return invalid("name", "a name must be provided");
     }
     if name.len() > 63 {
-        return invalid("name", format!("`{name}` has {} characters, 63 are allowed", name.len()));
+        return invalid(
+            "name",
+            format!("`{name}` has {} characters, but at most 63 are allowed", name.len()),
+        );
     }
     let inner = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
     let ends = |b: Option<u8>| b.is_some_and(|b| b.is_ascii_alphanumeric());
@@ -127,7 +130,7 @@ pub fn node(spec: &NodeSpec) -> Result<(), Invalid> {
 /// Checks the settings of a cluster.
 pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
     if spec.cert_expiry < defaults::MIN_CERT_EXPIRY {
-        return invalid("cert-expiry", "a certificate must live for at least 1h0m0s");
+        return invalid("cert-expiry", "a certificate must be valid for at least 1h0m0s");
     }
     if !defaults::HEARTBEAT_PERIODS.contains(&spec.heartbeat_period) {
         return invalid("dispatcher-heartbeat", "must be at least 100ms and at most 1h0m0s");
@@ -142,7 +145,7 @@ pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
         );
     }
     if spec.key_rotation < defaults::MIN_KEY_ROTATION {
-        return invalid("key-rotation", "a tunnel's key must live for at least 1s");
+        return invalid("key-rotation", "a tunnel key must be valid for at least 1s");
     }
     network::pools(spec)?;
     network::data_path_port(spec.data_path_port)
@@ -206,7 +209,7 @@ fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {
                 return invalid("mount", format!("tmpfs-mode {mode:o} is not a file mode"));
             }
             MountKind::Tmpfs { options, .. } if !options.iter().all(|option| tmpfs::is_option(option)) => {
-                return invalid("mount", format!("`{}` are no options of a tmpfs", options.join(",")));
+                return invalid("mount", format!("invalid tmpfs options `{}`", options.join(",")));
             }
             MountKind::Volume(volume) => data::volume_mount(&mount.source, volume)?,
             MountKind::Bind { .. } | MountKind::Tmpfs { .. } => {}
@@ -270,8 +273,7 @@ fn labels(field: &str, labels: &Labels) -> Result<(), Invalid> {
 }
 
 /// Error text for names that [`is_hostname`] rejects. The name precedes it.
-pub const HOSTNAME: &str =
-    "is no host name: at most 64 letters, digits, `-`, `_` and `.`, the first a letter or digit";
+pub const HOSTNAME: &str = "is not a valid host name: use at most 64 letters, digits, `-`, `_` and `.`, starting with a letter or digit";
 
 /// True if a container may have this host name. It appears in `/etc/hosts`, and Linux limits its length
 /// (`__NEW_UTS_LEN`).
@@ -281,7 +283,7 @@ pub fn is_hostname(name: &str) -> bool {
 }
 
 pub(crate) fn no_nul(field: &str, text: &str) -> Result<(), Invalid> {
-    if text.contains('\0') { invalid(field, "holds a NUL byte") } else { Ok(()) }
+    if text.contains('\0') { invalid(field, "contains a NUL byte") } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -30,29 +30,29 @@ impl BackupTarget {
         let text = text.trim().trim_matches(['"', '\'']).trim_end_matches('/');
         let wrong = |why: &str| {
             Err(format!(
-                "`{text}`: {why}: use s3://HOST/BUCKET/PREFIX, sftp://USER@HOST/PATH, or /PATH of a folder"
+                "`{text}`: {why}: use s3://HOST/BUCKET/PREFIX, sftp://USER@HOST/PATH, or /PATH for a directory"
             ))
         };
         if text.starts_with('/') {
             let is_odd = text.split('/').any(|part| part == "..");
-            return if is_odd { wrong("a path without `..` is needed") } else { Ok(text.to_owned()) };
+            return if is_odd { wrong("the path must not contain `..`") } else { Ok(text.to_owned()) };
         }
         let url = from_restic(text).unwrap_or_else(|| text.to_owned());
         let Some((kind, rest)) = url.split_once("://") else {
-            return wrong("this is neither a URL nor a whole path");
+            return wrong("this is neither a URL nor an absolute path");
         };
         let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
         if host.rsplit_once('@').is_some_and(|(user, _)| user.contains(':')) {
             // The URL is shown in lists.
             let instead = match kind.eq_ignore_ascii_case("sftp") {
                 true => "log in with a key, --ssh-key FILE",
-                false => "give it with --login",
+                false => "pass it with --login",
             };
             return Err(format!("a URL must not contain a password: {instead}"));
         }
         let kind = kind.to_ascii_lowercase();
         if !KINDS.contains(&kind.as_str()) {
-            return wrong("there is no such kind of place");
+            return wrong("unsupported URL scheme");
         }
         if host.is_empty() || path.is_empty() {
             return wrong("the host or the path is missing");
@@ -128,7 +128,7 @@ impl BackupMethod {
             ("dump", "") => Err("method dump needs a command, such as `pg_dump -U app app`".into()),
             ("dump" | "", command) => Ok(BackupMethod::Dump(command.to_owned())),
             ("freeze" | "stop", _) => Err(format!("a dump is not possible with method {method}")),
-            _ => Err(format!("`{method}` is no method: use freeze, stop or dump")),
+            _ => Err(format!("unknown method `{method}`: use freeze, stop or dump")),
         }
     }
 }
@@ -211,7 +211,7 @@ impl Keep {
         }
         let wrong = || {
             format!(
-                "`{text}` does not say which copies stay: use `7d,4w,6m` (h, d, w, m and y, at most {MOST} each) or `all`"
+                "invalid retention `{text}`: use `7d,4w,6m` (h, d, w, m and y, at most {MOST} each) or `all`"
             )
         };
         let mut counts = [0; 5];

@@ -104,7 +104,7 @@ pub fn check_id(id: &SnapshotId) -> Result<(), Invalid> {
     if !id.is_empty() && id.as_str().bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Ok(());
     }
-    invalid("snapshot", format!("`{id}` is no id of a snapshot: `swarmctl volume history` lists them"))
+    invalid("snapshot", format!("invalid snapshot ID `{id}`: `swarmctl volume history` lists them"))
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ fn check(text: &str) -> Result<Check, &'static str> {
         Some(hex) => Ok(Check::Fingerprint(hex)),
         None if text == "insecure" => Ok(Check::Insecure),
         None => Err(
-            "write task-tls, task-tls=insecure, or task-tls=sha256: and the fingerprint of the certificate",
+            "use task-tls, task-tls=insecure, or task-tls=sha256: followed by the certificate's fingerprint",
         ),
     }
 }
@@ -78,25 +78,25 @@ fn check(text: &str) -> Result<Check, &'static str> {
 impl Rules {
     /// Adds one of [`OPTIONS`]. Returns the reason if its value is wrong.
     pub(super) fn add_access(&mut self, name: &str, value: Option<&str>) -> Result<(), &'static str> {
-        let no_header = "it is not the name of a header";
+        let no_header = "invalid header name";
         match (name, value) {
             (AUTH_INSECURE, None) => self.login_mut().is_insecure = true,
-            (AUTH_INSECURE, Some(_)) => return Err("this option has no value"),
+            (AUTH_INSECURE, Some(_)) => return Err("this option does not take a value"),
             (TASK_TLS, None) => self.task_tls.get_or_insert_default().check = Check::Authority,
             (_, None | Some("")) => return Err("a value is missing"),
             (TASK_TLS, Some(text)) => self.task_tls.get_or_insert_default().check = check(text)?,
             (TASK_TLS_NAME, Some(text)) => {
                 let name = super::name(text).ok().filter(|name| !name.starts_with('*'));
-                self.task_tls.get_or_insert_default().name = name.ok_or("a host name is needed")?;
+                self.task_tls.get_or_insert_default().name = name.ok_or("a host name is required")?;
             }
             (FROM, Some(text)) => {
-                let form = "write an address or subnet, such as 10.0.0.0/8, and repeat from= for more";
+                let form = "expected an address or subnet, such as 10.0.0.0/8, and repeat from= for more";
                 self.sources.push(subnet(text).ok_or(form)?);
             }
             (FORWARD_AUTH, Some(text)) => {
                 let login = self.login_mut();
                 if !login.url.host.is_empty() {
-                    return Err("a domain has one login service");
+                    return Err("a domain can have only one authentication service");
                 }
                 login.url = text.parse()?;
             }
@@ -107,7 +107,7 @@ impl Rules {
                 self.login_mut().request_headers.push(header(text, "").ok_or(no_header)?.0);
             }
             (_, Some(cookie)) => {
-                header(cookie, "").ok_or("it is not the name of a cookie")?;
+                header(cookie, "").ok_or("invalid cookie name")?;
                 self.login_mut().cookies.push(cookie.to_owned());
             }
         }
@@ -227,11 +227,11 @@ mod tests {
             ("from", "a value is missing"),
             ("from=", "a value is missing"),
             ("from=office", "address or subnet"),
-            ("from=10.0.0.0/8,192.168.0.0/16", "is no option"),
-            ("forward-auth=sso:9091", "write a URL"),
-            ("forward-auth=http://a,forward-auth=http://b", "one login service"),
-            ("auth-response-header=remote-user", "need forward-auth="),
-            ("forward-auth=http://a,auth-response-header=*", "name of a header"),
+            ("from=10.0.0.0/8,192.168.0.0/16", "unknown domain option"),
+            ("forward-auth=sso:9091", "expected a URL"),
+            ("forward-auth=http://a,forward-auth=http://b", "one authentication service"),
+            ("auth-response-header=remote-user", "require forward-auth="),
+            ("forward-auth=http://a,auth-response-header=*", "invalid header name"),
             ("task-tls=sha256:ab", "fingerprint"),
         ] {
             let refusal = text.parse::<Rules>().unwrap_err().to_string();

@@ -79,7 +79,7 @@ impl FromStr for Url {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
-        let form = "write a URL such as http://SERVICE:9091/api/authz/forward-auth";
+        let form = "expected a URL such as http://SERVICE:9091/api/authz/forward-auth";
         let (scheme, rest) = text.trim().split_once("://").ok_or(form)?;
         let (is_https, usual) = match scheme.to_ascii_lowercase().as_str() {
             "http" => (false, HTTP),
@@ -101,7 +101,7 @@ impl FromStr for Url {
         let host = host.to_ascii_lowercase();
         let is_own = |addr: Ipv4Addr| addr.is_loopback() || addr.is_unspecified();
         if host == "localhost" || host.parse::<Ipv4Addr>().is_ok_and(is_own) {
-            return Err("this address is another server on each node: name the service");
+            return Err("this address refers to a different server on each node: use the service name");
         }
         let slash = if target.starts_with('/') { "" } else { "/" };
         Ok(Url { is_https, host, port, target: format!("{slash}{target}") })

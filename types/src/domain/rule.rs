@@ -65,15 +65,15 @@ pub struct Rules {
 pub enum RuleError {
     /// There is no such option.
     #[error(
-        "`{0}` is no option of a domain: use strip-path, add-path=, redirect=, middleware=, compress, sticky, user=, user-header=, \
-         request-header=, response-header=, from=, forward-auth=, auth-response-header=, auth-request-header=, auth-cookie=, \
-         auth-insecure, task-tls or task-tls-name="
+        "unknown domain option `{0}`: use strip-path, add-path=, redirect=, middleware=, compress, sticky, \
+         user=, user-header=, request-header=, response-header=, from=, forward-auth=, auth-response-header=, \
+         auth-request-header=, auth-cookie=, auth-insecure, task-tls or task-tls-name="
     )]
     Unknown(String),
     /// The option is another domain.
     #[error(
-        "`{0}` is a domain of its own: repeat the flag for it, as in --domain a.example --domain {0}, or make it an entry of \
-         x-domains"
+        "`{0}` is a separate domain: repeat the flag for it, as in --domain a.example --domain {0}, or \
+         make it an entry of x-domains"
     )]
     Domain(String),
     /// The option needs a value, or must have none.
@@ -92,12 +92,12 @@ impl Rules {
             rules.add(option, own_path)?;
         }
         if rules.login.as_ref().is_some_and(|login| login.url.host.is_empty()) {
-            return Err(RuleError::Value("auth-".into(), "options that begin so need forward-auth="));
+            return Err(RuleError::Value("auth-".into(), "options with this prefix require forward-auth="));
         }
         let Rules { user_header, request_headers, users, .. } = &mut rules;
         if !user_header.is_empty() && users.is_empty() {
             let option = format!("{USER_HEADER}={user_header}");
-            return Err(RuleError::Value(option, "only domains with user= have users"));
+            return Err(RuleError::Value(option, "this option requires user="));
         }
         request_headers.retain(|(name, _)| name != user_header);
         Ok(rules)
@@ -110,11 +110,11 @@ impl Rules {
         let value = || value.filter(|value| !value.is_empty()).ok_or(wrong("a value is missing"));
         let path = |path: &str| match super::path(path) {
             Ok(path) if path.starts_with('/') => Ok(path),
-            _ => Err(wrong("the path must be like /api")),
+            _ => Err(wrong("expected a path such as /api")),
         };
         let header = || {
-            let (name, text) = value()?.split_once(':').ok_or(wrong("write a header as NAME: VALUE"))?;
-            header(name, text).ok_or(wrong("the header has characters that headers cannot have"))
+            let (name, text) = value()?.split_once(':').ok_or(wrong("expected a header as NAME: VALUE"))?;
+            header(name, text).ok_or(wrong("the header contains invalid characters"))
         };
         match name.trim().to_ascii_lowercase().as_str() {
             STRIP_PATH if !option.contains('=') => match own_path {
@@ -124,7 +124,7 @@ impl Rules {
             STRIP_PATH => self.strip_paths.push(path(value()?)?),
             MIDDLEWARE => {
                 let name = super::middleware::name(value()?)
-                    .ok_or(wrong("write a name that `swarmctl domain middleware ls` lists"))?;
+                    .ok_or(wrong("use a name listed by `swarmctl domain middleware ls`"))?;
                 self.middlewares.push(name + super::middleware::PROVIDER);
             }
             ADD_PATH => self.add_path = path(value()?)?,
@@ -132,17 +132,17 @@ impl Rules {
                 self.redirect = super::name(value()?)
                     .ok()
                     .filter(|name| !name.starts_with('*'))
-                    .ok_or(wrong("a host name is needed, such as redirect=example.com"))?;
+                    .ok_or(wrong("a host name is required, such as redirect=example.com"))?;
             }
             COMPRESS if !option.contains('=') => self.compress = true,
             STICKY if !option.contains('=') => self.sticky = true,
-            COMPRESS | STICKY => return Err(wrong("this option has no value")),
+            COMPRESS | STICKY => return Err(wrong("this option does not take a value")),
             USER => self.users.push(user(value()?).ok_or(wrong(
-                "write a user as `htpasswd -nB NAME` prints it: a name, a colon, and a hash that begins with $2y$, $apr1$ or \
-                 {SHA}",
+                "specify the user as `htpasswd -nB NAME` prints it: a name, a colon, and a hash that \
+                 begins with $2y$, $apr1$ or {SHA}",
             ))?),
             USER_HEADER => {
-                let (name, _) = self::header(value()?, "").ok_or(wrong("it is not the name of a header"))?;
+                let (name, _) = self::header(value()?, "").ok_or(wrong("invalid header name"))?;
                 self.user_header = name;
             }
             REQUEST_HEADER => self.request_headers.push(header()?),
@@ -268,21 +268,21 @@ mod tests {
     #[test]
     fn refusals_name_the_option() {
         for (text, reason) in [
-            ("strip", "`strip` is no option"),
+            ("strip", "unknown domain option `strip`"),
             ("b.example", "--domain a.example --domain b.example"),
             ("compress,https://b.example/api:81", "repeat the flag"),
-            ("b.example=1", "is no option"),
+            ("b.example=1", "unknown domain option"),
             ("strip-path", "has no path"),
-            ("strip-path=a", "like /api"),
-            ("strip-path=/a/../b", "like /api"),
+            ("strip-path=a", "such as /api"),
+            ("strip-path=/a/../b", "such as /api"),
             ("add-path", "a value is missing"),
             ("redirect=*.example.com", "host name"),
             ("redirect=https://example.com/", "host name"),
-            ("compress=true", "has no value"),
+            ("compress=true", "does not take a value"),
             ("user=ann:secret", "htpasswd"),
             ("user=ann", "htpasswd"),
             ("user-header=X-User", "user="),
-            ("user-header=x y,user=bob:{SHA}abc=", "name of a header"),
+            ("user-header=x y,user=bob:{SHA}abc=", "invalid header name"),
             ("request-header=x", "NAME: VALUE"),
             ("request-header=a b: c", "characters"),
             ("response-header=a: b\u{7}", "characters"),

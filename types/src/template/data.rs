@@ -134,7 +134,9 @@ impl<'a> Data<'a> {
                 Ok(data(None))
             }
             Some(Value::Null) => Err(unknown(name, optional.iter().map(|(name, _)| *name))),
-            Some(_) => Reason::Use(format!("{} has no fields, thus no `{name}`", scope.shown(self))).err(),
+            Some(_) => {
+                Reason::Use(format!("{} has no fields: cannot evaluate `{name}`", scope.shown(self))).err()
+            }
         }
     }
 }

@@ -32,7 +32,7 @@ pub enum Reason {
     #[error("{0}")]
     Syntax(String),
     /// An unknown field, and the known ones.
-    #[error("there is no field `{0}`; there are: {1}")]
+    #[error("unknown field `{0}`; available fields: {1}")]
     Field(String, String),
     /// A function or value that cannot be used in this way.
     #[error("{0}")]
@@ -41,7 +41,7 @@ pub enum Reason {
     #[error("{0}")]
     Value(String),
     /// A template that would take too long, or produce too much.
-    #[error("the template takes too many steps or gives too much text")]
+    #[error("the template takes too many steps or produces too much output")]
     Size,
 }
 

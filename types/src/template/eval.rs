@@ -146,7 +146,7 @@ impl<'a> Run<'a> {
 
     fn call(&mut self, name: &'a str, value: &Data<'a>) -> Evaluated<()> {
         let Some(nodes) = self.template.named.get(name) else {
-            return misused(format!("there is no template {name:?}"));
+            return misused(format!("template {name:?} is not defined"));
         };
         // Both branches of a condition are checked, so a recursion would not end.
         if self.scope.is_check() && self.calls.contains(&name) {
@@ -208,7 +208,7 @@ impl<'a> Run<'a> {
             Some(Value::List(all)) => Ok(all.len()),
             Some(Value::Object(all)) => Ok(all.len()),
             Some(Value::Whole(n)) => Ok(usize::try_from((*n).max(0)).unwrap_or(usize::MAX)),
-            Some(_) => misused(format!("range: {} is no list", self.scope.shown(of))),
+            Some(_) => misused(format!("range: {} is not a list", self.scope.shown(of))),
         }
     }
 
@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
         }
         match self.variables.iter_mut().rev().find(|(known, _)| known == name) {
             Some((_, old)) => *old = value,
-            None => return misused(format!("there is no variable ${name}")),
+            None => return misused(format!("undefined variable ${name}")),
         }
         Ok(())
     }
@@ -316,7 +316,7 @@ impl<'a> Run<'a> {
             Term::Function(name) => function::call(name, &[], self.scope)?,
             Term::Variable(name) => match self.variables.iter().rev().find(|(known, _)| known == name) {
                 Some((_, value)) => value.clone(),
-                None => return misused(format!("there is no variable ${name}")),
+                None => return misused(format!("undefined variable ${name}")),
             },
         };
         self.spend(value.size())?;

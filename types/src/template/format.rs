@@ -69,7 +69,7 @@ pub(super) fn printf(args: &[Data<'_>], scope: &dyn Scope, longest: usize) -> Ev
     while let Some((before, after)) = rest.split_once('%') {
         out.push_str(before);
         let Some(end) = after.find(|c: char| c == '%' || c.is_alphabetic()) else {
-            return Reason::Use("printf: the last `%` has no letter".into()).err();
+            return Reason::Use("printf: missing verb after the last `%`".into()).err();
         };
         let (how, verb) = after.split_at(end);
         let letter = verb.chars().next().unwrap_or('%');
@@ -79,7 +79,7 @@ pub(super) fn printf(args: &[Data<'_>], scope: &dyn Scope, longest: usize) -> Ev
             continue;
         }
         let Some(arg) = args.next() else {
-            return Reason::Use(format!("printf: nothing for `%{letter}`")).err();
+            return Reason::Use(format!("printf: missing argument for `%{letter}`")).err();
         };
         out.push_str(&formatted(how, letter, arg, scope)?);
         if out.len() > longest {
@@ -90,14 +90,14 @@ pub(super) fn printf(args: &[Data<'_>], scope: &dyn Scope, longest: usize) -> Ev
     match args.next() {
         Some(more) => {
             let more = scope.shown(more);
-            Reason::Use(format!("printf: the format has no place for {more}")).err()
+            Reason::Use(format!("printf: extra argument {more}")).err()
         }
         None => Ok(out),
     }
 }
 
 fn formatted(how: &str, verb: char, arg: &Data<'_>, scope: &dyn Scope) -> Evaluated<String> {
-    let wrong = || Reason::Use(format!("printf: `%{how}{verb}` does not fit {}", scope.shown(arg)));
+    let wrong = || Reason::Use(format!("printf: `%{how}{verb}` cannot format {}", scope.shown(arg)));
     let flags = how.len() - how.trim_start_matches(['-', '+', '0', ' ', '#']).len();
     let (flags, sizes) = how.split_at(flags);
     let (width, precision) = sizes.split_once('.').map_or((sizes, None), |(w, p)| (w, Some(p)));

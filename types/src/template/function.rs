@@ -54,7 +54,7 @@ pub(super) fn call<'a>(name: &str, args: &[Data<'a>], scope: &dyn Scope) -> Eval
         _ => {
             let mut known: Vec<&str> = OWN.iter().chain(scope.functions()).copied().collect();
             known.sort_unstable();
-            Reason::Use(format!("there is no function `{name}`; there are: {}", known.join(" "))).err()
+            Reason::Use(format!("unknown function `{name}`; available functions: {}", known.join(" "))).err()
         }
     }
 }
@@ -110,7 +110,7 @@ fn index<'a>(of: &Data<'a>, at: &[Data<'a>], scope: &dyn Scope) -> Evaluated<Dat
 
 fn item<'a>(of: &Data<'a>, key: &Data<'a>, scope: &dyn Scope) -> Evaluated<Data<'a>> {
     let beyond = |n: &i128, all: usize| -> TemplateError {
-        Reason::Value(format!("index: there is no item {n} of {all}")).into()
+        Reason::Value(format!("index: {n} is out of range (length {all})")).into()
     };
     match (of.value.as_deref(), key.value.as_deref()) {
         (Some(Value::List(all)), Some(Value::Whole(n))) => {
@@ -127,7 +127,7 @@ fn item<'a>(of: &Data<'a>, key: &Data<'a>, scope: &dyn Scope) -> Evaluated<Data<
         }
         _ => {
             let (of, key) = (scope.shown(of), scope.shown(key));
-            Reason::Use(format!("index: {of} has nothing at {key}")).err()
+            Reason::Use(format!("index: {of} has no element for {key}")).err()
         }
     }
 }
@@ -137,16 +137,16 @@ fn slice<'a>(of: &Data<'a>, at: &[Data<'a>], scope: &dyn Scope) -> Evaluated<Dat
     let position = |n: usize, default: usize| match at.get(n).map(|at| at.value.as_deref()) {
         None => Ok(default),
         Some(Some(Value::Whole(n))) => Ok(usize::try_from(*n).unwrap_or(usize::MAX)),
-        Some(_) => Reason::Use(format!("slice: {} is no position", scope.shown(&at[n]))).err(),
+        Some(_) => Reason::Use(format!("slice: {} is not a valid index", scope.shown(&at[n]))).err(),
     };
     let (from, to) = (position(0, 0)?, position(1, all)?);
     let part = match of.value.as_deref() {
         _ if at.len() > 2 => return Err(usage("slice", at.len() + 1)),
         Some(Value::Text(text)) => text.get(from..to).map(Value::from),
         Some(Value::List(items)) => items.get(from..to).map(|part| Value::List(part.to_vec())),
-        _ => return Reason::Use(format!("slice: {} has no parts", scope.shown(of))).err(),
+        _ => return Reason::Use(format!("slice: {} cannot be sliced", scope.shown(of))).err(),
     };
-    let beyond = || Reason::Value(format!("slice: there is no {from} to {to} of {all}")).into();
+    let beyond = || Reason::Value(format!("slice: {from} to {to} is out of range (length {all})")).into();
     part.map(Data::new).ok_or_else(beyond)
 }
 

@@ -73,7 +73,7 @@ pub(super) fn template(text: &str) -> Evaluated<Template> {
     let mut reader = Reader { pieces: &pieces, next: 0, loops: 0, levels: 0, named: BTreeMap::new() };
     match reader.nodes()? {
         (nodes, None) => Ok(Template { nodes, named: reader.named }),
-        (_, Some(end)) => Err(syntax("there is no if, with, range, define or block before it").at(end)),
+        (_, Some(end)) => Err(syntax("no matching if, with, range, define or block").at(end)),
     }
 }
 
@@ -114,7 +114,7 @@ fn split(text: &str) -> Evaluated<Vec<Piece>> {
         let Some(end) = end_of(after) else {
             let line = after.lines().next().unwrap_or_default();
             let place = Place { action: line.chars().take(40).collect(), ..pass("") };
-            return Err(syntax("there is no `}}` after `{{`").at(&place));
+            return Err(syntax("missing `}}` after `{{`").at(&place));
         };
         let (action, next) = (&after[..end], &after[end + 2..]);
         let place = pass(&rest[start..rest.len() - next.len()]);
@@ -226,11 +226,11 @@ impl<'a> Reader<'a> {
     fn inner(&mut self, start: &Place) -> Evaluated<(Vec<Node>, &'a Place)> {
         self.levels += 1;
         if self.levels > MOST_LEVELS {
-            return Err(syntax(format!("more than {MOST_LEVELS} blocks within each other")));
+            return Err(syntax(format!("more than {MOST_LEVELS} nested blocks")));
         }
         let (nodes, end) = self.nodes()?;
         self.levels -= 1;
-        let end = end.ok_or_else(|| syntax("there is no `{{end}}` for it").at(start))?;
+        let end = end.ok_or_else(|| syntax("missing `{{end}}`").at(start))?;
         Ok((nodes, end))
     }
 
@@ -252,7 +252,7 @@ impl<'a> Reader<'a> {
         let Some(more) = end.action.strip_prefix("else").map(|more| more.trim_matches(BLANKS)) else {
             return match end.action.as_str() {
                 "end" => Ok(Vec::new()),
-                _ => Err(syntax("`end` takes nothing").at(end)),
+                _ => Err(syntax("`end` takes no arguments").at(end)),
             };
         };
         if more.is_empty() {
@@ -273,7 +273,7 @@ impl<'a> Reader<'a> {
                 self.levels -= 1;
                 Ok(vec![nested])
             }
-            _ => Err(syntax("there are else, and else if and else with for their own kind").at(end)),
+            _ => Err(syntax("expected else, else if (after if) or else with (after with)").at(end)),
         }
     }
 }

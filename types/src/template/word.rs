@@ -22,7 +22,7 @@ pub(super) fn quoted_name(text: &str) -> Evaluated<(String, &str)> {
     let name = quote.map(|quote| words.quoted(quote)).transpose()?;
     match name {
         Some(Term::Literal(Value::Text(name))) => Ok((name, words.rest.trim_start())),
-        _ => Err(syntax("the name of a template in quotes is missing")),
+        _ => Err(syntax("expected a quoted template name")),
     }
 }
 
@@ -36,8 +36,8 @@ impl<'a> Words<'a> {
 
     fn unexpected(&self) -> TemplateError {
         match self.rest.chars().next() {
-            Some(c) => syntax(format!("`{c}` is not expected there")),
-            None => syntax("something is missing at its end"),
+            Some(c) => syntax(format!("unexpected `{c}`")),
+            None => syntax("unexpected end of action"),
         }
     }
 
@@ -135,7 +135,7 @@ impl<'a> Words<'a> {
                 self.rest = &self.rest[1..];
                 self.levels += 1;
                 if self.levels > MOST_LEVELS {
-                    return Err(syntax(format!("more than {MOST_LEVELS} parentheses within each other")));
+                    return Err(syntax(format!("more than {MOST_LEVELS} nested parentheses")));
                 }
                 let pipe = self.pipe()?;
                 self.levels -= 1;

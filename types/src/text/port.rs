@@ -21,7 +21,7 @@ pub enum PortError {
     #[error("invalid IP address: {0}")]
     Address(String),
     /// The protocol is not known.
-    #[error("invalid protocol: {0} (tcp, udp and sctp are there)")]
+    #[error("invalid protocol: {0} (use tcp, udp or sctp)")]
     Protocol(String),
     /// The ranges of published and target ports have different lengths.
     #[error("invalid ranges specified for container and host Ports: {0}")]

@@ -29,7 +29,7 @@ pub fn parse(text: &str) -> Result<ShortMount<'_>, String> {
     let parts: Vec<&str> = text.split(':').collect();
     if is_windows(&parts) {
         return Err(
-            "paths of Windows do not exist on nodes, which run Linux: write the path on the node, with `/`"
+            "Windows paths are not supported, because nodes run Linux: use the path on the node, with `/`"
                 .into(),
         );
     }
@@ -37,7 +37,7 @@ pub fn parse(text: &str) -> Result<ShortMount<'_>, String> {
         [target] => (None, *target, ""),
         [source, target] => (Some(*source), *target, ""),
         [source, target, options] => (Some(*source), *target, *options),
-        _ => return Err("it has too many colons: write SOURCE:TARGET or SOURCE:TARGET:ro".into()),
+        _ => return Err("too many colons: expected SOURCE:TARGET or SOURCE:TARGET:ro".into()),
     };
     if source == Some("") {
         return Err("the source before `:` is empty".into());
@@ -64,7 +64,7 @@ impl<'a> ShortMount<'a> {
             "cached" | "delegated" | "consistent" => self.consistency = Some(option),
             _ => match Propagation::parse(option) {
                 Some(propagation) => self.propagation = Some(propagation),
-                None => return Err(format!("`{option}` is no option: use `ro` or `rw`")),
+                None => return Err(format!("unknown option `{option}`: use `ro` or `rw`")),
             },
         }
         Ok(())
@@ -111,7 +111,7 @@ mod tests {
         for (text, why) in [
             (":/data", "is empty"),
             ("a:b:c:d", "too many colons"),
-            ("db:/data:often", "`often` is no option"),
+            ("db:/data:often", "unknown option `often`"),
             ("C:\\data:/data", "Windows"),
             ("C:/data:/data", "Windows"),
             (".\\data:/data", "Windows"),

@@ -5,7 +5,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WordsError {
     /// A quote has no end.
-    #[error("has an open quote")]
+    #[error("has an unterminated quote")]
     OpenQuote,
     /// The last character is a backslash, which changes the meaning of the next one.
     #[error("ends in a backslash")]

@@ -9,7 +9,7 @@ pub(super) fn certificates(spec: &ServiceSpec) -> Result<(), Invalid> {
     let is_known = |name: &&String| has_labels || spec.domains.iter().any(|domain| domain.name == **name);
     match spec.certificates.iter().find(|(name, secret)| !is_known(name) || secret.is_empty()) {
         Some((name, secret)) if secret.is_empty() => {
-            invalid("domain certificate", format!("no secret is named for {name}: write {name}=SECRET"))
+            invalid("domain certificate", format!("no secret specified for {name}: use {name}=SECRET"))
         }
         Some((name, _)) => invalid(
             "domain certificate",
@@ -35,6 +35,6 @@ mod tests {
         };
         assert_eq!(refused("a.example", "tls"), "");
         assert!(refused("b.example", "tls").contains("the service has no domain b.example"));
-        assert!(refused("a.example", "").contains("write a.example=SECRET"));
+        assert!(refused("a.example", "").contains("use a.example=SECRET"));
     }
 }

@@ -83,7 +83,7 @@ pub(super) fn confinement(spec: &ContainerSpec) -> Result<(), Invalid> {
         if let Some(odd) = names.iter().find(|name| !is_name(name)) {
             return invalid(
                 field,
-                format!("`{odd}` is no capability: see capabilities(7), e.g. CAP_NET_ADMIN"),
+                format!("unknown capability `{odd}`: see capabilities(7), e.g. CAP_NET_ADMIN"),
             );
         }
     }
@@ -104,7 +104,10 @@ pub(super) fn confinement(spec: &ContainerSpec) -> Result<(), Invalid> {
 fn device(device: &Device) -> Result<(), Invalid> {
     let is_path = |path: &str| path.starts_with("/dev/") && !path.split('/').any(|part| part == "..");
     if !is_path(&device.source) || !is_path(&device.target) {
-        return invalid("device", format!("`{}:{}`: devices lie below /dev", device.source, device.target));
+        return invalid(
+            "device",
+            format!("`{}:{}`: device paths must be under /dev", device.source, device.target),
+        );
     }
     match !device.access.is_empty() && device.access.chars().all(|c| "rwm".contains(c)) {
         true => Ok(()),
@@ -114,11 +117,11 @@ fn device(device: &Device) -> Result<(), Invalid> {
 
 fn ulimit(limit: &Ulimit) -> Result<(), Invalid> {
     if !ULIMITS.contains(&limit.name.as_str()) {
-        return invalid("ulimit", format!("`{}`: there are {}", limit.name, ULIMITS.join(", ")));
+        return invalid("ulimit", format!("`{}`: valid names are {}", limit.name, ULIMITS.join(", ")));
     }
     match limit.soft <= limit.hard {
         true => Ok(()),
-        false => invalid("ulimit", format!("{}: the soft limit is above the hard one", limit.name)),
+        false => invalid("ulimit", format!("{}: the soft limit is above the hard limit", limit.name)),
     }
 }
 
@@ -138,13 +141,13 @@ pub fn log(driver: &LogDriver) -> Result<(), Invalid> {
         other => {
             return invalid(
                 "log-driver",
-                format!("`{other}`: there are json-file, local, journald, syslog and none"),
+                format!("`{other}`: use json-file, local, journald, syslog or none"),
             );
         }
     };
     let odd = driver.options.keys().find(|key| !known.iter().any(|some| some.contains(&key.as_str())));
     match odd {
-        Some(odd) => invalid("log-opt", format!("`{odd}` is no option of the log driver `{}`", driver.name)),
+        Some(odd) => invalid("log-opt", format!("unknown option `{odd}` for log driver `{}`", driver.name)),
         None => log_rotation(&driver.options),
     }
 }
@@ -153,10 +156,13 @@ pub fn log(driver: &LogDriver) -> Result<(), Invalid> {
 pub fn log_rotation(options: &Labels) -> Result<(), Invalid> {
     let given = |key: &str| options.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
     if let Some(text) = given("max-size").filter(|text| !size::parse_decimal(text).is_ok_and(|n| n > 0)) {
-        return invalid("log-opt", format!("max-size `{text}` is not a size above 0: write it like 10m"));
+        return invalid(
+            "log-opt",
+            format!("max-size `{text}` is not a size above 0: use a value such as 10m"),
+        );
     }
     if let Some(text) = given("max-file").filter(|text| !text.parse::<u32>().is_ok_and(|n| n > 0)) {
-        return invalid("log-opt", format!("max-file `{text}` is not a whole number from 1 on"));
+        return invalid("log-opt", format!("max-file `{text}` is not a positive integer"));
     }
     Ok(())
 }
@@ -178,7 +184,7 @@ fn health(spec: &HealthSpec) -> Result<(), Invalid> {
         HealthTest::Inherit | HealthTest::Off => false,
     };
     if is_empty {
-        return invalid("health-cmd", "the command is empty; --no-healthcheck switches checks off");
+        return invalid("health-cmd", "the command is empty; --no-healthcheck disables health checks");
     }
     let has_times = times.iter().any(|(_, time)| !time.is_zero()) || spec.retries != 0;
     match spec.test == HealthTest::Off && has_times {

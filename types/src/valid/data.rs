@@ -17,7 +17,7 @@ pub fn data(kind: DataKind, spec: &DataSpec) -> Result<(), Invalid> {
         return Ok(());
     }
     let Ok(text) = std::str::from_utf8(&spec.content.0) else {
-        return invalid(kind.as_str(), "a template must be text in UTF-8");
+        return invalid(kind.as_str(), "a template must be UTF-8 text");
     };
     template::check_content(text)
         .or_else(|e| invalid(kind.as_str(), format!("template: {}", e.without_text())))
@@ -27,10 +27,10 @@ pub fn data(kind: DataKind, spec: &DataSpec) -> Result<(), Invalid> {
 pub fn content(kind: DataKind, bytes: usize) -> Result<(), Invalid> {
     let (what, most) = (kind.as_str(), kind.max_bytes());
     if bytes > most {
-        return invalid(what, format!("it has {bytes} bytes; a {what} has at most {most}"));
+        return invalid(what, format!("it has {bytes} bytes; a {what} can have at most {most}"));
     }
     if bytes == 0 && kind == DataKind::Secret {
-        return invalid(what, "it is empty; a secret has at least 1 byte");
+        return invalid(what, "it is empty; a secret must have at least 1 byte");
     }
     Ok(())
 }
@@ -46,7 +46,7 @@ pub fn data_name(kind: DataKind, name: &str) -> Result<(), Invalid> {
         false => invalid(
             format!("{} name", kind.as_str()),
             format!(
-                "`{name}`: use 1 to 64 letters, digits, `-`, `_` and `.`, the first and last a letter or digit"
+                "`{name}`: use 1 to 64 letters, digits, `-`, `_` and `.`, starting and ending with a letter or digit"
             ),
         ),
     }
@@ -59,16 +59,19 @@ pub fn volume(spec: &VolumeSpec) -> Result<(), Invalid> {
     if spec.backup.as_ref().is_some_and(|backup| backup.schedule.is_some()) && !spec.options.is_empty() {
         return invalid(
             "volume backup",
-            "only data that nodes store themselves has backups, not that of a mount",
+            "backups require data stored on the node, not on a mounted file system",
         );
     }
     if spec.standby > 1 {
-        return invalid("volume standby", format!("{}: a volume has 0 or 1 standby copies", spec.standby));
+        return invalid(
+            "volume standby",
+            format!("{}: a volume can have 0 or 1 standby copies", spec.standby),
+        );
     }
     if (spec.snapshots || spec.standby > 0) && !spec.options.is_empty() {
         return invalid(
             "volume snapshots",
-            "only data that nodes store themselves has snapshots and a standby copy, not that of a mount",
+            "snapshots and standby copies require data stored on the node, not on a mounted file system",
         );
     }
     driver(&spec.driver, &spec.options)
@@ -82,7 +85,9 @@ pub fn volume_name(name: &str) -> Result<(), Invalid> {
         true => Ok(()),
         false => invalid(
             "volume name",
-            format!("`{name}`: use 2 to 255 letters, digits, `_`, `.` and `-`, the first a letter or digit"),
+            format!(
+                "`{name}`: use 2 to 255 letters, digits, `_`, `.` and `-`, starting with a letter or digit"
+            ),
         ),
     }
 }
@@ -91,15 +96,18 @@ fn driver(driver: &str, options: &std::collections::BTreeMap<String, String>) ->
     if !driver.is_empty() && driver != LOCAL {
         return invalid(
             "volume driver",
-            format!("`{driver}`: there is only `{LOCAL}`, which mounts nfs and cifs too"),
+            format!("`{driver}`: the only driver is `{LOCAL}`, which also mounts nfs and cifs"),
         );
     }
     if let Some(odd) = options.keys().find(|key| !["type", "o", "device"].contains(&key.as_str())) {
-        return invalid("volume option", format!("`{odd}`: there are `type`, `o` and `device`"));
+        return invalid("volume option", format!("`{odd}`: valid options are `type`, `o` and `device`"));
     }
     let given = |key: &str| options.get(key).is_some_and(|value| !value.is_empty());
     if given("type") != given("device") && options.get("type").is_none_or(|kind| kind != "tmpfs") {
-        return invalid("volume option", "`type` and `device` go together, as in `mount -t TYPE DEVICE`");
+        return invalid(
+            "volume option",
+            "`type` and `device` must be set together, as in `mount -t TYPE DEVICE`",
+        );
     }
     options.values().try_for_each(|value| no_nul("volume option", value))
 }
@@ -110,13 +118,13 @@ pub(super) fn volume_mount(source: &str, mount: &VolumeMount) -> Result<(), Inva
         let sample = template::check_name(source).or_else(|e| unusable("mount", &e))?;
         volume_name(&sample)?;
     } else if mount.follow == Follow::Require {
-        return invalid("mount", "volume-follow=require needs a volume with a name");
+        return invalid("mount", "volume-follow=require requires a named volume");
     }
     let subpath = template::check(&mount.subpath).or_else(|e| unusable("mount", &e))?;
     if subpath.starts_with('/') || subpath.split('/').any(|part| part == "..") {
         return invalid(
             "mount",
-            format!("volume-subpath `{}` must lead to a place in the volume", mount.subpath),
+            format!("volume-subpath `{}` must be a path inside the volume", mount.subpath),
         );
     }
     labels("volume-label", &mount.labels)?;
@@ -132,18 +140,18 @@ pub(super) fn references(all: &[DataReference]) -> Result<(), Invalid> {
     for reference in all {
         let kind = reference.kind.as_str();
         if reference.name.is_empty() {
-            return invalid(kind, "a name is needed (`source=NAME`)");
+            return invalid(kind, "a name is required (`source=NAME`)");
         }
         let path = reference.path();
         no_nul(kind, &path)?;
         if path.ends_with('/') || path.split('/').any(|part| part == "..") {
-            return invalid(kind, format!("target `{}` is no path of a file", reference.target));
+            return invalid(kind, format!("target `{}` is not a valid file path", reference.target));
         }
         if reference.mode > 0o7777 {
             return invalid(kind, format!("mode {:o} is not a file mode", reference.mode));
         }
         if !paths.insert(path.clone()) {
-            return invalid(kind, format!("two files for one target: {path}"));
+            return invalid(kind, format!("duplicate target: {path}"));
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ pub(super) fn domains(spec: &ServiceSpec) -> Result<(), Invalid> {
         return Ok(());
     }
     if domains.len() > MOST {
-        return invalid("domain", format!("a service has at most {MOST}, not {}", domains.len()));
+        return invalid("domain", format!("a service can have at most {MOST}, not {}", domains.len()));
     }
     for (i, domain) in domains.iter().enumerate() {
         match domain.with_rules().parse::<Domain>() {
@@ -21,7 +21,7 @@ pub(super) fn domains(spec: &ServiceSpec) -> Result<(), Invalid> {
             Ok(other) => {
                 return invalid(
                     "domain",
-                    format!("`{}` is written `{}`", domain.with_rules(), other.with_rules()),
+                    format!("`{}` must be written as `{}`", domain.with_rules(), other.with_rules()),
                 );
             }
             Err(error) => return invalid("domain", error.to_string()),
@@ -31,7 +31,7 @@ pub(super) fn domains(spec: &ServiceSpec) -> Result<(), Invalid> {
         }
     }
     if spec.mode.is_job() {
-        return invalid("domain", "the tasks of a job end: only other services can have one");
+        return invalid("domain", "jobs cannot have a domain, because their tasks exit");
     }
     match spec.task.container.network {
         ContainerNetwork::Host => invalid(

@@ -12,13 +12,10 @@ use crate::task::TaskSpec;
 pub fn endpoint(spec: &EndpointSpec) -> Result<(), Invalid> {
     no_nul("endpoint-weight", &spec.weight_label)?;
     if spec.mode == EndpointMode::Dnsrr && spec.balance == Balance::Sticky {
-        return invalid(
-            "endpoint-balance",
-            "sticky needs a virtual address: it can't be used with dnsrr mode",
-        );
+        return invalid("endpoint-balance", "sticky requires a virtual IP: it can't be used with dnsrr mode");
     }
     if spec.mode == EndpointMode::Dnsrr && !spec.weight_label.is_empty() {
-        return invalid("endpoint-weight", "needs a virtual address: it can't be used with dnsrr mode");
+        return invalid("endpoint-weight", "requires a virtual IP: it can't be used with dnsrr mode");
     }
     for (i, port) in spec.ports.iter().enumerate() {
         // Docker Swarm's error message.
@@ -36,14 +33,12 @@ pub fn endpoint(spec: &EndpointSpec) -> Result<(), Invalid> {
 
 fn one(port: &Port) -> Result<(), Invalid> {
     if port.target == 0 {
-        return invalid("publish", "a target port from 1 to 65535 is needed");
+        return invalid("publish", "a target port from 1 to 65535 is required");
     }
     match port.host_ip {
-        Some(ip) if ip.is_unspecified() => {
-            invalid("publish", format!("{ip} stands for all addresses: leave it out"))
-        }
+        Some(ip) if ip.is_unspecified() => invalid("publish", format!("{ip} is a wildcard address: omit it")),
         Some(ip) if ip.is_multicast() || ip == IpAddr::from([255; 4]) => {
-            invalid("publish", format!("{ip} is not an address of a host"))
+            invalid("publish", format!("{ip} is not a host address"))
         }
         Some(_) | None => Ok(()),
     }
@@ -54,31 +49,37 @@ pub(super) fn attachments(task: &TaskSpec, ports: &[Port]) -> Result<(), Invalid
     let mut networks = BTreeSet::new();
     for attachment in &task.networks {
         if attachment.network.is_empty() {
-            return invalid("network", "a network must be named");
+            return invalid("network", "a network name is required");
         }
         if !networks.insert(attachment.network) {
-            return invalid("network", format!("{} is named twice", attachment.network));
+            return invalid("network", format!("{} is specified twice", attachment.network));
         }
         aliases(&attachment.aliases)?;
         if !attachment.addrs.is_empty() {
-            return invalid("network", "managers choose the addresses of tasks: none can be given");
+            return invalid(
+                "network",
+                "static addresses are not supported: managers allocate task addresses",
+            );
         }
     }
     match task.container.network {
         ContainerNetwork::Host => {}
         ContainerNetwork::Container(_) => {
-            return invalid("network", "a task cannot have another container's network: put both on one");
+            return invalid(
+                "network",
+                "a task cannot share another container's network: attach both to the same network",
+            );
         }
         ContainerNetwork::Loopback | ContainerNetwork::Bridge => return Ok(()),
     }
     if !task.networks.is_empty() {
-        return invalid("network", "the host's network cannot be used together with others");
+        return invalid("network", "the host network cannot be combined with other networks");
     }
     match ports.is_empty() {
         true => Ok(()),
         false => invalid(
             "publish",
-            "a container on the host's network has the node's own ports: nothing to publish",
+            "a container on the host network uses the node's ports directly: nothing to publish",
         ),
     }
 }
@@ -91,7 +92,7 @@ pub fn aliases(aliases: &[String]) -> Result<(), Invalid> {
             (1..=63).contains(&l.len()) && l.bytes().all(inner) && !l.starts_with('-') && !l.ends_with('-')
         };
         if alias.len() > 253 || !alias.split('.').all(label) || alias.parse::<IpAddr>().is_ok() {
-            return invalid("network", format!("alias `{alias}` is not a name that can be looked up"));
+            return invalid("network", format!("alias `{alias}` is not a valid DNS name"));
         }
         if alias.split_once('.').is_some_and(|(first, _)| first.eq_ignore_ascii_case("tasks")) {
             return invalid("network", format!("alias `{alias}`: names below `tasks.` belong to services"));
@@ -142,8 +143,8 @@ mod tests {
     fn ports_that_cannot_be() {
         assert!(ports(&[port(80, 0)]).contains("target port"));
         let on = |ip: &str| ports(&[Port { host_ip: Some(ip.parse().unwrap()), ..port(80, 80) }]);
-        assert!(on("0.0.0.0").contains("leave it out") && on("::").contains("leave it out"));
-        assert!(on("224.0.0.1").contains("not an address of a host"));
+        assert!(on("0.0.0.0").contains("omit it") && on("::").contains("omit it"));
+        assert!(on("224.0.0.1").contains("not a host address"));
         assert_eq!(on("127.0.0.1"), "");
     }
 
@@ -178,14 +179,14 @@ mod tests {
         };
         let own = ContainerNetwork::Loopback;
         assert_eq!(check(vec![on("a", &["db", "db.example.com", "x_y"]), on("b", &["db"])], own, &[]), "");
-        assert!(check(vec![on("a", &[]), on("a", &[])], own, &[]).contains("named twice"));
-        assert!(check(vec![on("", &[])], own, &[]).contains("must be named"));
+        assert!(check(vec![on("a", &[]), on("a", &[])], own, &[]).contains("specified twice"));
+        assert!(check(vec![on("", &[])], own, &[]).contains("name is required"));
         for bad in ["", "a b", "-a", "a..b", "10.0.0.1", "tasks.web", "a\0", &"x".repeat(64)] {
             assert!(check(vec![on("a", &[bad])], own, &[]).contains("alias"), "{bad}");
         }
         assert!(check(vec![on("a", &["x", "X"])], own, &[]).contains("given twice"));
         let host = ContainerNetwork::Host;
-        assert!(check(vec![on("a", &[])], host, &[]).contains("together with others"));
+        assert!(check(vec![on("a", &[])], host, &[]).contains("combined with other networks"));
         assert!(check(vec![], host, &[port(80, 80)]).contains("nothing to publish"));
         assert_eq!(check(vec![], ContainerNetwork::Bridge, &[port(80, 80)]), "");
     }

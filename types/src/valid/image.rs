@@ -5,7 +5,7 @@ use crate::image_name::{ImageName, NotAnImage};
 
 pub(super) fn image(image: &str) -> Result<(), Invalid> {
     if image.is_empty() {
-        return invalid("image", "an image must be named");
+        return invalid("image", "an image is required");
     }
     match ImageName::parse(image) {
         Ok(_) => Ok(()),

@@ -61,11 +61,11 @@ fn from_nodes(spec: &NetworkSpec) -> Result<(), Invalid> {
     let own = !spec.subnets.is_empty() || !spec.options.is_empty() || spec.ipv6 || spec.mtu != 0;
     match spec.driver {
         NetworkDriver::Overlay | NetworkDriver::Bridge => {
-            invalid("config-from", "only a macvlan network can have what each node has of its own")
+            invalid("config-from", "only macvlan networks support per-node configuration")
         }
         NetworkDriver::Macvlan if own => invalid(
             "config-from",
-            "subnets and options are those of the nodes: give them there, with --config-only",
+            "subnets and options come from the nodes: set them there with --config-only",
         ),
         NetworkDriver::Macvlan => ingress(spec),
     }
@@ -79,7 +79,7 @@ fn driver(spec: &NetworkSpec) -> Result<(), Invalid> {
     if spec.overlap && (spec.driver != NetworkDriver::Overlay || spec.ingress || spec.attachable) {
         return invalid(
             "opt",
-            "overlap: only an overlay network can have it that is neither attachable nor ingress",
+            "overlap: only supported on overlay networks that are neither attachable nor ingress",
         );
     }
     options(spec.driver, &spec.options)?;
@@ -92,7 +92,7 @@ fn driver(spec: &NetworkSpec) -> Result<(), Invalid> {
 fn parent(options: &BTreeMap<String, String>) -> Result<(), Invalid> {
     match options.contains_key("parent") {
         true => Ok(()),
-        false => invalid("opt", "a macvlan network needs a device of the nodes: parent=eth0"),
+        false => invalid("opt", "a macvlan network requires a parent interface, such as parent=eth0"),
     }
 }
 
@@ -115,7 +115,7 @@ fn options(driver: NetworkDriver, options: &BTreeMap<String, String>) -> Result<
 fn device(name: &str) -> Result<(), Invalid> {
     let bad = |b: u8| b == b'/' || b == b':' || b.is_ascii_whitespace() || b.is_ascii_control();
     match name.is_empty() || name.len() > 15 || name == "." || name == ".." || name.bytes().any(bad) {
-        true => invalid("opt", format!("parent: `{name}` is not the name of a network device")),
+        true => invalid("opt", format!("parent: invalid interface name `{name}`")),
         false => Ok(()),
     }
 }
@@ -125,7 +125,7 @@ fn ingress(spec: &NetworkSpec) -> Result<(), Invalid> {
         _ if !spec.ingress => None,
         NetworkDriver::Bridge | NetworkDriver::Macvlan => Some("the ingress network must be an overlay"),
         NetworkDriver::Overlay if spec.internal => {
-            Some("the ingress network is the way in and out: it cannot be internal")
+            Some("the ingress network carries inbound and outbound traffic: it cannot be internal")
         }
         NetworkDriver::Overlay if spec.attachable => Some("the ingress network cannot be attachable"),
         NetworkDriver::Overlay => None,
@@ -143,7 +143,7 @@ fn subnets(subnets: &[SubnetSpec]) -> Result<(), Invalid> {
             if family(&one.subnet) == family(&other.subnet) {
                 return invalid(
                     "subnet",
-                    format!("{} and {}: one of each family is allowed", other.subnet, one.subnet),
+                    format!("{} and {}: only one per address family is allowed", other.subnet, one.subnet),
                 );
             }
         }
@@ -162,7 +162,7 @@ fn subnet(spec: &SubnetSpec) -> Result<(), Invalid> {
     if let Some(range) = &spec.range {
         whole("ip-range", range)?;
         if !net.contains(range) {
-            return invalid("ip-range", format!("{range} is not inside of {net}"));
+            return invalid("ip-range", format!("{range} is not within {net}"));
         }
     }
     let mut taken: BTreeSet<IpAddr> = spec.gateway.into_iter().collect();
@@ -216,9 +216,9 @@ fn inside(field: &str, net: &IpNet, addr: IpAddr) -> Result<(), Invalid> {
         true => Ok(()),
         false if net.contains(&addr) => invalid(
             field,
-            format!("{addr} is the first or the last address of {net}, which no host may have"),
+            format!("{addr} is the first or the last address of {net}, which cannot be assigned to a host"),
         ),
-        false => invalid(field, format!("{addr} is not inside of {net}")),
+        false => invalid(field, format!("{addr} is not within {net}")),
     }
 }
 
@@ -234,12 +234,11 @@ fn prefix(field: &str, net: &IpNet) -> Result<(), Invalid> {
     let longest = if family(net) == 4 { LONGEST_PREFIX_V4 } else { LONGEST_PREFIX_V6 };
     match net.prefix_len() {
         len if len > longest => {
-            invalid(field, format!("{net} is too small: a subnet has a prefix of at most {longest} bits"))
+            invalid(field, format!("{net} is too small: the prefix must be at most {longest} bits"))
         }
-        len if len < SHORTEST_PREFIX => invalid(
-            field,
-            format!("{net} is too large: a subnet has a prefix of at least {SHORTEST_PREFIX} bits"),
-        ),
+        len if len < SHORTEST_PREFIX => {
+            invalid(field, format!("{net} is too large: the prefix must be at least {SHORTEST_PREFIX} bits"))
+        }
         _ => Ok(()),
     }
 }
@@ -287,13 +286,16 @@ pub(super) fn pools(spec: &ClusterSpec) -> Result<(), Invalid> {
         );
     }
     if spec.address_pools.is_empty() {
-        return invalid(field, "at least one is needed");
+        return invalid(field, "at least one is required");
     }
     for (i, pool) in spec.address_pools.iter().enumerate() {
         whole(field, pool)?;
         usable(field, pool)?;
         if pool.prefix_len() < SHORTEST_PREFIX {
-            return invalid(field, format!("{pool} is too large: at least {SHORTEST_PREFIX} bits of prefix"));
+            return invalid(
+                field,
+                format!("{pool} is too large: the prefix must be at least {SHORTEST_PREFIX} bits"),
+            );
         }
         // IPv6 subnets always have 64 host bits, whatever the size of IPv4 subnets.
         let longest = if family(pool) == 4 { size } else { 64 };

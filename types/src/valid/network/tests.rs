@@ -62,11 +62,11 @@ fn subnets_and_what_lies_inside() {
         ("224.1.0.0/16", "", "", "", "multicast"),
         ("240.83.3.0/24", "", "", "", "reserved addresses"),
         ("fe80::/64", "", "", "", "link-local"),
-        ("10.9.0.0/24", "10.8.0.1", "", "", "invalid gateway: 10.8.0.1 is not inside of 10.9.0.0/24"),
+        ("10.9.0.0/24", "10.8.0.1", "", "", "invalid gateway: 10.8.0.1 is not within 10.9.0.0/24"),
         ("10.9.0.0/24", "fd00::1", "", "", "invalid gateway"),
         ("10.9.0.0/24", "10.9.0.0", "", "", "first or the last"),
         ("10.9.0.0/24", "10.9.0.255", "", "", "first or the last"),
-        ("10.9.0.0/24", "", "10.8.0.0/25", "", "invalid ip-range: 10.8.0.0/25 is not inside"),
+        ("10.9.0.0/24", "", "10.8.0.0/25", "", "invalid ip-range: 10.8.0.0/25 is not within"),
         ("10.9.0.0/24", "", "10.9.0.0/23", "", "invalid ip-range"),
         ("10.9.0.0/24", "", "10.9.0.5/25", "", "it should be 10.9.0.0/25"),
         ("10.9.0.0/24", "", "", "10.8.0.1", "invalid aux-address"),
@@ -88,7 +88,7 @@ fn subnets_and_what_lies_inside() {
 fn own_subnets_do_not_overlap() {
     let two = |a: &str, b: &str| refused(|s| s.subnets = vec![subnet_of(a), subnet_of(b)]);
     assert!(two("10.9.0.0/16", "10.9.3.0/24").contains("10.9.0.0/16 and 10.9.3.0/24 overlap"));
-    assert!(two("10.9.0.0/24", "10.9.1.0/24").contains("one of each family"));
+    assert!(two("10.9.0.0/24", "10.9.1.0/24").contains("one per address family"));
 }
 
 #[test]
@@ -103,8 +103,8 @@ fn drivers_have_their_own_options() {
     assert!(with(Bridge, true, None).contains("invalid opt: encrypted"));
     assert!(with(Macvlan, true, Some(("parent", "eth0"))).contains("encrypted"));
     assert!(with(Macvlan, false, None).contains("parent=eth0"));
-    assert!(with(Macvlan, false, Some(("parent", "a/b"))).contains("not the name of a network device"));
-    assert!(with(Macvlan, false, Some(("parent", "abcdefghijklmnop"))).contains("network device"));
+    assert!(with(Macvlan, false, Some(("parent", "a/b"))).contains("invalid interface name"));
+    assert!(with(Macvlan, false, Some(("parent", "abcdefghijklmnop"))).contains("invalid interface name"));
     assert!(with(Overlay, true, Some(("parent", "eth0"))).contains("parent: a overlay network"));
     assert_eq!(with(Bridge, false, None), "");
 }
