@@ -63,11 +63,11 @@ fn references(service: &Service, project: &Project, context: &mut Context<'_>) {
             return;
         }
         let advice = match nearest(name, known.into_iter().map(String::as_str)) {
-            Some(near) => format!("is {} meant?", quoted(near)),
+            Some(near) => format!("did you mean {}?", quoted(near)),
             None if noun == "service" => "remove it, or add the service".into(),
             None => format!("add it below `{section}:` at the root of the file"),
         };
-        context.error(at, format!("there is no {noun} {}: {advice}", quoted(name)));
+        context.error(at, format!("undefined {noun} {}: {advice}", quoted(name)));
     };
     for (name, network) in service.networks.iter().filter(|(name, _)| *name != "default") {
         look("networks", "network", name, network.at, project.networks.keys().collect());
@@ -98,7 +98,7 @@ fn mounts(service: &Service, context: &mut Context<'_>) {
             let Position { line, .. } = first;
             context.error(
                 at,
-                format!("two mounts are at {target} (the other one on line {line}): remove one of them"),
+                format!("duplicate mount point {target} (also on line {line}): remove one of them"),
             );
         }
     }
@@ -107,7 +107,7 @@ fn mounts(service: &Service, context: &mut Context<'_>) {
 /// Reports a network mode beside networks.
 fn network_mode(service: &Service, context: &mut Context<'_>) {
     if service.network_mode.as_deref().is_some_and(|mode| !mode.is_empty()) && !service.networks.is_empty() {
-        context.error(service.at, "`network_mode` and `networks` exclude each other: remove one of them");
+        context.error(service.at, "`network_mode` and `networks` are mutually exclusive: remove one of them");
     }
 }
 
@@ -117,8 +117,8 @@ fn modes(service: &Service, context: &mut Context<'_>) {
     let network_mode = service.network_mode.as_deref().unwrap_or_default();
     if network_mode.starts_with("service:") || network_mode.starts_with("container:") {
         let text = format!(
-            "network_mode: {} needs both containers on one node, and a cluster does not promise that: put both services on \
-             one network, where they find each other by name",
+            "network_mode: {} requires both containers on the same node, which a cluster does not \
+             guarantee: put both services on one network, where they can reach each other by name",
             quoted(network_mode)
         );
         context.error(service.at, text);
@@ -128,7 +128,7 @@ fn modes(service: &Service, context: &mut Context<'_>) {
     if is_global && deploy.replicas.is_some() {
         context.error(
             deploy.at,
-            "`replicas` has no meaning in mode global, which runs one task on each node: remove it",
+            "`replicas` cannot be used in global mode, which runs one task on each node: remove it",
         );
     }
     let is_ingress = |port: &&Port| port.spec().mode == PublishMode::Ingress;
@@ -137,7 +137,7 @@ fn modes(service: &Service, context: &mut Context<'_>) {
     {
         context.error(
             port.at,
-            "with `endpoint_mode: dnsrr` a port cannot be open on all nodes: give it `mode: host`",
+            "with `endpoint_mode: dnsrr` a port cannot be published on all nodes: set `mode: host`",
         );
     }
     for constraint in deploy.placement.iter().flat_map(|placement| &placement.constraints) {
@@ -158,7 +158,7 @@ fn image(service: &Service, context: &mut Context<'_>) {
         && service.build.is_none()
         && service.provider.is_none()
     {
-        context.error(service.at, "`image` is missing: what its containers are made from");
+        context.error(service.at, "`image` is missing: specify the image to run");
     }
 }
 
@@ -176,9 +176,9 @@ fn sources(project: &Project, context: &mut Context<'_>) {
     });
     for (section, name, at, given, origins) in secrets.chain(configs) {
         let text = match given.iter().filter(|given| **given).count() {
-            0 => format!("its content is missing: give it {origins}"),
+            0 => format!("its content is missing: specify {origins}"),
             1 => continue,
-            _ => format!("its content has more than one origin: keep one of {origins}"),
+            _ => format!("its content has more than one source: keep one of {origins}"),
         };
         context.below(section, |context| context.below(name, |context| context.error(at, text)));
     }

@@ -60,7 +60,7 @@ fn without_control(text: &str, at: Position, report: &mut Report) -> Option<Stri
     let character = text[found..].chars().next().unwrap_or_default();
     report.error(
         position(at, &text[..found]),
-        format!("the control character U+{:04X} cannot stand in a text file", u32::from(character)),
+        format!("the control character U+{:04X} is not allowed in a text file", u32::from(character)),
     );
     None
 }

@@ -62,7 +62,7 @@ pub(crate) fn parse_raw(text: &str, lookup: Lookup<'_>) -> Parsed {
 fn bad_name(name: &str) -> Option<String> {
     let is_name = |c: char| c.is_alphanumeric() || "_.-[]/".contains(c);
     let good = !name.is_empty() && name.chars().all(is_name);
-    (!good).then(|| format!("{} is no name of a variable: write NAME=value", quoted(name)))
+    (!good).then(|| format!("invalid variable name {}: expected NAME=value", quoted(name)))
 }
 
 struct Reader<'a> {
@@ -131,10 +131,7 @@ impl<'a> Reader<'a> {
         self.rest = &all[end + 2..];
         let after = self.rest_of_line().trim();
         if !after.is_empty() && !after.starts_with('#') {
-            self.problem(
-                all,
-                format!("{} follows a closed quote: put all of the value in quotes", quoted(after)),
-            );
+            self.problem(all, format!("{} follows a closed quote: quote the whole value", quoted(after)));
             return None;
         }
         match quote {
@@ -268,10 +265,10 @@ mod tests {
     fn problems_have_lines() {
         for (text, line, expected) in [
             ("A=1\nB=x$", 2, "a single `$` has no name after it"),
-            ("\n\na b=1", 3, "`a b` is no name"),
+            ("\n\na b=1", 3, "invalid variable name `a b`"),
             ("A=1\nB=\"x\nC=2", 2, "the quote of `\"x` is not closed"),
             ("A=\"x\" y", 1, "`y` follows a closed quote"),
-            ("=x", 1, "`` is no name"),
+            ("=x", 1, "invalid variable name ``"),
         ] {
             let problems = parse(text, &lookup).problems;
             assert!(problems[0].text.starts_with(expected), "{text}: {problems:?}");

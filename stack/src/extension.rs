@@ -103,14 +103,16 @@ impl Extension {
     pub(crate) const fn effect(self) -> &'static str {
         match self {
             Extension::Domains => "its [domains](domains.md)",
-            Extension::DomainCertificates => "own [certificates](domains.md#your-own-certificates) for them",
-            Extension::Schedule => "makes it a [job that runs by the clock](jobs.md#schedules)",
-            Extension::PreDeploy => "a [step before each release](pre-deploy.md)",
+            Extension::DomainCertificates => {
+                "your own [certificates](domains.md#your-own-certificates) for them"
+            }
+            Extension::Schedule => "makes it a [scheduled job](jobs.md#schedules)",
+            Extension::PreDeploy => "a [pre-deploy step](pre-deploy.md)",
             Extension::Backup => "[saves it](#backups-of-volumes)",
-            Extension::Snapshots => "lets it have [snapshots](snapshots.md)",
+            Extension::Snapshots => "enables [snapshots](snapshots.md)",
             Extension::Standby => "gives it a [standby copy](standby.md)",
             Extension::Follow => "whether a task [waits for the newest copy](volumes.md#caches)",
-            Extension::From => "the [clients that it admits](networks.md#sources-of-a-port)",
+            Extension::From => "the [allowed clients](networks.md#sources-of-a-port)",
         }
     }
 
@@ -150,7 +152,7 @@ pub(crate) fn check(name: &str, entry: &Entry, context: &mut Context<'_>) {
     let Some(meant) = near.min_by_key(|own| (edits(*own), !is_here(*own))) else { return };
     let place = if is_here(meant) { String::new() } else { format!(" of {}", meant.place()) };
     let text = format!(
-        "`{name}` has no effect here: is `{}`{place} meant? If it is for another program, give it another name",
+        "`{name}` has no effect here: did you mean `{}`{place}? If it is for another program, rename it",
         meant.name()
     );
     // Elsewhere, or with an anchor, a word that is only similar may well be that of another program.
@@ -235,7 +237,7 @@ mod tests {
                     let (full, empty) = if is_error { (errors, warnings) } else { (warnings, errors) };
                     assert!(full.contains(&format!("`{wrong}`")), "{full}");
                     assert!(
-                        full.contains(&format!("is `{}` meant?", key.name())) && empty.is_empty(),
+                        full.contains(&format!("did you mean `{}`?", key.name())) && empty.is_empty(),
                         "{full}"
                     );
                 }
@@ -251,7 +253,10 @@ mod tests {
             for level in LEVELS.into_iter().filter(is_elsewhere) {
                 let [errors, warnings] = messages(level, &format!("{}: a", key.name()));
                 let found = if key.decides_access() { errors } else { warnings };
-                assert!(found.contains(&format!("is `{}` of {} meant?", key.name(), key.place())), "{found}");
+                assert!(
+                    found.contains(&format!("did you mean `{}` of {}?", key.name(), key.place())),
+                    "{found}"
+                );
             }
         }
     }

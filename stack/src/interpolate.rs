@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
         let (Some(operator), false) = (operator, name.is_empty()) else {
             let shown = whole.split('}').next().unwrap_or_default();
             let text = format!(
-                "`${{{shown}}}` is no variable: write ${{NAME}}, ${{NAME:-DEFAULT}}, or `$$` for a dollar sign"
+                "invalid variable `${{{shown}}}`: write ${{NAME}}, ${{NAME:-DEFAULT}}, or `$$` for a dollar sign"
             );
             self.problem(used, text);
             match self.rest.contains('}') {
@@ -272,11 +272,11 @@ mod tests {
             ("cost: 5$", "a single `$`"),
             ("^a$|b", "a single `$`"),
             ("$1", "a single `$`"),
-            ("${SET", "`${SET}` is no variable"),
+            ("${SET", "invalid variable `${SET}`"),
             ("${SET:-a", "no closing `}`"),
-            ("${}", "`${}` is no variable"),
-            ("${A B}", "`${A B}` is no variable"),
-            ("${SET/a/b}", "`${SET/a/b}` is no variable"),
+            ("${}", "invalid variable `${}`"),
+            ("${A B}", "invalid variable `${A B}`"),
+            ("${SET/a/b}", "invalid variable `${SET/a/b}`"),
             ("${NONE:-$1${SET}}", "a single `$`"),
         ] {
             let problems = read(text).unwrap_err();

@@ -197,13 +197,13 @@ pub fn way_back<'a>(
     let changed: Vec<&&Service> = services.iter().filter(|service| last > 0 && of(service) == last).collect();
     if is_undone(services, removed) {
         return Err(format!(
-            "stack {stack} is what it was before its last deploy: there is nothing to roll back; deploy the files that it is to \
-             follow"
+            "stack {stack} is already in the state before its last deploy: there is nothing to roll back; \
+             deploy the files you want instead"
         ));
     }
     if last == 1 {
         return Err(format!(
-            "stack {stack} was deployed once: there is nothing to return to; `stack rm` removes it"
+            "stack {stack} was deployed only once: there is nothing to roll back to; `stack rm` removes it"
         ));
     }
     let step = |service: &&'a Service| match service.previous_spec.as_deref() {
@@ -213,8 +213,8 @@ pub fn way_back<'a>(
         None => Ok(Return::Remove(service)),
         Some(before) if revision(&before.annotations.labels) < last => Ok(Return::RollBack(service)),
         Some(_) => Err(format!(
-            "service {} was changed since the last deploy: undo that first (`swarmctl service rollback`), or deploy the files that \
-             the stack is to follow",
+            "service {} was changed since the last deploy: undo that first (`swarmctl service rollback`), \
+             or deploy the files you want instead",
             service.spec.annotations.name
         )),
     };
@@ -264,8 +264,8 @@ fn kept_network(old: &NetworkSpec, new: &NetworkSpec) -> Option<String> {
     let name = &new.annotations.name;
     (!differences.is_empty()).then(|| {
         format!(
-            "network {name} stays as it is, but differs from the files ({}): remove the stack to recreate it, or give \
-             the network another `name`",
+            "network {name} is left unchanged, but differs from the files ({}): remove the stack to \
+             recreate it, or give the network another `name`",
             fields::list(&differences)
         )
     })
@@ -275,8 +275,8 @@ fn kept_volume(old: &VolumeSpec, new: &VolumeSpec) -> Option<String> {
     let name = &new.annotations.name;
     (old.options != new.options).then(|| {
         format!(
-            "volume {name} stays as it is, but differs from the files (driver_opts): remove it, with its data, to recreate \
-             it, or give the volume another `name`"
+            "volume {name} is left unchanged, but differs from the files (driver_opts): remove it, with \
+             its data, to recreate it, or give the volume another `name`"
         )
     })
 }

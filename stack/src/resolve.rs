@@ -96,7 +96,7 @@ fn old_keys_of(service: &mut Service, context: &mut Context<'_>) {
             Some(own) if own.condition.is_some_and(|condition| Some(condition) != policy.condition) => {
                 context.warning(
                     own.at,
-                    "`restart` has no effect beside `deploy.restart_policy`, which conflicts with it: remove it",
+                    "`restart` has no effect with `deploy.restart_policy`, which conflicts with it: remove it",
                 );
             }
             Some(_) => {}
@@ -140,8 +140,10 @@ fn restart_policy(text: &str, at: Position, context: &mut Context<'_>) -> Option
         "always" | "unless-stopped" => RestartCondition::Any,
         "on-failure" => RestartCondition::OnFailure,
         _ => {
-            let text =
-                format!("restart: {} is none of no, always, unless-stopped and on-failure", quoted(text));
+            let text = format!(
+                "restart: invalid policy {}: use no, always, unless-stopped or on-failure",
+                quoted(text)
+            );
             context.error(at, text);
             return None;
         }
@@ -150,7 +152,10 @@ fn restart_policy(text: &str, at: Position, context: &mut Context<'_>) -> Option
         (_, "") => None,
         ("on-failure", times) if times.parse::<u64>().is_ok() => times.parse().ok(),
         _ => {
-            context.error(at, format!("restart: {} is no number of times: write on-failure:3", quoted(text)));
+            context.error(
+                at,
+                format!("restart: invalid retry count {}: use a value such as on-failure:3", quoted(text)),
+            );
             None
         }
     };

@@ -113,7 +113,7 @@ pub fn valid_name(name: &str) -> Result<(), String> {
     match good && name.len() <= 50 {
         true => Ok(()),
         false => Err(format!(
-            "invalid stack name {name:?}: use 1 to 50 letters, digits, `-` and `_`, the first a letter or digit"
+            "invalid stack name {name:?}: use 1 to 50 letters, digits, `-` and `_`, starting with a letter or digit"
         )),
     }
 }

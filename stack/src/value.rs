@@ -139,7 +139,7 @@ impl<'a> Context<'a> {
     /// Reports a value of the wrong type, and marks it as invalid so that no further errors about it follow.
     pub(crate) fn refuse(&mut self, node: &mut Node, expected: &str) {
         if !node.is_invalid() {
-            self.error(node.at, format!("{} is here, and {expected} is needed", node.describe()));
+            self.error(node.at, format!("expected {expected}, found {}", node.describe()));
             node.kind = Kind::Invalid;
         }
     }

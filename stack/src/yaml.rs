@@ -37,7 +37,8 @@ pub(crate) fn parse(text: &str, file: Position, report: &mut Report) -> Option<N
     if let Some(second) = documents.next() {
         report.error(
             second.at,
-            "a second document (`---`) starts here, and a file may have only one: make it a file of its own and give both",
+            "a second document (`---`) starts here, and a file may have only one: move it to a separate \
+             file and pass both files",
         );
         return None;
     }
@@ -121,9 +122,8 @@ impl Tree<'_> {
                     let (node, size) = (node.clone(), *size);
                     self.add(node, size, 0)
                 }
-                None => {
-                    self.stop(at, "an alias (`*`) cannot stand inside the value that its anchor (`&`) names")
-                }
+                None => self
+                    .stop(at, "an alias (`*`) cannot be used inside the value that its anchor (`&`) names"),
             },
             _ => Ok(()),
         }
@@ -155,7 +155,7 @@ impl Tree<'_> {
     fn binary(&mut self, text: &str, at: Position) -> Kind {
         match base64::decode(text).map(String::from_utf8) {
             Some(Ok(text)) => return Kind::Scalar { text, plain: false },
-            Some(Err(_)) => self.report.error(at, "`!!binary`: only UTF-8 texts are supported"),
+            Some(Err(_)) => self.report.error(at, "`!!binary`: only UTF-8 text is supported"),
             None => self.report.error(at, "`!!binary`: this is not base64"),
         }
         Kind::Invalid
@@ -217,17 +217,17 @@ impl Tree<'_> {
         let Kind::Scalar { text, .. } = node.kind else {
             return self.stop(
                 node.at,
-                "a key is a list or a mapping, and has to be a text (quote what has `{` or `[`)",
+                "a key must be a string, not a list or a mapping (quote keys that contain `{` or `[`)",
             );
         };
         if let Some(first) = parent.node.as_map().and_then(|map| map.get(&text)) {
             let line = first.at.line;
             self.report.error(
                 node.at,
-                format!("{} is here a second time, after line {line}: keep one of them", quoted(&text)),
+                format!("duplicate key {}, first defined on line {line}: keep one of them", quoted(&text)),
             );
         } else if text == "<<" && !parent.merged.is_empty() {
-            self.report.error(node.at, "`<<` is here a second time: write `<<: [*first, *second]`");
+            self.report.error(node.at, "duplicate key `<<`: write `<<: [*first, *second]`");
         }
         parent.key = Some((node.at, text));
         Ok(())
@@ -286,21 +286,21 @@ fn syntax(error: &ScanError, text: &str, file: Position, report: &mut Report) {
     if let Some((n, column)) = lines.filter_map(|(n, line)| Some((n, line.find(":\u{a0}")?))).last() {
         let number = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         let at = Position { line: number(n + 1), column: number(column + 2), ..file };
-        return report.error(at, "a no-break space follows the `:`, where YAML wants a space: replace it");
+        return report.error(at, "a no-break space follows the `:`, where YAML requires a space: replace it");
     }
     let info = error.info();
     let advice = if line(at.line).starts_with("```") {
         "this line is Markdown, not YAML: remove it, and the one that ends the block"
     } else if info.contains("mapping values are not allowed") {
-        "a key cannot stand here: check the indentation, and quote a text that has `: ` in it"
+        "a key is not allowed here: check the indentation, and quote strings that contain `: `"
     } else if info.contains("did not find expected key") || info.contains("simple key expect") {
         "a key (`name:`) is missing: check the indentation of this line and the one before it"
     } else if info.contains("unknown anchor") {
-        "this alias (`*`) has no anchor (`&`) before it: define the anchor first, or quote a text that starts with `*`"
+        "this alias (`*`) has no anchor (`&`) before it: define the anchor first, or quote a string that starts with `*`"
     } else if info.contains("unclosed quote") || info.contains("quoted scalar") {
-        "a quoted text does not end: close the quote, or check the one that opens it"
+        "unterminated quoted string: close the quote, or check the one that opens it"
     } else {
-        return report.error(at, format!("the file is no valid YAML: {info}"));
+        return report.error(at, format!("invalid YAML: {info}"));
     };
     report.error(at, advice);
 }

@@ -20,10 +20,7 @@ pub(super) fn circles(project: &Project, context: &mut Context<'_>) {
             if let Some(first) = way.iter().position(|(name, _)| *name == next) {
                 let names: Vec<&str> = way[first..].iter().map(|(name, _)| *name).collect();
                 let at = project.services.get(next).map_or(project.at, |service| service.at);
-                let text = format!(
-                    "depends_on: services wait for each other in a circle: {} → {next}",
-                    names.join(" → ")
-                );
+                let text = format!("depends_on: dependency cycle: {} → {next}", names.join(" → "));
                 context.below("services", |context| context.below(next, |context| context.error(at, text)));
             } else if !done.contains(next) {
                 way.push((next, waits_for(project, next)));

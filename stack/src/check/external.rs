@@ -14,7 +14,8 @@ pub(super) fn settings(project: &Project, context: &mut Context<'_>) {
         ];
         if let Some(keys) = given(&keys) {
             let text = format!(
-                "{keys} and `external: true` exclude each other: an external volume is as it was created; remove one of them"
+                "{keys} and `external: true` are mutually exclusive: an external volume keeps its \
+                 existing settings; remove one of them"
             );
             below("volumes", name, context, |context| context.error(volume.at, text));
         }
@@ -29,7 +30,8 @@ pub(super) fn settings(project: &Project, context: &mut Context<'_>) {
             ("labels", !network.labels.is_empty()),
         ];
         if let Some(keys) = given(&keys) {
-            let text = " has no effect beside `external: true`: an external network is as it was created";
+            let text =
+                " has no effect with `external: true`: an external network keeps its existing settings";
             below("networks", name, context, |context| warn(&keys, network.at, text, context));
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn twice(project: &Project, context: &mut Context<'_>) {
             };
             if let Some((other, Position { line, .. }, _)) = others.iter().find(excludes) {
                 let text = format!(
-                    "ports: {}/{} is published already, by {other} on line {line}: choose another port for one of them",
+                    "ports: {}/{} is already published by {other} on line {line}: choose another port for one of them",
                     port.published,
                     port.protocol.as_str()
                 );

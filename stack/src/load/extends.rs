@@ -68,10 +68,10 @@ impl Loader<'_> {
         if chain.iter().any(|link| *link == (from, wanted.clone())) {
             let names: Vec<&str> = chain.iter().map(|(_, name)| name.as_str()).collect();
             let names = names.join(" → ");
-            return Err(Some(format!("the services extend each other in a circle: {names} → {wanted}")));
+            return Err(Some(format!("circular reference: {names} → {wanted}")));
         }
         if chain.len() > LONGEST || self.copied > MOST_COPIED {
-            let text = format!("services extend each other too often; {LONGEST} in a row are allowed");
+            let text = format!("the chain is too long: at most {LONGEST} levels are allowed");
             return Err(Some(text));
         }
         self.service(from, &wanted, chain).ok_or_else(|| Some(self.missing(from, &wanted)))
@@ -82,8 +82,8 @@ impl Loader<'_> {
         let names = self.files[file].tree.get("services").and_then(Node::as_map);
         let near = names.and_then(|map| nearest(name, map.keys().map(String::as_str)));
         let advice = match near {
-            Some(near) => format!("is `{near}` meant?"),
-            None => "name its file with `file:`".into(),
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "specify its file with `file:`".into(),
         };
         format!("there is no service {} in {}: {advice}", quoted(name), self.shown(&self.files[file].path))
     }
@@ -97,7 +97,7 @@ fn wanted(extends: &Node) -> Result<String, Option<String>> {
         Kind::Scalar { text, .. } => return Ok(text.clone()),
         Kind::Map(map) if known(map) => match extends.text_of("service") {
             Some(service) => return Ok(service.to_owned()),
-            None => "`service` is missing: the name of the service to start from",
+            None => "`service` is missing: the name of the service to extend",
         },
         _ => "write `service: NAME`, and `file: PATH` if it is in another file",
     };

@@ -51,7 +51,7 @@ impl Loader<'_> {
             Ok(bytes) => decode(&bytes, at, &mut self.report)?,
             Err(error) => {
                 let advice = match error.kind() {
-                    ErrorKind::NotFound => ": check the name, or the folder that you are in",
+                    ErrorKind::NotFound => ": check the name, or the current directory",
                     _ => "",
                 };
                 self.report.error(at, format!("cannot read it: {error}{advice}"));
@@ -63,16 +63,14 @@ impl Loader<'_> {
             Some(tree) => tree,
             None => {
                 if self.report.errors.len() == before {
-                    self.report.error(at, "the file is empty: a stack file has `services:`");
+                    self.report.error(at, "the file is empty: a stack file must contain `services:`");
                 }
                 return None;
             }
         };
         if tree.as_map().is_none() {
-            self.report.error(
-                tree.at,
-                format!("{} is here, and a stack file starts with `services:`", tree.describe()),
-            );
+            self.report
+                .error(tree.at, format!("expected a mapping with `services:`, found {}", tree.describe()));
             return None;
         }
         let folder = folder.to_owned();
@@ -87,7 +85,7 @@ impl Loader<'_> {
             self.report.error(
                 at,
                 format!(
-                    "cannot read {path}: {error}: check the path, which starts at the folder of this file"
+                    "cannot read {path}: {error}: check the path, which is relative to this file's directory"
                 ),
             );
             return None;

@@ -43,11 +43,7 @@ impl Loader<'_> {
         };
         if let Some(known) = paths.iter().find(|path| chain.contains(path)) {
             let names: Vec<String> = chain.iter().map(|path| self.shown(path)).collect();
-            let text = format!(
-                "include: files include each other in a circle: {} → {}",
-                names.join(" → "),
-                self.shown(known)
-            );
+            let text = format!("include: circular reference: {} → {}", names.join(" → "), self.shown(known));
             self.report.error(include.at, text);
             return None;
         }
@@ -61,7 +57,7 @@ impl Loader<'_> {
         let mut missing = false;
         for path in &paths {
             if let Err(error) = self.source.read(path, 0) {
-                let advice = "check the path, which starts at the folder of this file";
+                let advice = "check the path, which is relative to this file's directory";
                 self.report.error(include.at, format!("include: cannot read {path}: {error}: {advice}"));
                 missing = true;
             }
@@ -94,7 +90,7 @@ impl Loader<'_> {
                 match own.get(&name) {
                     Some(known) if !known.value.same(&entry.value) => {
                         let text = format!(
-                            "{noun} {name}: an included file has another {noun} of this name: rename one of them"
+                            "{noun} {name}: an included file defines another {noun} with this name: rename one of them"
                         );
                         self.report.error(known.at, text);
                     }

@@ -118,7 +118,7 @@ impl Loader<'_> {
                 let is_missing = error.kind() == ErrorKind::NotFound;
                 if let Some(at) = needed {
                     let advice = if is_missing {
-                        ": check the path, which starts at the folder of this file"
+                        ": check the path, which is relative to this file's directory"
                     } else {
                         ""
                     };

@@ -35,16 +35,16 @@ impl Loader<'_> {
         if let Some((at, names, example)) = summary(&in_texts) {
             let (noun, are) = if in_texts.len() == 1 { ("variable", "is") } else { ("variables", "are") };
             let text = format!(
-                "the {noun} {names} {are} not set, and replaced by nothing: set what is needed in the environment or in .env, or \
-                 write ${{{example}:-DEFAULT}}"
+                "the {noun} {names} {are} not set, defaulting to an empty string: set a value in the \
+                 environment or in .env, or write ${{{example}:-DEFAULT}}"
             );
             self.report.warning(at, "", text);
         }
         if let Some((at, names, example)) = summary(&in_environment) {
             let has = if in_environment.len() == 1 { "has" } else { "have" };
             let text = format!(
-                "environment: {names} {has} no value here and no other: the containers run without, even if their image sets one; \
-                 write `{example}: \"\"` for an empty one"
+                "environment: {names} {has} no value here or in the environment: left unset in the \
+                 containers, even if the image sets a value; write `{example}: \"\"` for an empty value"
             );
             self.report.warning(at, "", text);
         }

@@ -169,7 +169,7 @@ object! {
     /// Rule for spreading tasks.
     Preference {
         /// Node label over whose values tasks are spread.
-        spread: Option<String> = Used("`node.labels.KEY` or `engine.labels.KEY`; over single nodes tasks are spread in any case");
+        spread: Option<String> = Used("`node.labels.KEY` or `engine.labels.KEY`; tasks are always spread across nodes");
     }
     with {
         fn same_item(node: &Node) -> Option<String> {

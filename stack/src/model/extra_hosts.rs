@@ -50,7 +50,7 @@ fn address_of(node: &Node, context: &mut Context<'_>) -> Option<String> {
     if address.parse::<std::net::IpAddr>().is_ok() || address == "host-gateway" {
         return Some(address.to_owned());
     }
-    context.error(node.at, format!("{} is no IP address", quoted(&text)));
+    context.error(node.at, format!("{} is not a valid IP address", quoted(&text)));
     None
 }
 
@@ -60,7 +60,7 @@ fn from_list(items: &[Node], context: &mut Context<'_>) -> Map {
     for item in items {
         let text = item.as_text().unwrap_or_default();
         let Some((name, address)) = text.split_once('=').or_else(|| text.split_once(':')) else {
-            context.error(item.at, format!("{} is here: write NAME=ADDRESS", item.describe()));
+            context.error(item.at, format!("expected NAME=ADDRESS, found {}", item.describe()));
             continue;
         };
         let fresh = || Entry::new(item.at, Node::list(item.at, Vec::new()));

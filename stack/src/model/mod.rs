@@ -41,9 +41,9 @@ object! {
     /// A project: the content of all files of a stack.
     Project {
         /// Version of the file format. Any text is accepted, and has no effect.
-        version: Option<String> = Used("read, and without effect: all versions are read alike");
+        version: Option<String> = Used("accepted and ignored: all versions are parsed the same way");
         /// Name of the stack, unless the command sets one.
-        name: Option<String> = Used("the stack's name, unless the command gives one");
+        name: Option<String> = Used("the stack's name, unless the command specifies one");
         /// Other stacks to include. Empty after loading, when their content is part of the project.
         include: Vec<Include> = Used("");
         /// Services, by name.

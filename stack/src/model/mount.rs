@@ -25,7 +25,7 @@ object! {
         /// Type of the mount.
         kind as "type": Option<MountKind> = Used("`volume`, `bind` and `tmpfs`; others are errors");
         /// Source: a path on the node, the name of a volume, or an image.
-        source: Option<String> = Used("a relative path starts at the folder of its file");
+        source: Option<String> = Used("a relative path is resolved from the directory of its file");
         /// Path in the container.
         target: String = Used("");
         /// True if the container cannot write to the mount.
@@ -50,7 +50,7 @@ object! {
                 match parse(text, node) {
                     Ok(long) => *node = long,
                     Err(why) => {
-                        context.error(node.at, format!("{} is no mount: {why}", quoted(text)));
+                        context.error(node.at, format!("invalid mount {}: {why}", quoted(text)));
                         node.kind = Kind::Invalid;
                     }
                 }
@@ -66,7 +66,7 @@ object! {
         /// Propagation: `rprivate`, `private`, `rshared`, `shared`, `rslave` or `slave`.
         propagation: Option<String> = Used("");
         /// True if a missing source is created as a directory.
-        create_host_path: Option<Flag> = Used("nodes make a missing folder; the short form asks for it too");
+        create_host_path: Option<Flag> = Used("nodes create a missing directory; the short syntax implies it");
         /// Treatment of mounts below the source.
         recursive: Option<Recursion> = Used("");
         /// SELinux label: `z` (shared) or `Z` (private).
@@ -190,6 +190,6 @@ fn foreign_options(node: &Node) -> Option<String> {
     let is_foreign = |key: &&str| *key != own && node.get(key).is_some_and(|options| !options.is_null());
     let key = ["bind", "volume", "tmpfs", "image"].into_iter().find(is_foreign)?;
     Some(format!(
-        "`{key}` has the options of mounts of `type: {key}`, and this one has `type: {own}`: remove them, or change the type"
+        "`{key}` options require `type: {key}`, but this mount has `type: {own}`: remove them, or change the type"
     ))
 }

@@ -45,7 +45,7 @@ object! {
                 Kind::Scalar { text, .. } => match short(text, &node) {
                     Ok(ports) => ports,
                     Err(why) => {
-                        context.error(node.at, format!("{} is no port: {why}", quoted(text)));
+                        context.error(node.at, format!("invalid port {}: {why}", quoted(text)));
                         vec![Node::new(node.at, Kind::Invalid)]
                     }
                 },
@@ -180,10 +180,10 @@ fn problem(why: &PortError) -> String {
     match why {
         PortError::Missing => "the port in the container is missing; write \"PUBLISHED:TARGET\"".into(),
         PortError::Target(text) | PortError::Published(text) => {
-            format!("{} is no number from 1 to 65535; write \"PUBLISHED:TARGET\"", quoted(text))
+            format!("{} is not a number from 1 to 65535; write \"PUBLISHED:TARGET\"", quoted(text))
         }
-        PortError::Address(text) => format!("{} is no IP address", quoted(text)),
-        PortError::Protocol(text) => format!("{} is none of tcp, udp and sctp", quoted(text)),
+        PortError::Address(text) => format!("{} is not a valid IP address", quoted(text)),
+        PortError::Protocol(text) => format!("unknown protocol {}: use tcp, udp or sctp", quoted(text)),
         PortError::Ranges(_) => "the ranges have different lengths".into(),
     }
 }

@@ -23,11 +23,11 @@ use crate::value::path::HostPath;
 use crate::value::scalar::{Bytes, Cpus, Flag, Time, words};
 
 /// Remark for keys that share memory, processes or names within one machine.
-const ONE_HOST: &str = "tasks of a service run on many nodes, each in namespaces of its own: remove it";
+const ONE_HOST: &str = "tasks of a service run on many nodes, each in its own namespaces: remove it";
 const CPU: &str = "use `deploy.resources.limits.cpus`";
 const MEMORY: &str = "use `deploy.resources.limits.memory`";
 const ADDRESS: &str = "managers choose the addresses of tasks: reach a service by its name";
-const WINDOWS: &str = "it is for Windows, and nodes run Linux: remove it";
+const WINDOWS: &str = "it is Windows-only, and nodes run Linux: remove it";
 const HOST_ACCESS: &str = "on nodes whose swarmd was started with --allow-host-access";
 const HOST_NAMESPACE: &str = "`host`, on nodes whose swarmd was started with --allow-host-access";
 const NO_HOOKS: &str = "run it in the command of the service";
@@ -55,7 +55,7 @@ object! {
         /// Parent control group on the node.
         cgroup_parent: Option<String> = Ignored("use `deploy.resources`");
         /// Arguments of the entrypoint; default: the image's.
-        command: Option<Command> = Used("a text is split into words, as a shell does it");
+        command: Option<Command> = Used("a string is split into arguments, as in a shell");
         /// Configs that the containers read.
         configs: Vec<FileReference> = Used("");
         /// Name of the container.
@@ -87,7 +87,7 @@ object! {
         /// Settings of `docker compose watch`.
         develop: Option<Develop> = Unneeded("it is for `docker compose watch`: remove it");
         /// Device rules of the control group.
-        device_cgroup_rules: Vec<String> = Ignored("name the devices in `devices`");
+        device_cgroup_rules: Vec<String> = Ignored("list the devices in `devices`");
         /// Devices of the node that the container can use.
         devices: Vec<DeviceMapping> = Used(HOST_ACCESS);
         /// DNS servers.
@@ -97,15 +97,15 @@ object! {
         /// Search domains for short names.
         dns_search: OneOrMore<String> = Used("");
         /// Domain name of the container.
-        domainname: Option<String> = Ignored("write the whole name in `hostname`");
+        domainname: Option<String> = Ignored("put the full name in `hostname`");
         /// Program of the container; default: the image's entrypoint.
-        entrypoint: Option<Command> = Used("a text is split into words, as a shell does it");
+        entrypoint: Option<Command> = Used("a string is split into arguments, as in a shell");
         /// Files with environment variables. Empty after loading, when the variables are in `environment`.
         env_file: OneOrMore<EnvFile> = Used("read when the stack is deployed; `environment` wins");
         /// Environment variables.
-        environment: Variables = Used("a variable without a value has that of the shell or `.env`; without one there, the image's is removed");
+        environment: Variables = Used("a variable without a value is taken from the shell or `.env`; if it is not set there, the image's value is removed");
         /// Ports that are open to other services.
-        expose: Vec<String> = Unneeded("services of one network reach all ports of each other: remove it");
+        expose: Vec<String> = Unneeded("services on the same network can reach all of each other's ports: remove it");
         /// Links to containers of other projects.
         external_links: Vec<String> = Ignored("put both services on an `external` network");
         /// Host names with their addresses.
@@ -173,7 +173,7 @@ object! {
         /// External program that runs the service.
         provider: Option<Provider> = Ignored("nodes run containers only: give the service an `image`");
         /// Cases in which a deploy looks up the image in the registry.
-        pull_policy: Option<PullPolicy> = Used("when `stack deploy` asks the registry what the tag means; with `never` nodes ask no registry either");
+        pull_policy: Option<PullPolicy> = Used("when `stack deploy` resolves the tag in the registry; with `never`, nodes do not contact a registry either");
         /// Maximum age of the image.
         pull_refresh_after: Option<Time> = Used("for `pull_policy: refresh`");
         /// True if the root file system is mounted read-only.
@@ -211,13 +211,13 @@ object! {
         /// User that runs the program.
         user: Option<String> = Used("");
         /// User namespace.
-        userns_mode: Option<String> = Used("`host`: no user namespace of its own");
+        userns_mode: Option<String> = Used("`host`: no separate user namespace");
         /// UTS namespace, which contains the host name.
         uts: Option<String> = Ignored(ONE_HOST);
         /// Mounts.
         volumes: Vec<Mount> = Used("");
         /// Services or containers whose mounts are copied.
-        volumes_from: Vec<String> = Ignored("name the same volume in both services");
+        volumes_from: Vec<String> = Ignored("mount the same volume in both services");
         /// Working directory.
         working_dir: Option<String> = Used("");
     }
@@ -288,7 +288,7 @@ object! {
         /// Order in which the networks are connected.
         priority: Option<i64> = Unneeded("all networks are joined at once");
         /// Priority of the network for the default gateway.
-        gw_priority: Option<i64> = Unneeded("connections to the outside leave by the node, whatever the networks");
+        gw_priority: Option<i64> = Unneeded("outbound connections go through the node, regardless of the networks");
     }
 }
 

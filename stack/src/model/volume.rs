@@ -17,7 +17,7 @@ object! {
         /// Options of the driver.
         driver_opts: Options = Used("");
         /// True if the volume is not part of the stack.
-        external: bool = Used("not beside `driver`, `driver_opts` and `labels`; a volume that does not exist yet is made when it is mounted");
+        external: bool = Used("not with `driver`, `driver_opts` or `labels`; a volume that does not exist yet is created when it is mounted");
         /// Labels of the volume.
         labels: Labels = Used("");
     }

@@ -29,8 +29,8 @@ pub(super) fn keep_replicas(new: &mut ServiceSpec, old: &ServiceSpec) -> Option<
     }
     new.mode = old.mode;
     Some(format!(
-        "service {} keeps its number of replicas, {there}, which was set since the last deploy; the files say {wanted}, as they \
-         did then",
+        "service {} keeps its number of replicas, {there}, which was set since the last deploy; the files \
+         still specify {wanted}",
         new.annotations.name
     ))
 }

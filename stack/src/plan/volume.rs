@@ -40,8 +40,8 @@ pub(super) fn notes(old: Option<&Volume>, new: &VolumeSpec) -> Vec<String> {
     let has_plain_data = old.is_some_and(|old| old.newest().is_some() && !old.spec.needs_reflinks(false));
     if has_plain_data && new.needs_reflinks(false) {
         notes.push(format!(
-            "the data of volume {name} stays where it is: on a file system without reflinks it has no snapshots until \
-             `swarmctl volume move {name} NODE`, also to its own node, has put it into a pool"
+            "the data of volume {name} stays where it is: on a file system without reflinks it has no snapshots \
+             until `swarmctl volume move {name} NODE` moves it into a pool (NODE can be its current node)"
         ));
     }
     notes
@@ -84,8 +84,8 @@ pub(super) fn failover_notes(stack: &StackSpec, cluster: &Cluster) -> Vec<String
 /// Returns the warning that precedes the standby copy of a volume.
 pub fn standby_note(volume: &str) -> String {
     format!(
-        "with a standby copy, the tasks of volume {volume} stop when the managers are lost for more than {}s; the label \
-         {FAILOVER_LABEL} of their service changes that time",
+        "with a standby copy, the tasks of volume {volume} stop when the managers are unreachable for \
+         more than {}s; the label {FAILOVER_LABEL} of their service changes that time",
         lease_for(FAILOVER_AFTER).as_secs()
     )
 }

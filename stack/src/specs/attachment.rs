@@ -43,7 +43,7 @@ impl Scope<'_> {
             DEFAULT => {}
             other => {
                 let text = format!(
-                    "network_mode: {} is none of host, bridge and none: name networks in `networks`",
+                    "network_mode: unsupported mode {}: use host, bridge or none, or list networks in `networks`",
                     quoted(other)
                 );
                 context.error(service.at, text);
@@ -58,7 +58,7 @@ impl Scope<'_> {
             }
         }
         if found.container == ContainerNetwork::Host && !found.specs.is_empty() {
-            context.error(service.at, "networks: the node's own network cannot be used together with others");
+            context.error(service.at, "networks: the host network cannot be combined with other networks");
         }
         found
     }

@@ -72,7 +72,7 @@ fn health(check: &Healthcheck, context: &mut Context<'_>) -> HealthSpec {
         _ if check.disable => HealthTest::Off,
         Some(test) => test,
         None => {
-            let text = "healthcheck.test: write [CMD, PROGRAM, WORD…], [CMD-SHELL, \"one text\"] or NONE";
+            let text = "healthcheck.test: expected [CMD, PROGRAM, ARG…], [CMD-SHELL, \"command\"] or NONE";
             context.error(check.at, text);
             return HealthSpec::default();
         }
@@ -129,7 +129,8 @@ fn privileges(service: &Service, context: &mut Context<'_>) -> Privileges {
             }
             _ => {
                 let text = format!(
-                    "security_opt: {} has no effect: there are no-new-privileges, seccomp:unconfined, apparmor and label",
+                    "security_opt: {} has no effect: the supported options are no-new-privileges, \
+                     seccomp:unconfined, apparmor and label",
                     quoted(option)
                 );
                 context.warning(service.at, text);
@@ -193,7 +194,7 @@ fn dns(service: &Service, context: &mut Context<'_>) -> DnsSettings {
     let servers = service.dns.iter().filter_map(|text| {
         let address = text.trim_matches(['[', ']']).parse().ok();
         if address.is_none() {
-            context.error(service.at, format!("dns: {} is no IP address", quoted(text)));
+            context.error(service.at, format!("dns: {} is not a valid IP address", quoted(text)));
         }
         address
     });
@@ -209,7 +210,7 @@ fn log(logging: &Logging, context: &mut Context<'_>) -> LogDriver {
         swarm_types::valid::log(&LogDriver { name: driver.name.clone(), ..LogDriver::default() })
     {
         let text = format!(
-            "logging: {}; the nodes' own is used: read it with `swarmctl service logs`",
+            "logging: {}; the built-in driver is used: read the logs with `swarmctl service logs`",
             error.problem
         );
         context.warning(logging.at, text);

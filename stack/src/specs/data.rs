@@ -87,7 +87,7 @@ impl Scope<'_> {
     fn data_spec(&self, name: &str, wanted: &Wanted<'_>, context: &mut Context<'_>) -> Option<DataSpec> {
         if let Some(driver) = wanted.driver {
             let text = format!(
-                "there is no secret driver {}: the cluster keeps secrets itself; use `file` or `external`",
+                "unsupported secret driver {}: the cluster stores secrets itself; use `file` or `external`",
                 quoted(driver)
             );
             context.error(wanted.at, text);
@@ -97,7 +97,8 @@ impl Scope<'_> {
             None => false,
             Some("golang") => true,
             Some(other) => {
-                let text = format!("template_driver: {} is not known: there is golang", quoted(other));
+                let text =
+                    format!("template_driver: unknown driver {}: only golang is supported", quoted(other));
                 context.error(wanted.at, text);
                 return None;
             }
@@ -134,7 +135,7 @@ impl Scope<'_> {
             Some(Err(_)) => {
                 let text = text.as_deref().unwrap_or_default();
                 let text = format!(
-                    "{}.{key}: {} is no number: names differ between images",
+                    "{}.{key}: {} is not a numeric ID: names differ between images",
                     section(kind),
                     quoted(text)
                 );
@@ -164,8 +165,7 @@ impl Scope<'_> {
             return read.map_err(|error| format!("read {path}: {error}"));
         }
         if let Some(variable) = wanted.environment {
-            let missing =
-                || format!("the variable {variable} is not set, and its content is to come from there");
+            let missing = || format!("the variable {variable} that provides its content is not set");
             return self.contents.get(variable).map(|text| text.clone().into_bytes()).ok_or_else(missing);
         }
         Ok(wanted.content.unwrap_or_default().as_bytes().to_vec())

@@ -101,7 +101,7 @@ fn follow(mount: &model::Mount, volume: Option<&Volume>, context: &mut Context<'
     let Some((word, at)) = given else { return Some(Follow::Unset) };
     let follow = Follow::parse(word);
     if follow.is_none() {
-        context.error(at, format!("{KEY}: {} is neither require nor prefer", quoted(word)));
+        context.error(at, format!("{KEY}: invalid value {}: use require or prefer", quoted(word)));
     }
     follow
 }

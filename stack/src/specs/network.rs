@@ -42,7 +42,9 @@ impl Scope<'_> {
                 || all.clone().any(|service| service.networks.contains_key(&name));
             context.below("networks", |context| {
                 context.below(&name, |context| match (is_used, network.external) {
-                    (false, _) => context.minor_warning(network.at, "no service is on it: it is not created"),
+                    (false, _) => {
+                        context.minor_warning(network.at, "no service uses it, so it is not created")
+                    }
                     (true, true) if of_node(&name, network).is_some() => {}
                     (true, true) => {
                         let external = network.name.clone().unwrap_or_else(|| name.clone());
@@ -112,13 +114,13 @@ fn driver(network: &Network, context: &mut Context<'_>) -> Option<NetworkDriver>
         "bridge" => {
             context.minor_warning(
                 network.at,
-                "`driver: bridge` would only connect tasks of one node: an overlay network is created, which connects all; \
-                 leave `driver` out",
+                "`driver: bridge` would only connect tasks on the same node, so an overlay network is \
+                 created instead: remove `driver`",
             );
             Some(NetworkDriver::Overlay)
         }
         other => {
-            let text = format!("there is no network driver {}: use overlay or macvlan", quoted(other));
+            let text = format!("unsupported network driver {}: use overlay or macvlan", quoted(other));
             context.error(network.at, text);
             None
         }
@@ -133,14 +135,14 @@ fn options(network: &Network, spec: &mut NetworkSpec, context: &mut Context<'_>)
             ("overlap", _) => spec.overlap = boolean(value),
             (MTU, _) => match value.parse() {
                 Ok(mtu) => spec.mtu = mtu,
-                Err(_) => {
-                    context.error(network.at, format!("driver_opts: {MTU}: {} is no number", quoted(value)))
-                }
+                Err(_) => context
+                    .error(network.at, format!("driver_opts: {MTU}: {} is not a number", quoted(value))),
             },
             (_, NetworkDriver::Macvlan) => drop(spec.options.insert(key.clone(), value.clone())),
             (_, _) => {
-                let text =
-                    format!("driver_opts: `{key}` has no effect: there are encrypted, overlap and {MTU}");
+                let text = format!(
+                    "driver_opts: `{key}` has no effect: the supported options are encrypted, overlap and {MTU}"
+                );
                 context.warning(network.at, text);
             }
         }
@@ -149,11 +151,11 @@ fn options(network: &Network, spec: &mut NetworkSpec, context: &mut Context<'_>)
 
 fn subnets(ipam: &Ipam, context: &mut Context<'_>) -> Vec<SubnetSpec> {
     if let Some(driver) = ipam.driver.as_deref().filter(|driver| *driver != "default") {
-        let text = format!("ipam.driver: {} has no effect: managers give addresses out", quoted(driver));
+        let text = format!("ipam.driver: {} has no effect: managers allocate addresses", quoted(driver));
         context.warning(ipam.at, text);
     }
     if !ipam.options.is_empty() {
-        context.warning(ipam.at, "ipam.options: have no effect: managers give addresses out");
+        context.warning(ipam.at, "ipam.options has no effect: managers allocate addresses");
     }
     ipam.config.iter().filter_map(|config| subnet(config, context)).collect()
 }
@@ -182,7 +184,13 @@ fn network_of<T: std::str::FromStr>(
 ) -> Option<T> {
     let parsed = text.parse().ok();
     if parsed.is_none() {
-        context.error(at, format!("ipam.config.{key}: {} is no subnet such as 10.1.0.0/24", quoted(text)));
+        context.error(
+            at,
+            format!(
+                "ipam.config.{key}: invalid subnet {}: expected a value such as 10.1.0.0/24",
+                quoted(text)
+            ),
+        );
     }
     parsed
 }
@@ -190,7 +198,7 @@ fn network_of<T: std::str::FromStr>(
 fn address(key: &str, text: &str, at: Position, context: &mut Context<'_>) -> Option<IpAddr> {
     let parsed = text.parse().ok();
     if parsed.is_none() {
-        context.error(at, format!("ipam.config.{key}: {} is no IP address", quoted(text)));
+        context.error(at, format!("ipam.config.{key}: {} is not a valid IP address", quoted(text)));
     }
     parsed
 }

@@ -25,7 +25,7 @@ pub(super) fn add(service: &Service, spec: &mut ServiceSpec, context: &mut Conte
 /// Returns the sources of a port, separated by commas.
 fn list(port: &Port, spec: &ServiceSpec) -> Result<String, String> {
     if spec.endpoint.ports.is_empty() {
-        return Err("ports on the node's own network are not published: use the host's firewall".into());
+        return Err("ports on the host network are not published: use the host's firewall".into());
     }
     let texts: Option<Vec<&str>> = port.extensions.texts(Extension::From).into_iter().collect();
     texts.map(|texts| texts.join(",")).ok_or_else(|| "expected a subnet, or a list of subnets".to_owned())

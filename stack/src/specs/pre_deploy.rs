@@ -26,7 +26,7 @@ pub(super) fn step(service: &Service, context: &mut Context<'_>) -> Option<Box<P
 fn read(node: &Node) -> Result<PreDeploy, String> {
     let Kind::Map(entries) = &node.kind else { return Err("expected a mapping with `command`".into()) };
     if let Some(odd) = entries.keys().find(|key| !KEYS.contains(&key.as_str())) {
-        return Err(format!("unknown key `{odd}`: there are {}", KEYS.join(", ")));
+        return Err(format!("unknown key `{odd}`: valid keys are {}", KEYS.join(", ")));
     }
     let mut step = PreDeploy::new(command(node, "command")?);
     step.on_rollback = command(node, "on_rollback")?;
@@ -40,7 +40,7 @@ fn read(node: &Node) -> Result<PreDeploy, String> {
 /// Returns the words of a command; none if the key is missing.
 fn command(node: &Node, key: &str) -> Result<Vec<String>, String> {
     let Some(value) = node.get(key).filter(|value| !value.is_null()) else { return Ok(Vec::new()) };
-    let expected = || format!("{key}: expected a text or a list of words");
+    let expected = || format!("{key}: expected a string or a list of arguments");
     if let Kind::List(items) = &value.kind {
         return items.iter().map(|item| item.as_text().map(str::to_owned).ok_or_else(expected)).collect();
     }

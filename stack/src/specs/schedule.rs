@@ -55,7 +55,7 @@ fn read(node: &Node) -> Result<JobSchedule, String> {
     }
     let entries = node.as_map().ok_or("expected a schedule, or a mapping")?;
     if let Some(odd) = entries.keys().find(|key| !KEYS.contains(&key.as_str())) {
-        return Err(format!("unknown key `{odd}`: there are {}", KEYS.join(", ")));
+        return Err(format!("unknown key `{odd}`: valid keys are {}", KEYS.join(", ")));
     }
     let mut times = value(node, "cron", times)?.ok_or("`cron` is missing")?;
     if let Some(zone) = value(node, "time_zone", TimeZone::parse)? {
@@ -75,7 +75,7 @@ fn read(node: &Node) -> Result<JobSchedule, String> {
 
 fn value<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
     let Some(value) = node.get(key) else { return Ok(None) };
-    let text = value.as_text().ok_or_else(|| format!("{key}: expected a text"))?;
+    let text = value.as_text().ok_or_else(|| format!("{key}: expected a string"))?;
     parse(text).map(Some).map_err(|why| format!("{key}: {why}"))
 }
 

@@ -223,7 +223,7 @@ fn endpoint(
     };
     let ports = match (network, service.ports.first()) {
         (ContainerNetwork::Host, Some(first)) => {
-            let text = "`ports` has no effect: on the node's own network the container has the node's ports: remove it";
+            let text = "`ports` has no effect: on the host network the container uses the node's ports directly: remove it";
             context.warning(first.at, text);
             Vec::new()
         }

@@ -22,7 +22,7 @@ fn is_on(volume: &Volume, key: Extension, [off, on]: [&str; 2], context: &mut Co
     if text.eq_ignore_ascii_case(off) {
         context.minor_warning(
             volume.at,
-            format!("`{name}: {off}` turns nothing off: `swarmctl volume update` does"),
+            format!("`{name}: {off}` does not disable it: use `swarmctl volume update`"),
         );
     } else if !is_on {
         context.error(volume.at, format!("{name}: expected {off} or {on}"));
@@ -51,7 +51,9 @@ impl Scope<'_> {
             let is_used = named.any(|mount| mount.source.as_ref() == Some(name));
             context.below("volumes", |context| {
                 context.below(name, |context| match (is_used, volume.external) {
-                    (false, _) => context.minor_warning(volume.at, "no service mounts it: it is not created"),
+                    (false, _) => {
+                        context.minor_warning(volume.at, "no service mounts it, so it is not created")
+                    }
                     (true, true) => {
                         warn_of_unused_keys(volume, "an external volume", context);
                         stack.external.insert(External::Volume(self.volume_name(name, volume)));

@@ -98,11 +98,11 @@ fn read(node: &Node) -> Result<BackupPolicy, String> {
         Kind::List(_) | Kind::Invalid => return Err("expected a schedule, or a mapping".into()),
     };
     if let Some(odd) = entries.keys().find(|key| !KEYS.contains(&key.as_str())) {
-        return Err(format!("unknown key `{odd}`: there are {}", KEYS.join(", ")));
+        return Err(format!("unknown key `{odd}`: valid keys are {}", KEYS.join(", ")));
     }
     let text = |key: &str| match node.get(key) {
         None => Ok(None),
-        Some(value) => value.as_text().map(Some).ok_or_else(|| format!("{key}: expected a text")),
+        Some(value) => value.as_text().map(Some).ok_or_else(|| format!("{key}: expected a string")),
     };
     if let Some(text) = text("schedule")? {
         policy.schedule = schedule(if text == "false" { "off" } else { text })?;

@@ -159,7 +159,7 @@ impl<T: Value> Value for Named<T> {
             for item in items {
                 match item.as_text() {
                     Some(name) if !name.is_empty() => names.push((name, Node::new(item.at, Kind::default()))),
-                    _ => context.error(item.at, format!("{} is here, and a name is needed", item.describe())),
+                    _ => context.error(item.at, format!("expected a name, found {}", item.describe())),
                 }
             }
             *node = Node { tag: node.tag, ..Node::map(node.at, names) };

@@ -28,7 +28,8 @@ impl Value for Command {
                         words.iter().find(|word| ["&&", "||", "|", ">", "<", ";"].contains(&word.as_str()))
                     {
                         let text = format!(
-                            "no shell reads this, and the program gets `{word}` as a word: use sh -c \"…\""
+                            "this command is not run by a shell, so `{word}` is passed as a literal \
+                             argument: use sh -c \"…\""
                         );
                         context.warning(node.at, text);
                     }
@@ -40,12 +41,12 @@ impl Value for Command {
                         WordsError::OpenQuote => "a quote in this command is not closed: close it",
                         WordsError::Backslash => "this command ends in a backslash: remove it or write two",
                     };
-                    context.error(node.at, format!("{text}, or write a list of words"));
+                    context.error(node.at, format!("{text}, or use a list of arguments"));
                     node.kind = Kind::Invalid;
                 }
             },
             Kind::List(_) | Kind::Invalid => {}
-            Kind::Map(_) => context.refuse(node, "a text or a list of words"),
+            Kind::Map(_) => context.refuse(node, "a string or a list of arguments"),
         }
     }
     fn read(node: &Node, context: &mut Context<'_>) -> Option<Self> {
@@ -83,11 +84,11 @@ impl Value for HealthTest {
             Kind::List(words) => {
                 let first = words.first().and_then(Node::as_text).unwrap_or_default();
                 if !["NONE", "CMD", "CMD-SHELL"].contains(&first) {
-                    context.error(node.at, "the list starts with `CMD` (a program and its words), `CMD-SHELL` (one text) or `NONE`");
+                    context.error(node.at, "the list must start with `CMD` (a program and its arguments), `CMD-SHELL` (one string) or `NONE`");
                     node.kind = Kind::Invalid;
                 }
             }
-            _ => context.refuse(node, "a text or a list"),
+            _ => context.refuse(node, "a string or a list"),
         }
     }
     fn read(node: &Node, context: &mut Context<'_>) -> Option<Self> {

@@ -133,7 +133,7 @@ pub(crate) fn normalize(node: &mut Node, keys: &[Key], context: &mut Context<'_>
 /// Returns the error message for an unknown key.
 fn unknown(name: &str, keys: &[Key], path: &[String]) -> String {
     match nearest(name, keys.iter().map(|key| key.name).chain(Extension::names_at(path))) {
-        Some(near) => format!("unknown key {}: is `{near}` meant?", quoted(name)),
+        Some(near) => format!("unknown key {}: did you mean `{near}`?", quoted(name)),
         None => {
             format!("unknown key {}: remove it, or call it `x-…` if it is for another program", quoted(name))
         }

@@ -95,7 +95,7 @@ fn normalize(node: &mut Node, context: &mut Context<'_>) {
                 context.warning_of(
                     &quoted(text),
                     entry.value.at,
-                    " stays as it is written; Docker reads it as a different number: put it in quotes",
+                    " is kept as written; Docker reads it as a different number: put it in quotes",
                 );
             }
         });
@@ -111,7 +111,7 @@ fn from_list(items: Vec<Node>, context: &mut Context<'_>) -> Map {
         }
         let Kind::Scalar { text, .. } = &item.kind else {
             let advice = "write `- NAME=value` in a list, or `NAME: value` without the dash";
-            context.error(at, format!("{} is here: {advice}", item.describe()));
+            context.error(at, format!("invalid entry ({}): {advice}", item.describe()));
             continue;
         };
         let (name, value) = match text.split_once('=') {
@@ -123,7 +123,7 @@ fn from_list(items: Vec<Node>, context: &mut Context<'_>) -> Map {
             continue;
         }
         if map.insert(name.to_owned(), Entry::new(at, value)).is_some() {
-            let text = " is in this list twice, and the last one counts: remove the other";
+            let text = " is listed twice, and the last entry wins: remove the other";
             context.warning_of(&quoted(name), at, text);
         }
     }

@@ -29,7 +29,7 @@ pub(crate) fn resolve(node: &mut Node, context: &mut Context<'_>) {
     }
     let Kind::Scalar { text, .. } = &mut node.kind else { return context.refuse(node, "a path") };
     if is_windows(text) {
-        let text = format!("{} is a path of Windows, and nodes run Linux: write it with `/`", quoted(text));
+        let text = format!("{} is a Windows path, but nodes run Linux: use `/`", quoted(text));
         context.error(node.at, text);
         node.kind = Kind::Invalid;
         return;

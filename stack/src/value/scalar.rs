@@ -13,12 +13,12 @@ pub(crate) fn text<'a>(node: &'a Node, context: &mut Context<'_>) -> Option<&'a 
     match node.as_text() {
         _ if node.is_invalid() => None,
         Some(_) if node.is_null() => {
-            context.error(node.at, "has no value: write one, or leave the key out");
+            context.error(node.at, "has no value: set one, or remove the key");
             None
         }
         Some(text) => Some(text),
         None => {
-            context.error(node.at, format!("{} is here, and a single value is needed", node.describe()));
+            context.error(node.at, format!("expected a single value, found {}", node.describe()));
             None
         }
     }
@@ -90,9 +90,9 @@ macro_rules! integer {
     )*};
 }
 integer!(
-    u64: "a whole number from 0 on",
+    u64: "a non-negative integer",
     i64: "a whole number",
-    u16: "a whole number from 0 to 65535"
+    u16: "an integer from 0 to 65535"
 );
 
 /// Parses decimal digits, which may be grouped with `_`. Rejects leading zeros, which the versions of YAML interpret

@@ -38,7 +38,7 @@ fn merge_keys() {
     let text = "a: &a {x: 1, y: 1}\nb: &b {y: 2, z: 2}\nc: {<<: [*a, *b], x: 3}\n";
     assert!(read(text).ends_with("c={x=3@3:22 y=1@1:17 z=2@2:17}}"), "{}", read(text));
     assert!(read("a: {<<: 1}\n").contains("`<<` takes a mapping"));
-    assert!(read("a: &a {}\nb:\n  <<: *a\n  <<: *a\n").starts_with("4:3: `<<` is here a second time"));
+    assert!(read("a: &a {}\nb:\n  <<: *a\n  <<: *a\n").starts_with("4:3: duplicate key `<<`"));
 }
 
 #[test]

@@ -41,24 +41,24 @@ unknown: 1
     );
     expect![[r#"
         compose.yaml:3:5: service web: unknown key `imgae`: is `image` meant?
-        compose.yaml:5:9: service web: ports: `80:eighty` is no port: `eighty` is no number from 1 to 65535; write "PUBLISHED:TARGET"
-        compose.yaml:7:20: service web: ports.published: `70000` is not a whole number from 0 to 65535
-        compose.yaml:9:9: service web: environment: a mapping is here: write `- NAME=value` in a list, or `NAME: value` without the dash
-        compose.yaml:11:17: service web: deploy.replicas: `two` is not a whole number from 0 on
+        compose.yaml:5:9: service web: ports: invalid port `80:eighty`: `eighty` is not a number from 1 to 65535; write "PUBLISHED:TARGET"
+        compose.yaml:7:20: service web: ports.published: `70000` is not an integer from 0 to 65535
+        compose.yaml:9:9: service web: environment: invalid entry (a mapping): write `- NAME=value` in a list, or `NAME: value` without the dash
+        compose.yaml:11:17: service web: deploy.replicas: `two` is not a non-negative integer
         compose.yaml:12:36: service web: deploy.resources.limits.memory: `lots` is not a size, such as 64k, 512m or 1.5g
         compose.yaml:12:48: service web: deploy.resources.limits.cpus: `half` is not a number of CPUs, such as 0.5 or 2
         compose.yaml:13:30: service web: deploy.update_config.delay: `10` is not a duration with its unit, such as 10s, 1m30s or 500ms
         compose.yaml:13:41: service web: deploy.update_config.order: `first` is not one of `stop-first` `start-first`
-        compose.yaml:15:9: service web: volumes: `C:\data:/data` is no mount: paths of Windows do not exist on nodes, which run Linux: write the path on the node, with `/`
+        compose.yaml:15:9: service web: volumes: invalid mount `C:\data:/data`: Windows paths are not supported, because nodes run Linux: use the path on the node, with `/`
         compose.yaml:16:9: service web: volumes: the target `relative` is not absolute: start it with `/`
-        compose.yaml:17:16: service web: there is no network `frnt`: is `front` meant?
-        compose.yaml:18:15: service web: there is no config `site`: add it below `configs:` at the root of the file
-        compose.yaml:21:26: service db: ports: 5432/tcp is published already, by db on line 21: choose another port for one of them
-        compose.yaml:22:27: service db: two mounts are at /data/ (the other one on line 22): remove one of them
+        compose.yaml:17:16: service web: undefined network `frnt`: did you mean `front`?
+        compose.yaml:18:15: service web: undefined config `site`: add it below `configs:` at the root of the file
+        compose.yaml:21:26: service db: ports: 5432/tcp is already published by db on line 21: choose another port for one of them
+        compose.yaml:22:27: service db: duplicate mount point /data/ (also on line 22): remove one of them
         compose.yaml:23:35: service db: secrets.mode: `444` is not the octal permissions of a file, such as 0444
-        compose.yaml:24:25: service db: healthcheck.test: the list starts with `CMD` (a program and its words), `CMD-SHELL` (one text) or `NONE`
+        compose.yaml:24:25: service db: healthcheck.test: the list must start with `CMD` (a program and its arguments), `CMD-SHELL` (one string) or `NONE`
         compose.yaml:25:10: service db: tty: `maybe` is not true or false
-        compose.yaml:27:16: secret key: its content is missing: give it `file`, `environment`, `driver` or `external: true`
+        compose.yaml:27:16: secret key: its content is missing: specify `file`, `environment`, `driver` or `external: true`
         compose.yaml:28:1: unknown key `unknown`: remove it, or call it `x-…` if it is for another program
     "#]].assert_eq(&machine.errors());
 }
@@ -69,24 +69,24 @@ fn files_that_are_no_stacks() {
     for (text, expected) in [
         ("", "compose.yaml: the file is empty"),
         ("# only a comment\n", "compose.yaml: the file is empty"),
-        ("just text", "compose.yaml:1:1: `just text` is here, and a stack file starts with `services:`"),
-        ("- a\n", "compose.yaml:1:1: a list is here"),
+        ("just text", "compose.yaml:1:1: expected a mapping with `services:`, found `just text`"),
+        ("- a\n", "compose.yaml:1:1: expected a mapping with `services:`, found a list"),
         ("networks: {a: }\n", "compose.yaml:1:1: the stack has no services"),
         ("web:\n  image: x\n", "compose.yaml:1:1: the service web is at the root of the file"),
         (tab, "compose.yaml:3:1: a tab is part of the indentation"),
         (
             "services:\n  a: {image: x}\n  a: {image: y}\n",
-            "compose.yaml:3:3: `a` is here a second time, after line 2",
+            "compose.yaml:3:3: duplicate key `a`, first defined on line 2",
         ),
         ("services: {}\n---\nservices: {}\n", "compose.yaml:3:1: a second document"),
         ("services:\n  a:\n    image: x\n   command: y\n", "compose.yaml:4:4: "),
         ("services:\n  a: *none\n", "compose.yaml:2:6: this alias (`*`) has no anchor"),
-        ("services: [a]\n", "compose.yaml:1:11: services: a list is here, and a mapping"),
+        ("services: [a]\n", "compose.yaml:1:11: services: expected a mapping (`name: value`), found a list"),
         (
             "services:\n  a: &a\n    image: x\n    labels: *a\n",
-            "compose.yaml:4:13: an alias (`*`) cannot stand inside",
+            "compose.yaml:4:13: an alias (`*`) cannot be used inside",
         ),
-        ("services:\n  a: \"image\n", "a quoted text does not end"),
+        ("services:\n  a: \"image\n", "unterminated quoted string"),
         ("services:\n  a: {image: !foo x}\n", "unknown tag `!foo`"),
     ] {
         let errors = Machine::new(text).errors();
@@ -108,13 +108,13 @@ fn settings_that_exclude_each_other() {
     for (text, expected) in [
         (
             service("type: volume, source: v, bind: {propagation: rshared}"),
-            "`bind` has the options of mounts of `type: bind`",
+            "`bind` options require `type: bind`",
         ),
-        (service("type: bind, source: /b, volume: {nocopy: true}"), "and this one has `type: bind`"),
-        (service("type: tmpfs, volume: {}"), "`volume` has the options"),
+        (service("type: bind, source: /b, volume: {nocopy: true}"), "but this mount has `type: bind`"),
+        (service("type: tmpfs, volume: {}"), "`volume` options require"),
         (
             external(", driver: local, labels: {a: b}"),
-            "volume v: `driver`, `labels` and `external: true` exclude each other",
+            "volume v: `driver`, `labels` and `external: true` are mutually exclusive",
         ),
     ] {
         let errors = Machine::new(&text).errors();
@@ -122,7 +122,7 @@ fn settings_that_exclude_each_other() {
     }
     assert_eq!(Machine::new(&external("")).errors(), "");
     let warnings = Machine::new(&external("")).warnings();
-    assert!(warnings.contains("network n: `driver` has no effect beside `external: true`"), "{warnings}");
+    assert!(warnings.contains("network n: `driver` has no effect with `external: true`"), "{warnings}");
 }
 
 #[test]

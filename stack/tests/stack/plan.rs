@@ -259,7 +259,7 @@ fn snapshots_and_a_standby_copy_are_turned_on_and_never_off() {
     assert_eq!(steps(&first), ["~shop_data x-snapshots:  → true, x-standby:  → 1"]);
     let notes = first.notes.concat();
     assert!(
-        notes.contains("lost for more than 8s") && notes.contains("volume move shop_data NODE"),
+        notes.contains("unreachable for more than 8s") && notes.contains("volume move shop_data NODE"),
         "{notes}"
     );
     for stack in [both, file("")] {
@@ -352,7 +352,7 @@ fn networks_that_are_there_stay_as_they_are_and_this_is_said() {
     let next = plan(&other, &cluster, false).unwrap();
     assert!(next.steps.is_empty());
     assert!(
-        next.notes[0].contains("shop_front stays as it is")
+        next.notes[0].contains("shop_front is left unchanged")
             && next.notes[0].contains("internal: false → true")
     );
 }
@@ -369,7 +369,7 @@ fn a_stack_returns_to_what_it_was_before_its_last_deploy() {
         };
         way_back("shop", &services, None).map(|way| way.into_iter().map(step).collect::<Vec<_>>().join(" "))
     };
-    assert!(way(&cluster).unwrap_err().contains("deployed once"));
+    assert!(way(&cluster).unwrap_err().contains("deployed only once"));
     let more = SHOP.replace("db:1}", "db:2}\n  cache: {image: c}");
     deploy(&mut cluster, &shop(&more));
     assert_eq!(way(&cluster).unwrap(), "<shop_db -shop_cache");

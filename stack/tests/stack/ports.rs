@@ -82,16 +82,16 @@ fn services_share_a_port_on_different_nodes() {
     };
     let host = "[{target: 9100, published: 9100, mode: host}]";
     assert_eq!(two(host, host), "");
-    assert!(two(host, "[\"9100:80\"]").contains("9100/tcp is published already, by db on line 7"));
+    assert!(two(host, "[\"9100:80\"]").contains("9100/tcp is already published by db on line 7"));
 }
 
 #[test]
 fn refusals_name_the_part() {
     for (text, why) in [
-        ("[\"8000-8002:80-81\"]", "`8000-8002:80-81` is no port: the ranges have different lengths"),
-        ("[\"localhost:80:80\"]", "`localhost` is no IP address"),
+        ("[\"8000-8002:80-81\"]", "invalid port `8000-8002:80-81`: the ranges have different lengths"),
+        ("[\"localhost:80:80\"]", "`localhost` is not a valid IP address"),
         ("[{target: 80, host_ip: localhost}]", "ports.host_ip: `localhost` is not an IP address of a node"),
-        ("[\"80/icmp\"]", "`icmp` is none of tcp, udp and sctp"),
+        ("[\"80/icmp\"]", "unknown protocol `icmp`: use tcp, udp or sctp"),
     ] {
         let errors = Machine::new(&web(text)).errors();
         assert!(errors.contains(why), "{text}: {errors}");
@@ -120,7 +120,7 @@ fn sources_become_labels_of_the_service() {
     let spec = &stack.services[0].spec;
     assert_eq!(spec.annotations.labels["swarm.from.80:80/tcp"], "10.0.0.0/8,fd00::/8");
     assert!(spec.endpoint.ports.iter().all(|port| port.is_restricted == (port.target == 80)));
-    for (from, part) in [("[]", "x-from: a source is missing"), ("office", "x-from: `office` is no address")]
+    for (from, part) in [("[]", "x-from: a source is missing"), ("office", "x-from: invalid source `office`")]
     {
         let errors = format!("{:?}", specs(from).errors);
         assert!(errors.contains(part), "{from}: {errors}");

@@ -199,8 +199,8 @@ fn values_stay_as_they_are_written() {
     "#]]
     .assert_eq(&machine.yaml());
     expect![[r#"
-        compose.yaml:3:5: environment: E has no value here and no other: the containers run without, even if their image sets one; write `E: ""` for an empty one
-        compose.yaml:6:10: service a: environment.A: `1.10` stays as it is written; Docker reads it as a different number: put it in quotes (2 times)
+        compose.yaml:3:5: environment: E has no value here or in the environment: left unset in the containers, even if the image sets a value; write `E: ""` for an empty value
+        compose.yaml:6:10: service a: environment.A: `1.10` is kept as written; Docker reads it as a different number: put it in quotes (2 times)
     "#]].assert_eq(&machine.warnings());
 }
 
@@ -262,7 +262,7 @@ fn variables() {
     "#]]
     .assert_eq(&machine.yaml());
     expect![[r#"
-        compose.yaml:3:5: environment: C has no value here and no other: the containers run without, even if their image sets one; write `C: ""` for an empty one
+        compose.yaml:3:5: environment: C has no value here or in the environment: left unset in the containers, even if the image sets a value; write `C: ""` for an empty value
     "#]].assert_eq(&machine.warnings());
 }
 
@@ -277,7 +277,7 @@ fn variables_that_are_not_set_are_empty() {
     assert_eq!((a.image.as_deref(), a.user.as_deref()), (Some("x:1"), Some("")));
     assert_eq!(b.environment["HASH"].as_deref(), Some("$2y$05$abc"));
     expect![[r#"
-        compose.yaml:3:12: the variables TAG, UID are not set, and replaced by nothing: set what is needed in the environment or in .env, or write ${TAG:-DEFAULT}
+        compose.yaml:3:12: the variables TAG, UID are not set, defaulting to an empty string: set a value in the environment or in .env, or write ${TAG:-DEFAULT}
     "#]].assert_eq(&machine.warnings());
     let errors = machine.strict().errors();
     assert!(
@@ -307,7 +307,7 @@ fn what_has_no_effect_is_said() {
     );
     expect![[r#"
         compose.yaml:4:5: service a: `build` has no effect in a cluster: nodes pull images: build and push it, and name it with `image`
-        compose.yaml:11:14: service b: command: no shell reads this, and the program gets `&&` as a word: use sh -c "…"
+        compose.yaml:11:14: service b: command: this command is not run by a shell, so `&&` is passed as a literal argument: use sh -c "…"
     "#]].assert_eq(&machine.warnings());
 }
 

@@ -162,25 +162,22 @@ fn included() {
 fn circles_and_what_is_not_there() {
     let image = "    image: x\n";
     for (file, expected) in [
-        (
-            "services:\n  a:\n    extends: b\n  b:\n    extends: a\n",
-            "extend each other in a circle: a → b → a",
-        ),
-        ("include: [compose.yaml]\n", "include each other in a circle: compose.yaml → compose.yaml"),
-        ("include: [more.yaml]\n", "circle: compose.yaml → more.yaml → compose.yaml"),
+        ("services:\n  a:\n    extends: b\n  b:\n    extends: a\n", "extends: circular reference: a → b → a"),
+        ("include: [compose.yaml]\n", "include: circular reference: compose.yaml → compose.yaml"),
+        ("include: [more.yaml]\n", "circular reference: compose.yaml → more.yaml → compose.yaml"),
         ("include: [none.yaml]\n", "include: cannot read /app/none.yaml: no such file"),
         ("services:\n  a:\n    extends: {file: none.yaml, service: b}\n", "cannot read /app/none.yaml"),
         (
             "services:\n  web: {image: x}\n  a:\n    extends: wbe\n",
-            "there is no service `wbe` in compose.yaml: is `web` meant?",
+            "there is no service `wbe` in compose.yaml: did you mean `web`?",
         ),
         (
             &format!("services:\n  a:\n{image}    depends_on: [b]\n  b:\n{image}    depends_on: [a]\n"),
-            "in a circle: a → b → a",
+            "dependency cycle: a → b → a",
         ),
         (
             &format!("include: [other.yaml]\nservices:\n  a:\n{image}"),
-            "an included file has another service of this name",
+            "an included file defines another service with this name",
         ),
     ] {
         let machine = Machine::new(file)

@@ -181,7 +181,7 @@ fn a_step_before_a_release_has_commands_and_a_time_limit() {
         ("migrate", "expected a mapping"),
         ("{timeout: 1m}", "the command is empty"),
         ("{command: a, timeout: soon}", "expected a duration"),
-        ("{command: a && b}", "no shell reads this"),
+        ("{command: a && b}", "not run by a shell"),
         ("{command: a, privileged: true}", "unknown key `privileged`"),
     ] {
         let errors = lines(&Machine::new(&file(step)).specs().errors);
@@ -332,9 +332,9 @@ secrets: {gone: {file: nowhere.txt}}
         assert!(errors.contains(part), "{part}\n---\n{errors}");
     }
     for part in [
-        "network default: `driver: bridge` would only connect tasks of one node",
-        "network unused: no service is on it",
-        "service log: logging: `gelf`: there are json-file",
+        "network default: `driver: bridge` would only connect tasks on the same node",
+        "network unused: no service uses it",
+        "service log: logging: `gelf`: use json-file",
         "service log: security_opt: `systempaths:unconfined` has no effect",
     ] {
         assert!(warnings.contains(part), "{part}\n---\n{warnings}");
@@ -378,9 +378,9 @@ fn keys_for_snapshots_without_an_effect_are_named() {
     for (keys, expected) in [
         ("x-standby: 2", "x-standby: expected 0 or 1"),
         ("x-snapshots: [a]", "x-snapshots: expected false or true"),
-        ("x-standby: 0", "turns nothing off"),
+        ("x-standby: 0", "does not disable it"),
         ("x-standby: 1, external: true", "`x-standby` has no effect on an external volume"),
-        ("x-snapshots: true, driver_opts: {type: tmpfs, device: tmpfs}", "not that of a mount"),
+        ("x-snapshots: true, driver_opts: {type: tmpfs, device: tmpfs}", "not on a mounted file system"),
     ] {
         let text = format!(
             "services: {{db: {{image: db, volumes: ['data:/data']}}}}\nvolumes: {{data: {{{keys}}}}}"
@@ -428,7 +428,7 @@ fn backups_of_a_volume() {
         odd.contains("`docker-volume-backup.archive-before` has no effect: there is no such label"),
         "{odd}"
     );
-    assert!(backup("", "x-backup: often").contains("x-backup: `often` is no schedule"));
+    assert!(backup("", "x-backup: often").contains("x-backup: invalid schedule `often`"));
     assert!(backup("", "x-backup: {every: 1d}").contains("unknown key `every`"));
     assert!(backup("", "x-backup: [daily]").contains("expected a schedule"));
 }
@@ -482,7 +482,7 @@ fn domains_of_a_service() {
     );
     assert_eq!(domains("app.example.com"), "app.example.com");
     assert_eq!(domains(""), "", "no value, no domain");
-    assert!(domains("[10.0.0.1]").contains("x-domains: `10.0.0.1` is an address"));
+    assert!(domains("[10.0.0.1]").contains("x-domains: `10.0.0.1` is an IP address"));
     assert!(domains("[{name: a}]").contains("expected a name, or a list of names"));
     assert!(domains("[a.example, a.example]").contains("a.example is given twice"));
 }
