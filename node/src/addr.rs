@@ -14,14 +14,15 @@ use swarm_types::site::{self, SitePrefix};
 pub(crate) enum AddrError {
     #[error("{flag} `{text}` is neither an address nor a network interface of this machine")]
     Unknown { flag: &'static str, text: String },
-    #[error("{0} must be a routable address: `{1}` stands for all addresses; use one of: {candidates}", candidates = .2)]
+    #[error("{0} must be a routable address: `{1}` is a wildcard address; use one of: {candidates}", candidates = .2)]
     Unspecified(&'static str, String, String),
     #[error(
         "could not choose an IP address to advertise since this machine has several: {0}; choose one with --advertise-addr"
     )]
     Several(String),
     #[error(
-        "could not find an IP address to advertise: this machine has only loopback; give one with --advertise-addr"
+        "could not find an IP address to advertise: this machine has only loopback addresses; specify one \
+         with --advertise-addr"
     )]
     None,
     #[error("list the addresses of this machine")]
@@ -195,8 +196,8 @@ fn is_own(ip: IpAddr) -> bool {
 pub(crate) fn led_here(advertise: SocketAddr, known: &[(String, IpAddr)]) -> Option<String> {
     is_elsewhere(advertise.ip(), known).then(|| {
         format!(
-            "{} is no address of this machine, which has {}: other nodes reach this one only if something leads \
-             {advertise} here",
+            "{} is not an address of this machine, which has {}: other nodes can only reach this node if \
+             {advertise} is forwarded to it",
             advertise.ip(),
             list(known)
         )
@@ -213,8 +214,10 @@ pub(crate) fn pools(spec: &ClusterSpec, site: &[SitePrefix]) -> Vec<String> {
         let (words, all) =
             (site::in_words(hidden.iter().copied()), hidden.iter().any(|p| p.whole().contains(pool)));
         let so = match all {
-            true => "networks will hide some of it; choose another --default-addr-pool unless that is meant",
-            false => "networks that name no subnet are made around it",
+            true => {
+                "networks will shadow part of it; choose another --default-addr-pool unless this is intended"
+            }
+            false => "automatically allocated subnets will avoid it",
         };
         (!hidden.is_empty())
             .then(|| format!("default-addr-pool {pool} overlaps with {words} of this host: {so}"))
@@ -232,9 +235,9 @@ fn little_room(spec: &ClusterSpec) -> Option<String> {
     let room = 1_u32.checked_shl(32 - u32::from(size))?.saturating_sub(3);
     (room < FEW).then(|| {
         format!(
-            "--default-addr-pool leaves {room} addresses for the ingress network, of which each node takes one, and each \
-             task with a way out: for more, give a larger pool now, or replace that network before it is used (swarmctl \
-             network create --ingress --subnet)"
+            "--default-addr-pool leaves {room} addresses for the ingress network, and each node and each \
+             task with outbound access uses one: if you need more, specify a larger pool now, or replace \
+             that network before it is used (swarmctl network create --ingress --subnet)"
         )
     })
 }
@@ -338,13 +341,13 @@ mod tests {
         );
         assert_eq!(
             warned("10.20.0.0/16"),
-            "default-addr-pool 10.20.0.0/16 overlaps with address 10.20.0.7/24 of this host: networks that name no \
-             subnet are made around it"
+            "default-addr-pool 10.20.0.0/16 overlaps with address 10.20.0.7/24 of this host: automatically \
+             allocated subnets will avoid it"
         );
         assert_eq!(
             warned("10.33.0.0/16"),
-            "default-addr-pool 10.33.0.0/16 overlaps with route 10.32.0.0/11 of this host: networks will hide some \
-             of it; choose another --default-addr-pool unless that is meant"
+            "default-addr-pool 10.33.0.0/16 overlaps with route 10.32.0.0/11 of this host: networks will shadow part \
+             of it; choose another --default-addr-pool unless this is intended"
         );
     }
 

@@ -40,7 +40,7 @@ fn read(state: &StateDir) -> Stored {
 fn write(state: &StateDir, stored: &Stored) {
     let text = serde_json::to_vec(stored).map_err(std::io::Error::other);
     if let Err(e) = text.and_then(|text| file::replace(&state.join(FILE), &text, Durability::Synced)) {
-        tracing::debug!(error = %e, "address of this node cannot be recorded, will retry");
+        tracing::debug!(error = %e, "cannot record this node's address, will retry");
     }
 }
 

@@ -8,9 +8,9 @@ use clap::Parser;
 
 use crate::metrics::Settings as MetricsSettings;
 
-/// Runs containers for a cluster and, as a manager, keeps its state.
+/// Runs containers for a cluster and, on managers, stores the cluster state.
 ///
-/// Does not create a cluster by itself: use `swarmctl init` or `swarmctl join`, over the local socket.
+/// Does not create a cluster automatically: run `swarmctl init` or `swarmctl join` over the local socket.
 #[derive(Debug, Parser)]
 #[command(name = "swarmd", version = swarm_sys::build::with_version(env!("CARGO_PKG_VERSION")))]
 pub(crate) struct Args {
@@ -20,47 +20,47 @@ pub(crate) struct Args {
     /// Directory for runtime state, such as network namespaces. Each daemon needs its own.
     #[arg(long, value_name = "DIR", default_value = "/run/swarmd", env = "SWARMD_RUN_DIR")]
     pub(crate) run_dir: PathBuf,
-    /// Path of the local socket, for root and the group of --socket-group.
+    /// Path of the local socket, accessible to root and the group set by --socket-group.
     #[arg(long, value_name = "PATH", default_value = "/run/swarmd.sock", env = "SWARMD_SOCKET")]
     pub(crate) socket: PathBuf,
-    /// Group that may use the local socket, besides root.
+    /// Group allowed to use the local socket, in addition to root.
     #[arg(long, value_name = "GROUP", default_value = "swarm")]
     pub(crate) socket_group: String,
-    /// Second path of the local socket, e.g. `/var/run/docker.sock`, where Docker's clients expect it. Both serve
-    /// Docker's API, with the same permissions.
+    /// Additional path for the local socket, e.g. `/var/run/docker.sock`, where Docker clients expect it. Both serve
+    /// the Docker API, with the same permissions.
     #[arg(long, value_name = "PATH", env = "SWARMD_DOCKER_SOCKET")]
     pub(crate) docker_socket: Option<PathBuf>,
-    /// Name of the node; the host name by default.
+    /// Node name; defaults to the host name.
     #[arg(long, value_name = "NAME")]
     pub(crate) hostname: Option<String>,
     /// Parent control group of all containers.
     #[arg(long, value_name = "PATH", default_value = "/swarmd")]
     pub(crate) cgroup_parent: String,
-    /// Path of the supervisor of containers; by default `swarmd-shim` in the directory of this program.
+    /// Path of the container supervisor; defaults to `swarmd-shim` in the same directory as this binary.
     #[arg(long, value_name = "PATH")]
     pub(crate) shim: Option<PathBuf>,
-    /// Engine label, for constraints on engine.labels.KEY; may be given several times.
+    /// Engine label, for constraints on engine.labels.KEY; can be repeated.
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     pub(crate) labels: Vec<(String, String)>,
     /// Allow plain HTTP and unverified certificates for this registry or subnet; always allowed on loopback.
     #[arg(long = "insecure-registry", value_name = "HOST[:PORT]|NETWORK")]
     pub(crate) insecure_registries: Vec<String>,
-    /// Registry to try first for Docker Hub's images; may be given several times.
+    /// Registry to try first for Docker Hub images; can be repeated.
     #[arg(long = "registry-mirror", value_name = "URL")]
     pub(crate) registry_mirrors: Vec<String>,
     /// Disk usage above which pulled images that no container or service needs are removed, least recently used
-    /// first; 100: never
+    /// first; 100 disables this
     #[arg(long, value_name = "PERCENT", default_value_t = 85, value_parser = clap::value_parser!(u8).range(1..=100),
           env = "SWARMD_IMAGE_DISK_LIMIT")]
     pub(crate) image_disk_limit: u8,
-    /// Remove pulled images that were not used for this many days, whatever the disk usage
+    /// Remove pulled images that were not used for this many days, regardless of disk usage
     #[arg(long, value_name = "DAYS")]
     pub(crate) image_keep_days: Option<u32>,
     /// Allow tasks with access to the host: --privileged, --device, --pid host, --ipc host
     #[arg(long)]
     pub(crate) allow_host_access: bool,
-    /// Give new containers and builds a user namespace while this node is in no cluster: on or off. The value is kept
-    /// for later starts; it is on after a first installation
+    /// Give new containers and builds a user namespace while this node is not in a cluster: on or off. The value
+    /// persists across restarts; it is on for new installations
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
     pub(crate) user_namespaces: Option<bool>,
     /// Countable resources of this machine, for `service create --generic-resource`
@@ -69,17 +69,17 @@ pub(crate) struct Args {
     /// Give containers SELinux labels, if SELinux is active on this machine
     #[arg(long)]
     pub(crate) selinux_enabled: bool,
-    /// Serve metrics for Prometheus at this address, such as 127.0.0.1:9323; off by default. If other machines can reach it,
-    /// they need the token of --metrics-token-file
+    /// Serve Prometheus metrics at this address, such as 127.0.0.1:9323; off by default. If other machines can reach it,
+    /// --metrics-token-file is required
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = metrics_addr, env = "SWARMD_METRICS_ADDR")]
     pub(crate) metrics_addr: Option<SocketAddr>,
-    /// File with the token that each request for metrics sends (Authorization: Bearer TOKEN)
+    /// File containing the token that metrics requests must send (Authorization: Bearer TOKEN)
     #[arg(long, value_name = "FILE", env = "SWARMD_METRICS_TOKEN_FILE")]
     pub(crate) metrics_token_file: Option<PathBuf>,
-    /// Add this label of containers to their metrics; may be given several times
+    /// Container label to add to container metrics; can be repeated
     #[arg(long = "metrics-label", value_name = "NAME")]
     pub(crate) metrics_labels: Vec<String>,
-    /// Check the requirements on this machine, print those that are not met, and exit.
+    /// Check that this machine meets the requirements, print any that are missing, and exit.
     #[arg(long)]
     pub(crate) check_host: bool,
     /// Test containers, networks, builds and volumes on this machine in a temporary cluster, print the results, and exit.
@@ -91,10 +91,10 @@ pub(crate) struct Args {
     /// Print the manual page and exit.
     #[arg(long, hide = true)]
     pub(crate) man_page: bool,
-    /// Format of log lines.
+    /// Log format.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     pub(crate) log_format: LogFormat,
-    /// Filter for log lines, e.g. `info` or `swarm_manager_server=debug,warn`.
+    /// Log filter, e.g. `info` or `swarm_manager_server=debug,warn`.
     #[arg(long, value_name = "FILTER", default_value = "info", env = "SWARMD_LOG")]
     pub(crate) log: String,
 }
@@ -102,10 +102,10 @@ pub(crate) struct Args {
 /// Format of log lines, and of the results of the self-test.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum LogFormat {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// JSON for machines: one object per line.
+    /// JSON, one object per line.
     Json,
 }
 
@@ -133,8 +133,8 @@ impl Args {
         let Some(addr) = self.metrics_addr else { return Ok(None) };
         anyhow::ensure!(
             addr.ip().is_loopback() || self.metrics_token_file.is_some(),
-            "serve metrics at {addr}: every machine that reaches this address could read them. Write a token into a file and \
-             name it with --metrics-token-file, or use 127.0.0.1:{}",
+            "serve metrics at {addr}: any machine that can reach this address could read them. Write a \
+             token to a file and pass it with --metrics-token-file, or use 127.0.0.1:{}",
             addr.port()
         );
         let (token_file, labels) = (self.metrics_token_file.clone(), self.metrics_labels.clone());
@@ -167,7 +167,7 @@ fn on_or_off(text: &str) -> Result<bool, String> {
 fn label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("write KEY=VALUE".to_owned()),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }
 

@@ -90,7 +90,7 @@ fn endpoint(addr: &str, traffic: Traffic) -> Endpoint {
 async fn tcp(addr: &str) -> io::Result<TcpStream> {
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await;
     let stream = connected
-        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, format!("{addr} does not answer")))??;
+        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, format!("{addr} is not responding")))??;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

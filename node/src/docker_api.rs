@@ -47,10 +47,10 @@ pub(crate) fn open(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
     // Opening it would take it away from a Docker daemon that runs on this machine.
     anyhow::ensure!(
         std::os::unix::net::UnixStream::connect(path).is_err(),
-        "open the socket for Docker's API {}: another program answers there; choose another path with --docker-socket",
+        "open the Docker API socket {}: another process is listening on it; choose another path with --docker-socket",
         path.display()
     );
-    bind_local(path, group).with_context(|| format!("open the socket for Docker's API {}", path.display()))
+    bind_local(path, group).with_context(|| format!("open the Docker API socket {}", path.display()))
 }
 
 /// Access to Docker's API for the port for other nodes, set at the end of the start.
@@ -66,7 +66,7 @@ impl RemoteDockerApi {
     /// Serves a client until it disconnects.
     pub(crate) async fn serve(&self, stream: TlsStream<TcpStream>, peer: Peer) {
         let Some(api) = self.0.get().and_then(Weak::upgrade) else {
-            tracing::debug!(peer.addr = ?peer.remote, "a client of Docker's API was refused: swarmd is still starting");
+            tracing::debug!(peer.addr = ?peer.remote, "Docker API client rejected: swarmd is still starting");
             return;
         };
         let daemon = api.reached_by(peer, api.calls.clone());
@@ -88,7 +88,7 @@ fn connect(peer: Peer, calls: Calls) -> DuplexStream {
     #[allow(clippy::disallowed_methods)]
     tokio::spawn(async move {
         if let Err(e) = serve_connection(far, peer, calls).await {
-            tracing::debug!(error = %e, "connection of a Docker API client failed");
+            tracing::debug!(error = %e, "Docker API client connection failed");
         }
     });
     near

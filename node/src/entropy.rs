@@ -5,7 +5,7 @@ use swarm_types::id::Seed;
 
 /// Error: the system's random generator failed.
 #[derive(Debug, thiserror::Error)]
-#[error("draw a seed from the system's random numbers")]
+#[error("read a random seed from the system")]
 pub(crate) struct NoEntropy;
 
 /// Returns a new seed.

@@ -96,7 +96,7 @@ fn shim(args: &Args) -> anyhow::Result<PathBuf> {
     if let Some(path) = &args.shim {
         return Ok(path.clone());
     }
-    let own = std::env::current_exe().context("find this program")?;
+    let own = std::env::current_exe().context("find this binary")?;
     let shim = own.with_file_name("swarmd-shim");
     anyhow::ensure!(
         shim.exists(),

@@ -20,7 +20,7 @@ use swarm_worker_runtime::volume::missing_for_pool;
 const SCRATCH: &str = "/tmp";
 const TUN: &str = "/dev/net/tun";
 const NEXT: &str =
-    "this check starts no container: to test everything that swarmd needs, run `swarmd --self-test`";
+    "this check does not start a container: to test everything that swarmd needs, run `swarmd --self-test`";
 
 /// Runs the check, and prints the result. The exit code is 1 if something is missing.
 pub(crate) fn main() -> ExitCode {
@@ -46,9 +46,7 @@ pub(crate) fn main() -> ExitCode {
     for one in missing {
         eprintln!("  {one}");
     }
-    eprintln!(
-        "A newer kernel of the distribution usually has it; so does Linux 5.16 or later with the usual modules."
-    );
+    eprintln!("Upgrade to a newer distribution kernel, or to Linux 5.16 or later with the standard modules.");
     ExitCode::FAILURE
 }
 
@@ -69,12 +67,12 @@ fn pool() -> Vec<String> {
         return vec!["snapshots of volumes: a pool can be created".to_owned()];
     }
     let line =
-        |one: &String| format!("snapshots of volumes, unless the state folder is on XFS or Btrfs: {one}");
+        |one: &String| format!("snapshots of volumes, unless the state directory is on XFS or Btrfs: {one}");
     missing.iter().map(line).collect()
 }
 
 fn missing() -> anyhow::Result<Vec<String>> {
-    anyhow::ensure!(nix::unistd::geteuid().is_root(), "only root may do this");
+    anyhow::ensure!(nix::unistd::geteuid().is_root(), "root is required");
     unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWNET).context("make namespaces")?;
     let none: Option<&str> = None;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).context("separate the mounts")?;
@@ -93,7 +91,7 @@ fn missing() -> anyhow::Result<Vec<String>> {
 fn control_groups() -> Option<String> {
     let found = match Controllers::probe() {
         Ok(found) => found,
-        Err(e) => return Some(format!("control groups: read the table of mounts: {e}")),
+        Err(e) => return Some(format!("control groups: read the mount table: {e}")),
     };
     if found.hierarchies.is_empty() {
         return Some("control groups: none are mounted at /sys/fs/cgroup".to_owned());
@@ -105,7 +103,7 @@ fn overlay() -> Option<String> {
     let folder = |name: &str| Path::new(SCRATCH).join(name);
     let try_it = || -> anyhow::Result<()> {
         for name in ["lower", "upper", "work", "all"] {
-            fs::create_dir(folder(name)).context("make a folder")?;
+            fs::create_dir(folder(name)).context("create a directory")?;
         }
         let options = format!("lowerdir={SCRATCH}/lower,upperdir={SCRATCH}/upper,workdir={SCRATCH}/work");
         mount(Some("overlay"), &folder("all"), Some("overlay"), MsFlags::empty(), Some(&*options))?;

@@ -12,7 +12,7 @@ use swarm_worker_runtime::cgroup::Controllers;
 use crate::member::{Machine, Member};
 
 const REMOVED: &str =
-    "this node was removed from the swarm: `swarmctl leave` makes it ready to join one again";
+    "this node was removed from the swarm: run `swarmctl leave` before joining a swarm again";
 
 /// Returns the information about the machine.
 pub(crate) fn of_machine(machine: &Machine, description: &NodeDescription) -> v1::InfoResponse {
@@ -60,9 +60,9 @@ pub(crate) fn of_active(info: &mut v1::InfoResponse, active: &Member, trouble: O
     if agent.removed {
         info.error = REMOVED.into();
     } else if own.expires < now {
-        let why = active.not_renewed.as_deref().unwrap_or("no manager has answered yet");
+        let why = active.not_renewed.as_deref().unwrap_or("no manager has responded yet");
         info.error = format!(
-            "this node's certificate has expired, and it has no new one yet (is its clock right?): {why}"
+            "this node's certificate has expired, and has not been renewed yet (is the clock correct?): {why}"
         );
     } else if agent.session.is_none() {
         info.error = agent.error.clone().unwrap_or_default();
@@ -90,8 +90,8 @@ pub(crate) fn of_active(info: &mut v1::InfoResponse, active: &Member, trouble: O
     if let Some(why) = &status.lost_log {
         let name = &info.hostname;
         info.error = format!(
-            "this manager does not take part: {why} On another manager, `swarmctl node demote {name}`, then `swarmctl node \
-             promote {name}` bring it back"
+            "this manager is not participating in Raft: {why} To recover it, run `swarmctl node demote \
+             {name}`, then `swarmctl node promote {name}` on another manager"
         );
     } else if status.leader.is_none() {
         info.warnings.push(format!(

@@ -25,7 +25,7 @@ pub(crate) enum JoinError {
     NoToken,
     #[error(transparent)]
     Token(#[from] TokenError),
-    #[error("make a key")]
+    #[error("generate a key")]
     Key(#[from] KeyError),
     #[error("prepare TLS")]
     Tls(#[source] Box<dyn std::error::Error + Send + Sync>),
@@ -48,7 +48,7 @@ pub(crate) enum JoinError {
     NoRoot,
     #[error("read the certificate that the manager sent")]
     Certificate(#[from] CredentialsError),
-    #[error("the manager sent an id that is none: {0}")]
+    #[error("the manager sent an invalid ID: {0}")]
     Id(String),
 }
 

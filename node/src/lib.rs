@@ -59,7 +59,7 @@ pub use swarm_sys::build::set as set_build;
 /// Runs the program.
 pub fn main() -> ExitCode {
     if let Err(e) = swarm_sys::lookup::use_own_modules() {
-        eprintln!("swarmd: set up look-ups of names: {e}");
+        eprintln!("swarmd: set up name resolution: {e}");
         return ExitCode::FAILURE;
     }
     let mut words = std::env::args_os().skip(1);
@@ -126,6 +126,6 @@ fn raise_file_limit() {
             .or_else(|_| setrlimit(Resource::RLIMIT_NOFILE, hard, hard))
     };
     if let Err(error) = raise() {
-        tracing::warn!(%error, "the limit of open files cannot be raised");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
 }

@@ -83,7 +83,7 @@ impl ClusterListener {
         if let Err(e) = self.task.await
             && !e.is_cancelled()
         {
-            tracing::error!(error = %e, "server on the port for other nodes stopped with an error");
+            tracing::error!(error = %e, "cluster port server failed");
         }
     }
 }
@@ -144,7 +144,7 @@ async fn local_connection(stream: UnixStream, calls: Calls, docker: Arc<Daemon>)
         // Boxed, because gRPC connections would reserve memory for it otherwise.
         Box::pin(swarm_gateway::serve_local_connection(stream, docker, has_unread)).await;
     } else if let Err(e) = serve_connection(stream, Peer::local(), calls).await {
-        tracing::debug!(error = %e, "local connection broke");
+        tracing::debug!(error = %e, "local connection failed");
     }
 }
 
@@ -242,7 +242,7 @@ async fn raft_connection(mut stream: TlsStream<TcpStream>, peer: Peer, calls: Ca
     let socket = stream.get_mut().0;
     match socket.as_fd().try_clone_to_owned().and_then(|copy| TcpStream::from_std(copy.into())) {
         Ok(copy) => *socket = copy,
-        Err(e) => tracing::debug!(error = %e, "socket for Raft stays at the runtime of the API"),
+        Err(e) => tracing::debug!(error = %e, "raft socket remains on the API runtime"),
     }
     connection(stream, peer, calls).await;
 }
@@ -250,12 +250,12 @@ async fn raft_connection(mut stream: TlsStream<TcpStream>, peer: Peer, calls: Ca
 /// Serves a client that requests a certificate: it connects again once it has one.
 async fn short_connection(stream: TlsStream<TcpStream>, peer: Peer, calls: Calls) {
     if tokio::time::timeout(STRANGERS_TIME, connection(stream, peer, calls)).await.is_err() {
-        tracing::debug!("connection without a valid certificate closed after its time limit");
+        tracing::debug!("connection without a valid certificate timed out");
     }
 }
 
 async fn pause(error: &io::Error) {
-    tracing::warn!(error = %error, "connection cannot be accepted, will retry");
+    tracing::warn!(error = %error, "cannot accept connection, will retry");
     tokio::time::sleep(ACCEPT_PAUSE).await;
 }
 

@@ -166,8 +166,5 @@ async fn finish<T: Send + 'static>(
     // Not owned by the caller's connection on purpose.
     #[allow(clippy::disallowed_methods)]
     let running = tokio::spawn(command);
-    running
-        .await
-        .map_err(|e| Status::internal(format!("the command stopped with an error: {e}")))?
-        .map(Response::new)
+    running.await.map_err(|e| Status::internal(format!("the command failed: {e}")))?.map(Response::new)
 }

@@ -248,9 +248,9 @@ impl Member {
                 match self.candidate(machine).start(&record, None).await {
                     Ok(role) => {
                         self.manager = Some(role);
-                        tracing::info!("this node is a manager now");
+                        tracing::info!("this node is now a manager");
                     }
-                    Err(MemberError::Demoted) => tracing::info!("node was demoted: it stays a worker"),
+                    Err(MemberError::Demoted) => tracing::info!("node was demoted and remains a worker"),
                     Err(e) => return Err(e),
                 }
             }
@@ -261,7 +261,7 @@ impl Member {
                 machine.state.save(&self.record)?;
                 self.stop_manager(machine).await;
                 data_key::remove(machine, &self.keys)?;
-                tracing::info!("this node is a worker now");
+                tracing::info!("this node is now a worker");
             }
             // A manager whose log was damaged may have left the folder.
             (Role::Worker, false) => data_key::remove(machine, &self.keys)?,
@@ -288,7 +288,7 @@ impl Member {
             return Ok(());
         }
         let agent = self.agent.status().borrow().clone();
-        tracing::info!("manager was removed from the raft group: joining it again");
+        tracing::info!("manager was removed from the raft group: rejoining");
         self.record.managers = agent.managers;
         machine.state.save(&self.record)?;
         self.stop_manager(machine).await;
@@ -358,7 +358,7 @@ impl Member {
 
 /// Returns the text for API calls and `info` when the manager does not run.
 pub(crate) fn not_running(why: &str) -> String {
-    format!("This node is a swarm manager, but its manager does not run now: {why}")
+    format!("This node is a swarm manager, but its manager is not running: {why}")
 }
 
 pub(crate) fn ended(agent: Result<(), tokio::task::JoinError>) {

@@ -111,14 +111,16 @@ impl Node {
     async fn try_resume(&self) -> Result<Phase, MemberError> {
         let Some(record) = self.machine.state.load()? else { return Ok(Phase::Inactive) };
         if record.leaving {
-            tracing::info!(node.id = %record.node(), "finishing the interrupted leave of a cluster");
+            tracing::info!(node.id = %record.node(), "resuming an interrupted cluster leave");
             self.remove_leftovers().await;
             match tokio::time::timeout(FAREWELL, self.say_goodbye(&record)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(why)) => {
                     tracing::info!(reason = why, "managers could not be notified that this node has left")
                 }
-                Err(_) => tracing::info!("managers were not notified that this node has left: none answered"),
+                Err(_) => {
+                    tracing::info!("managers were not notified that this node has left: none responded")
+                }
             }
             self.forget();
             return Ok(Phase::Inactive);
@@ -158,7 +160,7 @@ impl Node {
             Ok(founded) => founded,
             Err(e) => {
                 self.forget();
-                return Err(taken_port::refusal("make a new cluster", e.as_ref()));
+                return Err(taken_port::refusal("create a new cluster", e.as_ref()));
             }
         };
         let node = active.record.node();
@@ -263,7 +265,7 @@ impl Node {
         self.machine.manager_calls.set_trouble(None);
         self.machine.manager_calls.set_place(None);
         if let Err(e) = self.machine.state.clear() {
-            tracing::error!(error = %chain(&e), "the node's folder cannot be cleared");
+            tracing::error!(error = %chain(&e), "cannot clear the node's directory");
         }
     }
 
@@ -376,7 +378,7 @@ fn must_be_free(phase: &Phase) -> Result<(), Status> {
     match phase {
         Phase::Inactive => Ok(()),
         Phase::Pending(_) => Err(Status::failed_precondition(
-            "This node is already on its way into a swarm. Use \"swarmctl leave --force\" to give that up.",
+            "This node is already joining a swarm. Use \"swarmctl leave --force\" to cancel the join.",
         )),
         Phase::Member(_) | Phase::Locked(_) | Phase::Failed(_) => Err(Status::failed_precondition(
             "This node is already part of a swarm. Use \"swarmctl leave\" to leave this swarm and join another one.",

@@ -80,8 +80,8 @@ impl Client {
             }
             if !(self.is_trusted)() {
                 return Status::unauthenticated(
-                    "the authority that issued the certificate was replaced: make another with `swarmctl admin-cert` on a \
-                     manager",
+                    "the CA that issued the certificate was replaced: create a new certificate with \
+                     `swarmctl admin-cert` on a manager",
                 );
             }
             tokio::time::sleep(PERIOD).await;

@@ -41,7 +41,7 @@ use crate::viewer_socket;
 /// Runs the daemon until SIGTERM or SIGINT.
 pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
     if rustls::crypto::ring::default_provider().install_default().is_err() {
-        tracing::debug!("a TLS provider is installed already");
+        tracing::debug!("a TLS provider is already installed");
     }
     let metrics = args.metrics()?;
     let agent_runtime = runtime("swarmd-agent")?;

@@ -117,7 +117,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
     ) -> Result<Response<v1::SignalContainerResponse>, Status> {
         let v1::SignalContainerRequest { container_id, signal } = request.into_inner();
         let signal = i32::try_from(signal)
-            .map_err(|_| Status::invalid_argument(format!("signal {signal}: no such")))?;
+            .map_err(|_| Status::invalid_argument(format!("invalid signal: {signal}")))?;
         self.containers.signal(&container_id, signal).await.map_err(refused)?;
         Ok(Response::new(v1::SignalContainerResponse {}))
     }

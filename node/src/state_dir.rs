@@ -91,11 +91,11 @@ impl NodeRecord {
 pub(crate) enum StateDirError {
     #[error("create the directory {0}")]
     Folder(PathBuf, #[source] io::Error),
-    #[error("another swarmd uses the folder {0}")]
+    #[error("another swarmd is using the directory {0}")]
     Taken(PathBuf),
     #[error(
-        "open {0}: a newer swarmd has written it: it needs feature level {1}, and this is {own}. Install the newer \
-         version again",
+        "open {0}: written by a newer swarmd: it requires feature level {1}, but this version supports \
+         {own}. Reinstall the newer version",
         own = release(CURRENT)
     )]
     TooNew(PathBuf, u64),

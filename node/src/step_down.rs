@@ -51,13 +51,13 @@ pub(crate) async fn step_down(
             return None;
         }
         Ok(Err(e)) => e.message().to_owned(),
-        Err(_) => "they do not answer".to_owned(),
+        Err(_) => "they are not responding".to_owned(),
     };
     tracing::warn!(error = %why, "leaving without being demoted");
     Some(format!(
-        "the other managers could not take this one out of their group first: {why}. They count it still. If they \
-         have a majority without it, run `swarmctl node demote {node}` there. If they have none, nothing in the \
-         swarm can be changed until managers that are down come back"
+        "the other managers could not remove this manager from the Raft group first: {why}. It still \
+         counts as a member. If they have a quorum without it, run `swarmctl node demote {node}` on one \
+         of them. Otherwise, the swarm cannot be changed until the managers that are down come back"
     ))
 }
 
@@ -97,7 +97,7 @@ async fn ask<F: Future<Output = Result<(), Status>>>(
             // The leader refused: other managers would return the same.
             Ok(Err(e)) if e.code() == Code::FailedPrecondition => return Err(e),
             Ok(Err(e)) => last = e,
-            Err(_) => last = Status::unavailable(format!("{addr} does not answer")),
+            Err(_) => last = Status::unavailable(format!("{addr} is not responding")),
         }
     }
     Err(last)

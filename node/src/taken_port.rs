@@ -27,12 +27,12 @@ pub(crate) async fn explained(error: io::Error, addr: &str) -> io::Error {
 fn text(holder: Option<(String, u32)>) -> String {
     let (who, remedy) = match holder {
         Some((name, id)) if name == DOCKER => {
-            (format!("{name} (process {id})"), "end Docker's own swarm with `docker swarm leave`")
+            (format!("{name} (process {id})"), "leave Docker's own swarm with `docker swarm leave`")
         }
         Some((name, id)) => (format!("{name} (process {id})"), "stop it"),
         None => ("another program".to_owned(), "stop it (`ss -lntp` shows it)"),
     };
-    format!("{who} has this port: {remedy}, or choose another port with --listen-addr")
+    format!("{who} is using this port: {remedy}, or choose another port with --listen-addr")
 }
 
 /// Returns the refusal of a request that has failed. A port that is taken is no failure of the daemon.
@@ -84,11 +84,11 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let error = explained(std::net::TcpListener::bind(&addr).unwrap_err(), &addr).await;
-        let own = format!("(process {}) has this port: stop it, or", std::process::id());
-        let status = refusal("make a new cluster", &error);
+        let own = format!("(process {}) is using this port: stop it, or", std::process::id());
+        let status = refusal("create a new cluster", &error);
         assert_eq!(status.code(), tonic::Code::FailedPrecondition);
         let message = status.message();
-        assert!(message.starts_with("make a new cluster: ") && message.contains(&own), "{message}");
+        assert!(message.starts_with("create a new cluster: ") && message.contains(&own), "{message}");
         assert!(message.ends_with("choose another port with --listen-addr"), "{message}");
         let error = explained(io::ErrorKind::PermissionDenied.into(), &addr).await;
         assert_eq!(refusal("listen", &error).code(), tonic::Code::Internal);
@@ -101,7 +101,7 @@ mod tests {
             docker.starts_with("dockerd (process 812)") && docker.contains("`docker swarm leave`"),
             "{docker}"
         );
-        assert!(text(None).starts_with("another program has this port: stop it (`ss -lntp`"));
+        assert!(text(None).starts_with("another program is using this port: stop it (`ss -lntp`"));
     }
 
     #[test]

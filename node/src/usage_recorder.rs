@@ -37,7 +37,7 @@ pub(crate) async fn record(node: Arc<Node>, standalone: StandaloneContainers, cl
             Err(e) => Some(e.to_string()),
         };
         if let (Some(error), false) = (&failure, is_failing) {
-            tracing::warn!(error, "the usage of this node cannot be stored, minutes are lost");
+            tracing::warn!(error, "cannot store this node's usage history: some minutes are lost");
         }
         is_failing = failure.is_some();
     }

@@ -32,7 +32,7 @@ pub(crate) fn open(
             parts.spawn(serve_local(listener, Arc::new(ArcSwap::from_pointee(calls)), daemon, stop));
         }
         Err(e) => {
-            tracing::warn!(path = %path.display(), error = %e, "the socket for viewers cannot be opened")
+            tracing::warn!(path = %path.display(), error = %e, "cannot open the viewer socket")
         }
     }
 }
@@ -40,6 +40,6 @@ pub(crate) fn open(
 /// Removes the socket's file.
 pub(crate) fn remove(settings: &Settings) {
     if let Err(e) = remove_if_exists(&viewer_socket(&settings.socket)) {
-        tracing::debug!(error = %e, "the socket for viewers was not removed");
+        tracing::debug!(error = %e, "cannot remove the viewer socket");
     }
 }

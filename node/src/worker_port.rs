@@ -66,7 +66,7 @@ impl WorkerPort {
             Err(e) if !self.is_reported => {
                 self.is_reported = true;
                 let e = taken_port::explained(e, addr).await;
-                tracing::info!(addr, error = %e, "port for other nodes cannot be opened, will retry");
+                tracing::info!(addr, error = %e, "cannot open the cluster port, will retry");
             }
             Err(_) => {}
         }

@@ -41,13 +41,10 @@ impl Member {
             self.renew(now).await?;
             if named != self.identity.credentials().roots {
                 return Err(MemberError::Renew(
-                    "the manager does not have the cluster's present state yet".into(),
+                    "the manager does not have the current cluster state yet".into(),
                 ));
             }
-            tracing::info!(
-                authorities = named.len(),
-                "node trusts the cluster's present certificate authorities"
-            );
+            tracing::info!(authorities = named.len(), "node trusts the current cluster CAs");
         }
         if named.len() == 1 || self.confirmed.as_ref() == Some(next) {
             return Ok(());

@@ -72,11 +72,11 @@ impl Member {
         let request = v1::ExtendLeasesRequest { duration_ms: time.as_secs() * 1000 };
         let answer = match timeout(PATIENCE, client.extend_leases(request)).await {
             Ok(answer) => answer.map_err(|status| status.message().to_owned())?.into_inner(),
-            Err(_) => return Err("the leader does not answer".to_owned()),
+            Err(_) => return Err("the leader is not responding".to_owned()),
         };
         if !answer.not_extended.is_empty() {
             return Err(format!(
-                "the nodes of these volumes do not answer: {}",
+                "the nodes of these volumes are not responding: {}",
                 answer.not_extended.join(", ")
             ));
         }

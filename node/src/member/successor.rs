@@ -15,7 +15,7 @@ impl Member {
             tracing::warn!(
                 manager.addr = leader,
                 backup = %backup.display(),
-                "the cluster was restored elsewhere while this manager was away: following it"
+                "the cluster was restored elsewhere while this manager was offline: following the restored cluster"
             );
         }
         // The agent connects to it when the session with the manager of this node ends.
@@ -40,7 +40,7 @@ impl Member {
         }
         let backup = role.manager.back_up(&machine.state.join(BACKUPS)).await;
         let backup = backup.map_err(MemberError::LastBackup)?;
-        tracing::info!(backup = %backup.display(), "the last state of this former manager is in a backup");
+        tracing::info!(backup = %backup.display(), "saved this former manager's last state to a backup");
         Ok(())
     }
 }

@@ -34,8 +34,8 @@ pub(super) fn add_engine(page: &mut Page, engine: &Engine, work: &Work) {
         ("daemon_id", &engine.id),
     ]);
     page.family("engine_daemon_engine_info", Kind::Gauge, "The daemon and its machine.").add(&labels, 1);
-    page.single("engine_daemon_engine_cpus_cpus", Kind::Gauge, "Processors of the machine.", engine.cpus);
-    let help = "Memory of the machine.";
+    page.single("engine_daemon_engine_cpus_cpus", Kind::Gauge, "Number of CPUs.", engine.cpus);
+    let help = "Total memory of the machine.";
     page.single("engine_daemon_engine_memory_bytes", Kind::Gauge, help, engine.memory_bytes);
     let help = "Containers in each state.";
     let mut states = page.family("engine_daemon_container_states_containers", Kind::Gauge, help);
@@ -88,22 +88,27 @@ pub(super) fn add(page: &mut Page, member: &Membership) {
         ("node_name", &member.name),
         ("container_label_com_docker_swarm_node_id", &member.node_id),
     ]);
-    page.family("node_meta", Kind::Gauge, "Id and name of the node.").add(&labels, 1);
+    page.family("node_meta", Kind::Gauge, "Node ID and name.").add(&labels, 1);
     let labels = Labels::of(&[("swarm_id", &member.cluster_id), ("node_id", &member.node_id)]);
-    page.family("swarm_node_info", Kind::Gauge, "Ids of the cluster and the node.").add(&labels, 1);
+    page.family("swarm_node_info", Kind::Gauge, "Cluster ID and node ID.").add(&labels, 1);
     let is_manager = u8::from(member.counts.is_some());
     page.single("swarm_node_manager", Kind::Gauge, "1 if the node is a manager.", is_manager);
-    let help = "End of the certificate.";
+    let help = "Expiry time of the certificate.";
     let ends = Duration::from_millis(member.cert_expires.as_millis()).as_secs();
     let mut certificates = page.family("swarm_certificate_not_after_seconds", Kind::Gauge, help);
     certificates.add(&Labels::of(&[("name", "node")]), ends);
     drop(certificates);
-    let help = "Time from the issue of the certificate to its end.";
+    let help = "Total validity period of the certificate.";
     let mut lives = page.family("swarm_certificate_life_seconds", Kind::Gauge, help);
     lives.add(&Labels::of(&[("name", "node")]), member.cert_life.as_secs());
     drop(lives);
     let Some(counts) = &member.counts else { return };
-    page.single("swarm_manager_leader", Kind::Gauge, "1 if the manager leads.", u8::from(counts.is_leader));
+    page.single(
+        "swarm_manager_leader",
+        Kind::Gauge,
+        "1 if the manager is the leader.",
+        u8::from(counts.is_leader),
+    );
     // Only from the leader, so that a sum over all managers is right.
     if counts.is_leader {
         add_counts(page, counts);
@@ -126,11 +131,11 @@ fn add_counts(page: &mut Page, counts: &ClusterCounts) {
         ("swarm_manager_secrets_total", "Secrets.", counts.secrets),
         ("swarm_manager_configs_total", "Configs.", counts.configs),
         ("swarm_managers", "Managers.", managers),
-        ("swarm_managers_reachable", "Managers that the leader reaches.", reachable),
+        ("swarm_managers_reachable", "Managers reachable from the leader.", reachable),
     ] {
         page.single(name, Kind::Gauge, help, count);
     }
-    let help = "Tasks of each service that should run, and that run.";
+    let help = "Desired and running tasks of each service.";
     let mut replicas = page.family("swarm_service_replicas", Kind::Gauge, help);
     for service in &counts.services {
         let labels = Labels::of(&[("service", &service.name), ("stack", &service.stack)]);

@@ -89,7 +89,7 @@ fn whole(number: u64) -> Option<f64> {
 
 /// All metrics with one value for each container, except for the time at which it was last seen.
 const FAMILIES: &[(&str, Kind, &str, Value)] = &[
-    ("start_time_seconds", Kind::Gauge, "Start of the container.", |one| {
+    ("start_time_seconds", Kind::Gauge, "Start time of the container.", |one| {
         Some(seconds(one.usage.details.started))
     }),
     ("cpu_usage_seconds_total", Kind::Counter, "CPU time.", |one| {
@@ -101,16 +101,14 @@ const FAMILIES: &[(&str, Kind, &str, Value)] = &[
     ("cpu_cfs_throttled_periods_total", Kind::Counter, "Periods in which it reached its CPU limit.", |one| {
         whole(one.usage.details.throttled_periods)
     }),
-    ("memory_usage_bytes", Kind::Gauge, "Memory with all page cache.", |one| {
+    ("memory_usage_bytes", Kind::Gauge, "Memory usage, including all page cache.", |one| {
         whole(one.usage.details.memory_and_cache_bytes)
     }),
-    ("memory_working_set_bytes", Kind::Gauge, "Memory without page cache that can be dropped.", |one| {
+    ("memory_working_set_bytes", Kind::Gauge, "Memory usage, excluding reclaimable page cache.", |one| {
         whole(one.usage.memory_bytes)
     }),
     ("memory_cache", Kind::Gauge, "Page cache in bytes.", |one| whole(one.usage.details.cache_bytes)),
-    ("memory_rss", Kind::Gauge, "Memory in bytes that belongs to no file.", |one| {
-        whole(one.usage.details.anonymous_bytes)
-    }),
+    ("memory_rss", Kind::Gauge, "Anonymous memory in bytes.", |one| whole(one.usage.details.anonymous_bytes)),
     ("network_receive_bytes_total", Kind::Counter, "Bytes received.", |one| whole(one.usage.received_bytes)),
     ("network_transmit_bytes_total", Kind::Counter, "Bytes sent.", |one| whole(one.usage.sent_bytes)),
     ("fs_reads_bytes_total", Kind::Counter, "Bytes read from disks.", |one| whole(one.usage.read_bytes)),
@@ -127,10 +125,10 @@ const FAMILIES: &[(&str, Kind, &str, Value)] = &[
     ("spec_cpu_quota", Kind::Gauge, "CPU time in each period in microseconds.", |one| {
         (one.nano_cpus > 0).then_some(one.nano_cpus / 10_000).and_then(whole)
     }),
-    ("oom_events_total", Kind::Counter, "Processes killed for lack of memory.", |one| {
+    ("oom_events_total", Kind::Counter, "Processes killed by the OOM killer.", |one| {
         whole(one.usage.details.oom_kills)
     }),
-    ("health_state", Kind::Gauge, "1: healthy, 0: not, -1: no health check.", |one| {
+    ("health_state", Kind::Gauge, "1: healthy, 0: not healthy, -1: no health check.", |one| {
         Some(
             one.health
                 .as_ref()

@@ -47,12 +47,12 @@ pub(super) fn add_identity(page: &mut Page, now: Timestamp, clock: Option<ClockS
         page.family("node_uname_info", Kind::Gauge, "Names of the kernel and the machine.").add(&labels, 1);
     }
     let now = Duration::from_millis(now.as_millis()).as_secs_f64();
-    page.single("node_time_seconds", Kind::Gauge, "Time of the machine's clock.", now);
+    page.single("node_time_seconds", Kind::Gauge, "System time.", now);
     let Some(clock) = clock else { return };
     let offset = clock.offset.as_secs_f64() * if clock.is_ahead { -1.0 } else { 1.0 };
     for (name, help, value) in [
-        ("offset", "Difference of the clock from its time server.", offset),
-        ("maxerror", "Largest possible error of the clock.", clock.max_error.as_secs_f64()),
+        ("offset", "Clock offset from the time server.", offset),
+        ("maxerror", "Maximum clock error.", clock.max_error.as_secs_f64()),
         ("estimated_error", "Estimated error of the clock.", clock.estimated_error.as_secs_f64()),
     ] {
         page.single(&format!("node_timex_{name}_seconds"), Kind::Gauge, help, value);
@@ -61,7 +61,7 @@ pub(super) fn add_identity(page: &mut Page, now: Timestamp, clock: Option<ClockS
     page.single(
         "node_timex_sync_status",
         Kind::Gauge,
-        "1 if the clock follows a time server.",
+        "1 if the clock is synchronized with a time server.",
         is_synchronized,
     );
 }
@@ -89,9 +89,13 @@ fn add_limits(page: &mut Page, read: Read<'_>) {
     let (tracked, most_tracked) = (conntrack("count"), conntrack("max"));
     for (name, help, value) in [
         ("node_filefd_allocated", "Open files.", files.next()),
-        ("node_filefd_maximum", "Most open files.", files.nth(1)),
+        ("node_filefd_maximum", "Maximum number of open files.", files.nth(1)),
         ("node_nf_conntrack_entries", "Tracked connections.", Some(tracked.trim())),
-        ("node_nf_conntrack_entries_limit", "Most tracked connections.", Some(most_tracked.trim())),
+        (
+            "node_nf_conntrack_entries_limit",
+            "Maximum number of tracked connections.",
+            Some(most_tracked.trim()),
+        ),
     ] {
         if let Some(value) = value.and_then(|value| value.parse::<u64>().ok()) {
             page.single(name, Kind::Gauge, help, value);

@@ -43,7 +43,7 @@ impl RequestCounters {
         };
         let counters = tokio::time::timeout(PATIENCE, reading).await;
         counters.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).unwrap_or_else(|e| {
-            tracing::warn!(error = %chain(&e), "metrics of requests cannot be read");
+            tracing::warn!(error = %chain(&e), "cannot read request metrics");
             BTreeMap::new()
         })
     }
@@ -58,7 +58,7 @@ fn read(dir: &Path) -> io::Result<BTreeMap<String, Counters>> {
 pub(super) fn add(page: &mut Page, counters: &BTreeMap<String, Counters>) {
     let all: Vec<(Labels, &Counters)> =
         counters.iter().map(|(service, one)| (Labels::of(&[("service", service)]), one)).collect();
-    let help = "Requests to the domains of each service, by the class of the response's status.";
+    let help = "Requests to the domains of each service, by response status class.";
     let mut requests = page.family("swarm_http_requests_total", Kind::Counter, help);
     for (labels, one) in &all {
         for (code, count) in CODES.iter().zip(one.responses) {
@@ -66,15 +66,15 @@ pub(super) fn add(page: &mut Page, counters: &BTreeMap<String, Counters>) {
         }
     }
     drop(requests);
-    let help = "Requests that no task has answered: the node has sent a status 5xx itself.";
+    let help = "Requests that no task served, for which the node returned a 5xx status.";
     let mut unserved = page.family("swarm_http_unserved_requests_total", Kind::Counter, help);
     all.iter().for_each(|(labels, one)| unserved.add(labels, one.unserved));
     drop(unserved);
-    let help = "Bytes of the bodies of responses.";
+    let help = "Response body bytes.";
     let mut sent = page.family("swarm_http_sent_bytes_total", Kind::Counter, help);
     all.iter().for_each(|(labels, one)| sent.add(labels, one.sent_bytes));
     drop(sent);
-    let help = "Time from a request to the head of its response.";
+    let help = "Time from a request to its response headers.";
     let mut durations = page.family("swarm_http_request_duration_seconds", Kind::Histogram, help);
     for (labels, one) in &all {
         let mut count = 0;

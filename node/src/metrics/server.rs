@@ -42,7 +42,7 @@ pub(crate) async fn serve(metrics: Metrics) {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => connections.push(connection(stream, Arc::clone(&metrics))),
                 Err(e) => {
-                    tracing::warn!(error = %e, "connection for metrics cannot be accepted, will retry");
+                    tracing::warn!(error = %e, "cannot accept metrics connection, will retry");
                     tokio::time::sleep(RETRY).await;
                 }
             },
@@ -55,12 +55,12 @@ async fn bind(addr: SocketAddr) -> TcpListener {
     loop {
         match TcpListener::bind(addr).await {
             Ok(listener) => {
-                tracing::info!(metrics.addr = %addr, "metrics are served");
+                tracing::info!(metrics.addr = %addr, "serving metrics");
                 return listener;
             }
             Err(e) if !is_reported => {
                 is_reported = true;
-                tracing::warn!(metrics.addr = %addr, error = %e, "metrics cannot be served yet, will retry");
+                tracing::warn!(metrics.addr = %addr, error = %e, "cannot serve metrics yet, will retry");
             }
             Err(_) => {}
         }
@@ -78,7 +78,7 @@ async fn connection(stream: TcpStream, metrics: Arc<Metrics>) {
         .header_read_timeout(HEADERS)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(e) = served.await {
-        tracing::debug!(error = %e, "connection for metrics broke");
+        tracing::debug!(error = %e, "metrics connection failed");
     }
 }
 
@@ -93,7 +93,7 @@ async fn answer(request: &Parts, metrics: &Metrics) -> Answer {
         "/metrics" => match tokio::time::timeout(ANSWER, metrics.page()).await {
             Ok(Ok(page)) => plain(StatusCode::OK, page),
             Ok(Err(e)) => {
-                tracing::warn!(error = %e, "metrics cannot be read");
+                tracing::warn!(error = %e, "cannot read metrics");
                 plain(StatusCode::INTERNAL_SERVER_ERROR, format!("read the metrics: {e}\n"))
             }
             Err(_) => plain(StatusCode::SERVICE_UNAVAILABLE, "the node is busy: try again later\n"),
@@ -104,9 +104,11 @@ async fn answer(request: &Parts, metrics: &Metrics) -> Answer {
                 answer.headers_mut().insert(CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
                 answer
             }
-            None => plain(StatusCode::NOT_FOUND, "this node is no manager: only managers list the nodes\n"),
+            None => {
+                plain(StatusCode::NOT_FOUND, "this node is not a manager: only managers can list nodes\n")
+            }
         },
-        _ => plain(StatusCode::NOT_FOUND, "there are /metrics and, on managers, /metrics/targets\n"),
+        _ => plain(StatusCode::NOT_FOUND, "not found: use /metrics or, on managers, /metrics/targets\n"),
     }
 }
 
@@ -138,7 +140,7 @@ async fn refusal(headers: &HeaderMap, token_file: Option<&PathBuf>) -> Option<An
     }
     let mut refusal = plain(
         StatusCode::UNAUTHORIZED,
-        "send the token of --metrics-token-file: Authorization: Bearer TOKEN\n",
+        "send the token from --metrics-token-file: Authorization: Bearer TOKEN\n",
     );
     refusal.headers_mut().insert(WWW_AUTHENTICATE, http::HeaderValue::from_static("Bearer"));
     Some(refusal)
@@ -149,13 +151,13 @@ async fn read_token(file: &Path) -> Option<String> {
     let text = match tokio::fs::read_to_string(file).await {
         Ok(text) => text,
         Err(e) => {
-            tracing::warn!(file = %file.display(), error = %e, "metrics are refused: their token cannot be read");
+            tracing::warn!(file = %file.display(), error = %e, "metrics request rejected: cannot read the token file");
             return None;
         }
     };
     let token = text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| !line.is_empty());
     if token.is_none() {
-        tracing::warn!(file = %file.display(), "metrics are refused: the file of their token is empty");
+        tracing::warn!(file = %file.display(), "metrics request rejected: the token file is empty");
     }
     token.map(str::to_owned)
 }

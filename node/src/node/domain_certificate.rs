@@ -88,7 +88,7 @@ impl Node {
             match tokio::time::timeout(PATIENCE, request(channel, name)).await {
                 Ok(Ok(certificate)) => return Ok(certificate),
                 Ok(Err(why)) => failures.push(format!("{addr}: {why}")),
-                Err(_) => failures.push(format!("{addr}: no answer")),
+                Err(_) => failures.push(format!("{addr}: no response")),
             }
         }
         Err(if failures.is_empty() { "no manager is known".into() } else { failures.join("; ") })

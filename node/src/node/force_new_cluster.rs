@@ -12,8 +12,8 @@ use crate::state_dir::NodeRecord;
 use swarm_sys::error::chain;
 
 /// The other managers may still run where this one cannot reach them.
-const WARNING: &str = "The other managers were taken out of this swarm. Those that come back become workers; \
-                       if most of them still run somewhere, stop them: they would continue as the old swarm.";
+const WARNING: &str = "The other managers were removed from this swarm. Any that come back become workers. If a \
+                       majority of them is still running, stop them, or they will continue as the old swarm.";
 
 impl Node {
     /// Restarts the same cluster with this node as its only manager: services, networks, tokens and certificates stay.
@@ -39,15 +39,16 @@ impl Node {
         let has_log = Manager::knows_its_group(&self.machine.state.join("manager")).unwrap_or(false);
         let before = before.filter(|_| has_log).ok_or_else(|| {
             Status::failed_precondition(
-                "This node is not a manager of a swarm, so it has no state to recover: run this on a machine with the \
-                 folder of a manager, or use \"swarmctl init\" alone for a new swarm",
+                "This node is not a manager of a swarm, so it has no state to recover: run this on a \
+                 machine with a manager's state directory, or use \"swarmctl init\" alone for a new swarm",
             )
         })?;
         let record = moved(before.clone(), request)?;
         if record.advertise_addr != before.advertise_addr {
             crate::address_change::set_moved(&self.machine.state);
         }
-        if let Phase::Member(active) = std::mem::replace(&mut *phase, Phase::Failed("it starts anew".into()))
+        if let Phase::Member(active) =
+            std::mem::replace(&mut *phase, Phase::Failed("it is restarting".into()))
         {
             active.pause(&self.machine).await;
         }
@@ -91,8 +92,8 @@ fn has_others(active: &Member) -> Result<bool, Status> {
     let others = status.members.len() > 1;
     match status.leader {
         Some(leader) if others => Err(Status::failed_precondition(format!(
-            "The managers of this swarm can still agree ({} leads): take out those that are lost with \
-             \"swarmctl node demote\" and \"swarmctl node rm\"",
+            "The managers of this swarm still have a quorum ({} is the leader): remove the lost managers \
+             with \"swarmctl node demote\" and \"swarmctl node rm\"",
             leader.address
         ))),
         Some(_) | None => Ok(others),

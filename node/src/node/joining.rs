@@ -36,7 +36,7 @@ pub(super) struct Pending {
 }
 
 fn given_up() -> Status {
-    Status::cancelled("joining was given up by `leave`")
+    Status::cancelled("the join was canceled by `leave`")
 }
 
 impl Node {
@@ -49,13 +49,11 @@ impl Node {
         must_be_free(&phase)?;
         join::token(&request.token).map_err(|e| Status::invalid_argument(chain(&e)))?;
         if request.remote_addrs.is_empty() {
-            return Err(Status::invalid_argument("the address of a manager is necessary to join a swarm"));
+            return Err(Status::invalid_argument("a manager address is required to join a swarm"));
         }
         for addr in &mut request.remote_addrs {
             *addr = addr::of_manager(addr).ok_or_else(|| {
-                Status::invalid_argument(format!(
-                    "the address of a manager is HOST[:PORT], and `{addr}` is not"
-                ))
+                Status::invalid_argument(format!("invalid manager address `{addr}`: expected HOST[:PORT]"))
             })?;
         }
         let availability = v1::Availability::try_from(request.availability)
@@ -82,7 +80,7 @@ impl Node {
         let joining = tokio::spawn(async move { node.join_until_stopped(request, wish, pending).await });
         match tokio::time::timeout(JOIN_PATIENCE, joining).await {
             Ok(Ok(result)) => result,
-            Ok(Err(e)) => Err(Status::internal(format!("the join stopped with an error: {e}"))),
+            Ok(Err(e)) => Err(Status::internal(format!("the join failed: {e}"))),
             Err(_) => Ok(v1::JoinResponse { node_id: String::new(), is_manager: false, joined: false }),
         }
     }

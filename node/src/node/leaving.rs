@@ -76,7 +76,7 @@ impl Node {
         let text = |e: &dyn std::error::Error| chain(e);
         let keys = self.machine.keys().map_err(|e| text(&e))?;
         let Some(credentials) = keys.load_credentials().map_err(|e| text(&e))? else {
-            return Err("this node has no certificate any more".to_owned());
+            return Err("this node no longer has a certificate".to_owned());
         };
         let identity = TlsIdentity::new(credentials, self.machine.clock.clone()).map_err(|e| text(&e))?;
         let detour = addr::detour(&record.advertise_addr, &record.listen_addr);
@@ -118,8 +118,8 @@ fn may_leave(active: &Member) -> Result<(), Status> {
         return match active.role() {
             Role::Worker => Ok(()),
             Role::Manager => Err(Status::failed_precondition(format!(
-                "{PARTICIPATES}Its manager does not run now; `swarmctl info` shows why. Fix that, or demote it at \
-                 another manager with `swarmctl node demote`, or use `--force`."
+                "{PARTICIPATES}Its manager is not running; `swarmctl info` shows why. Fix that, or demote \
+                 it from another manager with `swarmctl node demote`, or use `--force`."
             ))),
         };
     };

@@ -88,7 +88,7 @@ impl Node {
                 && active.record.restored_at_ms.replace(request.restored_at_ms)
                     != Some(request.restored_at_ms);
             if is_new && let Err(e) = self.machine.state.save(&active.record) {
-                tracing::warn!(error = chain(&e), "time of the restore cannot be stored");
+                tracing::warn!(error = chain(&e), "cannot store the restore time");
             }
         }
     }
@@ -103,7 +103,7 @@ async fn call(node: NodeId, addrs: Vec<IpAddr>, identity: Arc<TlsIdentity>, requ
                 tracing::info!(node.id = %node, addr, "sent the addresses of the managers to a node");
                 return;
             }
-            Err(e) => tracing::debug!(node.id = %node, addr, error = e, "node does not answer yet"),
+            Err(e) => tracing::debug!(node.id = %node, addr, error = e, "node is not responding yet"),
         }
     }
 }

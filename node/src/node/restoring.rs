@@ -49,15 +49,15 @@ pub(crate) async fn receive(
 ) -> Result<(v1::RestoreStart, Vec<u8>), Status> {
     let first = messages.message().await?.and_then(|first| first.message);
     let Some(Message::Start(start)) = first else {
-        return Err(Status::invalid_argument("the first message of a restore describes it"));
+        return Err(Status::invalid_argument("the first message of a restore must be its description"));
     };
     let mut file = Vec::new();
     while let Some(message) = messages.message().await? {
         let Some(Message::Data(data)) = message.message else {
-            return Err(Status::invalid_argument("a restore has one description"));
+            return Err(Status::invalid_argument("a restore must have only one description"));
         };
         if file.len() + data.len() > LARGEST {
-            return Err(Status::invalid_argument("the file is too large for the backup of a cluster"));
+            return Err(Status::invalid_argument("the file is too large to be a cluster backup"));
         }
         file.extend_from_slice(&data);
     }
@@ -192,9 +192,9 @@ impl Node {
         match former.into_iter().chain(followed).flatten().next() {
             None => Ok(()),
             Some(addr) => Err(Status::failed_precondition(format!(
-                "the manager {addr} of this cluster still runs, and its state is newer than the backup. If most of its \
-                 managers are lost, recover it there with \"swarmctl init --force-new-cluster\". To restore the backup \
-                 anyway, stop swarmd on that machine and on all other managers first"
+                "the manager {addr} of this cluster is still running, and its state is newer than the backup. \
+                 If most of its managers are lost, recover it there with \"swarmctl init --force-new-cluster\". \
+                 To restore the backup anyway, stop swarmd on that machine and on all other managers first"
             ))),
         }
     }

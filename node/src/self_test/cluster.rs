@@ -75,7 +75,7 @@ impl Cluster {
         command.args(&self.daemon_flags).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let mut daemon = command.spawn().context("start swarmd")?;
         wait_for("the daemon's socket", || match daemon.try_wait()? {
-            Some(status) => anyhow::bail!("the daemon of {name} has ended ({status})"),
+            Some(status) => anyhow::bail!("the daemon of {name} exited ({status})"),
             None => Ok(UnixStream::connect(self.socket(node)).ok().map(drop)),
         })
     }
@@ -97,7 +97,7 @@ impl Cluster {
         command.arg("--host").arg(format!("unix://{}", self.socket(node).display()));
         command.args(line.split_whitespace()).args(last).current_dir(&self.dir).env("HOME", &self.dir);
         command.stdin(Stdio::null()).stdout(File::create(&files[0])?).stderr(File::create(&files[1])?);
-        let mut child = command.spawn().context("run swarmctl, which must be beside swarmd or in PATH")?;
+        let mut child = command.spawn().context("run swarmctl, which must be next to swarmd or in PATH")?;
         let is_verb = |word: &&str| !word.starts_with('-');
         let command = line.split_whitespace().take_while(is_verb).collect::<Vec<_>>().join(" ");
         let status = wait_for(&format!("`swarmctl {command}`"), || Ok(child.try_wait()?));

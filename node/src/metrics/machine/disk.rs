@@ -13,13 +13,19 @@ use super::add_columns;
 const COLUMNS: &[(usize, &str, Kind, f64, &str)] = &[
     (0, "node_disk_reads_completed_total", Kind::Counter, 1.0, "Completed reads."),
     (2, "node_disk_read_bytes_total", Kind::Counter, SECTOR, "Bytes read."),
-    (3, "node_disk_read_time_seconds_total", Kind::Counter, MS, "Time of all reads."),
+    (3, "node_disk_read_time_seconds_total", Kind::Counter, MS, "Total time spent on reads."),
     (4, "node_disk_writes_completed_total", Kind::Counter, 1.0, "Completed writes."),
     (6, "node_disk_written_bytes_total", Kind::Counter, SECTOR, "Bytes written."),
-    (7, "node_disk_write_time_seconds_total", Kind::Counter, MS, "Time of all writes."),
+    (7, "node_disk_write_time_seconds_total", Kind::Counter, MS, "Total time spent on writes."),
     (8, "node_disk_io_now", Kind::Gauge, 1.0, "Reads and writes in progress."),
     (9, "node_disk_io_time_seconds_total", Kind::Counter, MS, "Time with at least one read or write."),
-    (10, "node_disk_io_time_weighted_seconds_total", Kind::Counter, MS, "Time of all reads and writes."),
+    (
+        10,
+        "node_disk_io_time_weighted_seconds_total",
+        Kind::Counter,
+        MS,
+        "Total time spent on reads and writes.",
+    ),
 ];
 const SECTOR: f64 = 512.0;
 const MS: f64 = 0.001;

@@ -25,8 +25,7 @@ pub(super) fn add(page: &mut Page, read: Read<'_>) {
 
 fn add_stat(page: &mut Page, text: &str) {
     let mut processors = 0_u32;
-    let mut times =
-        page.family("node_cpu_seconds_total", Kind::Counter, "Time of each processor in each mode.");
+    let mut times = page.family("node_cpu_seconds_total", Kind::Counter, "Time each CPU spent in each mode.");
     for line in text.lines().filter_map(|line| line.strip_prefix("cpu")) {
         let Some((cpu, ticks)) = line.split_once(' ').filter(|(cpu, _)| cpu.parse::<u32>().is_ok()) else {
             continue;
@@ -40,15 +39,15 @@ fn add_stat(page: &mut Page, text: &str) {
     drop(times);
     if processors > 0 {
         // The name is cAdvisor's.
-        page.single("machine_cpu_cores", Kind::Gauge, "Number of logical processors.", processors);
+        page.single("machine_cpu_cores", Kind::Gauge, "Number of logical CPUs.", processors);
     }
     for (field, name, kind, help) in [
         ("ctxt", "node_context_switches_total", Kind::Counter, "Context switches."),
         ("intr", "node_intr_total", Kind::Counter, "Interrupts."),
         ("processes", "node_forks_total", Kind::Counter, "Started processes and threads."),
-        ("btime", "node_boot_time_seconds", Kind::Gauge, "Time of the boot."),
-        ("procs_running", "node_procs_running", Kind::Gauge, "Processes that can run."),
-        ("procs_blocked", "node_procs_blocked", Kind::Gauge, "Processes that wait for a disk."),
+        ("btime", "node_boot_time_seconds", Kind::Gauge, "Boot time."),
+        ("procs_running", "node_procs_running", Kind::Gauge, "Runnable processes."),
+        ("procs_blocked", "node_procs_blocked", Kind::Gauge, "Processes blocked on I/O."),
     ] {
         let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(' '));
         let value = value.and_then(|value| value.split(' ').next()?.parse::<u64>().ok());

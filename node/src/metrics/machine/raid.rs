@@ -36,7 +36,7 @@ pub(super) fn add(page: &mut Page, text: &str) {
         }
     }
     drop(disks);
-    let mut required = page.family("node_md_disks_required", Kind::Gauge, "Disks of the complete array.");
+    let mut required = page.family("node_md_disks_required", Kind::Gauge, "Disks required by the array.");
     arrays.iter().for_each(|array| required.add(&array.labels, array.required));
 }
 
