@@ -36,6 +36,9 @@ fn all<M, T: TryFrom<M, Error = Malformed>>(messages: Vec<M>) -> Outcome<Vec<T>>
 /// Returns a message that the daemon always sends, or an error if it is missing.
 fn sent<T>(message: Option<T>) -> Outcome<T> {
     message.ok_or_else(|| {
-        Problem::new(http::StatusCode::INTERNAL_SERVER_ERROR, "the daemon's answer lacks its object")
+        Problem::new(
+            http::StatusCode::INTERNAL_SERVER_ERROR,
+            "the daemon's response is missing the requested object",
+        )
     })
 }

@@ -90,7 +90,7 @@ impl Call {
     /// Returns the version of the object on which the change is based.
     pub(crate) fn object_version(&self) -> Outcome<u64> {
         let text = self.text("version");
-        text.parse().map_err(|_| Problem::invalid(format!("invalid version `{text}`: a number is needed")))
+        text.parse().map_err(|_| Problem::invalid(format!("invalid version `{text}`: expected a number")))
     }
     /// Returns the filters. Refuses those that the endpoint does not support.
     pub(crate) fn filters(&self) -> Outcome<Filters> {

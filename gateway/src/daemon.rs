@@ -129,7 +129,7 @@ impl Daemon {
         if id.is_empty() {
             return Ok(self.own_streams());
         }
-        let id = id.parse().map_err(|_| Problem::invalid(format!("node `{id}`: not an id")))?;
+        let id = id.parse().map_err(|_| Problem::invalid(format!("invalid node ID `{id}`")))?;
         Ok(client::node_api(self.channel.clone(), Some(id)))
     }
     /// Returns a client of this node's services, for calls in which only one side sends a stream.

@@ -21,7 +21,7 @@ impl DetachKeys {
         }
         let keys = text.split(',').map(key).collect::<Option<_>>().ok_or_else(|| {
             Problem::invalid(format!(
-                "Invalid detach keys ({text}) provided: write them as in `ctrl-p,ctrl-q`"
+                "Invalid detach keys ({text}) provided: use a format such as `ctrl-p,ctrl-q`"
             ))
         })?;
         Ok(DetachKeys { keys, typed: 0 })

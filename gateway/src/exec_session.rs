@@ -149,7 +149,7 @@ impl Client {
                 Some((from_client, to_client, self.earlier))
             }
             Err(e) => {
-                tracing::debug!(error = %e, "client disconnected before its program started");
+                tracing::debug!(error = %e, "client disconnected before its command started");
                 None
             }
         }

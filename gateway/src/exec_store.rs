@@ -66,7 +66,7 @@ impl Sessions {
     pub(crate) fn begin(&self, id: &str) -> Outcome<Exec> {
         let exec = self.get(id)?;
         if exec.progress != Progress::Created {
-            return Err(Problem::new(StatusCode::CONFLICT, format!("exec {id} has been started already")));
+            return Err(Problem::new(StatusCode::CONFLICT, format!("exec {id} has already been started")));
         }
         self.change(id, |exec| exec.progress = Progress::Running);
         Ok(exec)

@@ -95,6 +95,6 @@ impl From<Refused> for Problem {
 
 impl From<Malformed> for Problem {
     fn from(malformed: Malformed) -> Self {
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("read the daemon's answer: {malformed}"))
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("read the daemon's response: {malformed}"))
     }
 }

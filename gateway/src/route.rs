@@ -208,7 +208,7 @@ async fn standalone(method: &str, path: &[&str], call: &mut Call, daemon: &Daemo
         ("POST", [_, id, "update"]) => standalone::update(daemon, call, id).await,
         ("DELETE", [_, id]) if call.is_on("link") => Err(Problem::new(
             http::StatusCode::CONFLICT,
-            format!("cannot remove the default link name of the container: write {id}/LINK"),
+            format!("cannot remove the default link name of the container: specify {id}/LINK"),
         )),
         ("DELETE", [_, id]) => standalone::remove(daemon, call, id).await,
         ("DELETE", [_, id, alias]) if call.is_on("link") => standalone::unlink(daemon, id, alias).await,
@@ -225,7 +225,7 @@ fn unknown(method: &str, path: &[&str]) -> Problem {
     }
     let path = path.join("/");
     Problem::unsupported(format!(
-        "{method} /{path}: this part of Docker's API is not there (docs/docker-api.md)"
+        "{method} /{path}: this Docker API endpoint is not supported (docs/docker-api.md)"
     ))
 }
 

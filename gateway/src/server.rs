@@ -134,7 +134,7 @@ async fn complete(call: Call, daemon: &Arc<Daemon>) -> Outcome<(Reply, Option<Se
     #[allow(clippy::disallowed_methods)]
     let answered = tokio::spawn(async move { route::answer(call, &daemon).await }).await;
     answered.unwrap_or_else(|e| {
-        Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("answer the request: {e}")))
+        Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("respond to the request: {e}")))
     })
 }
 
@@ -159,7 +159,7 @@ fn refuse_other_pages(headers: &HeaderMap) -> Outcome<()> {
     let is_own = |origin: &str| origin.split_once("://").is_some_and(|(_, page)| page == host);
     match is_of_other_site || text("origin").is_some_and(|origin| !is_own(origin)) {
         true => {
-            let text = "requests of web pages of other hosts are not answered (header Origin)";
+            let text = "cross-origin requests are not allowed (Origin header)";
             Err(Problem::new(StatusCode::FORBIDDEN, text))
         }
         false => Ok(()),

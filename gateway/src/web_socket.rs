@@ -19,7 +19,9 @@ use crate::reply::Reply;
 /// Adds the headers that accept the connection to `reply`.
 pub(crate) fn accept(headers: &HeaderMap, reply: &mut Reply) -> Outcome<()> {
     let Some(key) = headers.get(SEC_WEBSOCKET_KEY) else {
-        return Err(Problem::invalid("attach/ws: the request opens no WebSocket (header Sec-WebSocket-Key)"));
+        return Err(Problem::invalid(
+            "attach/ws: not a WebSocket request (missing Sec-WebSocket-Key header)",
+        ));
     };
     let accepted = HeaderValue::try_from(derive_accept_key(key.as_bytes())).expect("base64");
     reply.headers_mut().insert(SEC_WEBSOCKET_ACCEPT, accepted);

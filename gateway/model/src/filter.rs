@@ -73,7 +73,7 @@ impl Filters {
         match self.0.keys().find(|key| !known.contains(&key.as_str())) {
             Some(key) => {
                 let known = known.join(", ");
-                Err(Refused::Invalid(format!("invalid filter '{key}': there are {known}")))
+                Err(Refused::Invalid(format!("invalid filter '{key}': valid filters are {known}")))
             }
             None => Ok(self),
         }
@@ -156,7 +156,7 @@ impl Filters {
         match self.values(key).find(|value| !is_known(value)) {
             Some(value) => {
                 let known = known.join(", ");
-                Err(Refused::Invalid(format!("invalid filter '{key}={value}': there are {known}")))
+                Err(Refused::Invalid(format!("invalid filter '{key}={value}': valid values are {known}")))
             }
             None => Ok(()),
         }

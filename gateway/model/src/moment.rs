@@ -22,7 +22,7 @@ pub fn parse(text: &str, now: Timestamp) -> Result<Timestamp, String> {
     if let Some(at) = seconds(text).or_else(|| dated(text)) {
         return Ok(at);
     }
-    Err(format!("`{text}` is not a time: write it like 10m (ago), 2026-01-02T15:04:05Z or 1700000000"))
+    Err(format!("invalid time `{text}`: use a value such as 10m (ago), 2026-01-02T15:04:05Z or 1700000000"))
 }
 
 fn seconds(text: &str) -> Option<Timestamp> {

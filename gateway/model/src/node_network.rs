@@ -59,8 +59,8 @@ pub fn unfit_for_services(networks: &[Network], reference: &str) -> Result<Optio
     Ok(found.filter(|network| network.id != bridge()).map(|network| {
         let name = &network.spec.annotations.name;
         format!(
-            "network {name} cannot be used with services, because only this node has it: create one of the cluster (driver \
-             overlay) under another name"
+            "network {name} cannot be used with services, because only this node has it: create an \
+             overlay network with a different name"
         )
     }))
 }

@@ -74,7 +74,7 @@ pub(crate) fn word<T: Copy + Default>(
     let found = all.iter().find(|one| name(**one) == text);
     found.copied().ok_or_else(|| {
         let words: Vec<_> = all.iter().map(|one| name(*one)).collect();
-        Refused::Invalid(format!("{field}: `{text}` is none of {}", words.join(", ")))
+        Refused::Invalid(format!("{field}: invalid value `{text}`: expected one of {}", words.join(", ")))
     })
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn read(
         "" | "default" => String::new(),
         "disabled" => UNCONFINED.to_owned(),
         other => {
-            let why = format!("Privileges.AppArmor.Mode: `{other}` is neither default nor disabled");
+            let why = format!("Privileges.AppArmor.Mode: invalid mode `{other}`: use default or disabled");
             return Err(Refused::Invalid(why));
         }
     };

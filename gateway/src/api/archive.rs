@@ -78,7 +78,7 @@ pub(crate) async fn export(daemon: &Daemon, id: &str) -> Outcome<Reply> {
     let (info, archive) = files(daemon, &found, request).await?;
     if !info.without_mounts {
         return Err(Problem::unsupported(format!(
-            "export {id}: its node has an older version of swarmd, upgrade the node"
+            "export {id}: its node runs an older version of swarmd: upgrade the node"
         )));
     }
     Ok(reply::stream("application/octet-stream", archive))

@@ -86,7 +86,7 @@ async fn network(daemon: &Daemon, name: &str) -> Outcome<String> {
         _ => match super::network::find(daemon, name, "").await? {
             Some(Known::OfNode(network)) => Ok(network.id.to_string()),
             Some(Known::OfCluster(..)) => Err(Problem::invalid(format!(
-                "networkmode: {name} is a network of the cluster: build on one of this node (docker network create -d bridge)"
+                "networkmode: {name} is a swarm-scoped network: build on a local network (docker network create -d bridge)"
             ))),
             None => Err(super::network::missing(name)),
         },
@@ -133,7 +133,9 @@ async fn header(daemon: &Daemon, call: &Call) -> Outcome<v1::BuildHeader> {
 fn bytes(call: &Call, key: &str) -> Outcome<u64> {
     match call.text(key) {
         "" => Ok(0),
-        text => text.parse().map_err(|_| Problem::invalid(format!("{key}: {text} is no number of bytes"))),
+        text => {
+            text.parse().map_err(|_| Problem::invalid(format!("{key}: {text} is not a valid size in bytes")))
+        }
     }
 }
 
@@ -185,7 +187,9 @@ fn hosts(call: &Call) -> Outcome<BTreeMap<String, String>> {
         Some((name.to_owned(), address.to_string()))
     };
     let all = call.all("extrahosts").flat_map(|all| all.split(',')).filter(|text| !text.is_empty());
-    let invalid = |text: &str| Problem::invalid(format!("--add-host {text}: it is like db:10.0.0.1"));
+    let invalid = |text: &str| {
+        Problem::invalid(format!("invalid --add-host {text}: expected a value such as db:10.0.0.1"))
+    };
     all.map(|text| host(text).ok_or_else(|| invalid(text))).collect()
 }
 

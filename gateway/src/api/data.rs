@@ -64,7 +64,9 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, kind: DataKind, id:
         return Err(Problem::new(StatusCode::CONFLICT, "update out of sequence"));
     }
     if spec.annotations.name != stored.spec.annotations.name {
-        return Err(Problem::invalid("only updates to labels and content are allowed: a name stays"));
+        return Err(Problem::invalid(
+            "only updates to labels and content are allowed: the name cannot be changed",
+        ));
     }
     let wanted = spec.annotations.labels;
     let gone = stored.spec.annotations.labels.into_keys().filter(|key| !wanted.contains_key(key));

@@ -45,7 +45,10 @@ pub(crate) async fn import(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
             return Ok(reply::with(http::StatusCode::OK, "application/json", line(&json!({"status": id}))));
         }
     }
-    Err(Problem::new(http::StatusCode::INTERNAL_SERVER_ERROR, "import the archive: the node made no image"))
+    Err(Problem::new(
+        http::StatusCode::INTERNAL_SERVER_ERROR,
+        "import the archive: the node did not create an image",
+    ))
 }
 
 fn header(call: &Call) -> Outcome<v1::BuildHeader> {

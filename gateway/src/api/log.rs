@@ -151,7 +151,7 @@ fn options(call: &Call, until: Until) -> Outcome<v1::LogOptions> {
         "" | "all" => -1,
         text => text
             .parse()
-            .map_err(|_| Problem::invalid(format!("tail: `{text}` is neither a number nor all")))?,
+            .map_err(|_| Problem::invalid(format!("tail: invalid value `{text}`: use a number or all")))?,
     };
     let since_ms = seconds(call.text("since"))?;
     Ok(v1::LogOptions { tail, since_ms, follow: call.is_on("follow") && until.may_follow(), stdout, stderr })
@@ -164,7 +164,7 @@ pub(super) fn seconds(text: &str) -> Outcome<u64> {
     let number = |text: &str| if text.is_empty() { Some(0) } else { text.parse::<u64>().ok() };
     let both = number(whole).zip(number(&millis));
     let both = both.and_then(|(whole, millis)| whole.checked_mul(1000)?.checked_add(millis));
-    both.ok_or_else(|| Problem::invalid(format!("`{text}` is not a number of seconds since 1970")))
+    both.ok_or_else(|| Problem::invalid(format!("`{text}` is not a Unix timestamp")))
 }
 
 fn write(line: &v1::LogLine, service: &str, style: Style) -> Bytes {

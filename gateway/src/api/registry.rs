@@ -35,7 +35,7 @@ async fn ask(
 pub(crate) async fn look(daemon: &Daemon, call: &Call, name: &str) -> Outcome<Reply> {
     let found = ask(daemon, name, auth(call)?).await.map_err(|e| Problem::missing(e.message()))?;
     if found.digest.is_empty() {
-        return Err(Problem::missing(format!("{name} is an image of the nodes' own: no registry has it")));
+        return Err(Problem::missing(format!("{name} exists only on the nodes, not in a registry")));
     }
     let platform = |p: &v1::Platform| json!({"architecture": p.architecture, "os": p.os});
     Ok(reply::json(&json!({
@@ -54,7 +54,7 @@ fn header(call: &Call, name: &str) -> Outcome<Option<Value>> {
     let decoded = GeneralPurpose::new(&URL_SAFE, config).decode(header.as_bytes()).ok();
     match decoded.and_then(|text| serde_json::from_slice(&text).ok()) {
         Some(value) => Ok(Some(value)),
-        None => Err(Problem::invalid(format!("{name}: not base64url of JSON"))),
+        None => Err(Problem::invalid(format!("{name}: not base64url-encoded JSON"))),
     }
 }
 
@@ -95,8 +95,8 @@ fn host(address: &str) -> String {
 /// access to the image never replaces another one. Returns a warning for the user in that case.
 pub(super) async fn keep_login(daemon: &Daemon, call: &Call, image: &str) -> Outcome<Option<String>> {
     let Some(auth) = auth(call)? else { return Ok(None) };
-    let name = ImageName::parse(image)
-        .map_err(|_| Problem::invalid(format!("`{image}` is not the name of an image")))?;
+    let name =
+        ImageName::parse(image).map_err(|_| Problem::invalid(format!("invalid image name `{image}`")))?;
     let registry = host(name.domain.unwrap_or(HUB));
     let why = match tokio::time::timeout(PROOF, ask(daemon, image, Some(auth.clone()))).await {
         Ok(Ok(found)) if !found.digest.is_empty() => None,
@@ -114,7 +114,8 @@ pub(super) async fn keep_login(daemon: &Daemon, call: &Call, image: &str) -> Out
     let refused = daemon.control().put_registry_login(request).await?.into_inner().refused;
     Ok(why.filter(|_| refused).map(|why| {
         format!(
-            "your login for {registry} gives no access to {image} ({why}): the cluster keeps its stored login"
+            "your credentials for {registry} do not grant access to {image} ({why}): the cluster keeps \
+             its stored credentials"
         )
     }))
 }

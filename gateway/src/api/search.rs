@@ -19,7 +19,7 @@ pub(crate) async fn search(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let term = call.text("term").trim();
     if term.is_empty() || term.contains("://") {
         return Err(Problem::invalid(format!(
-            "term `{term}`: write words to search for, after HOST/ if the registry is not Docker Hub"
+            "invalid term `{term}`: specify a search term, prefixed with HOST/ if the registry is not Docker Hub"
         )));
     }
     let limit = match call.text("limit") {

@@ -42,7 +42,7 @@ async fn check_node(daemon: &Daemon, call: &Call, what: &str) -> Outcome<()> {
     match platform::fits(&asked, "linux", machine, "") {
         true => Ok(()),
         false => Err(Problem::invalid(format!(
-            "platform {asked}: nodes {what} images of their own platform only, which is linux/{machine} here"
+            "platform {asked}: nodes only {what} images for their own platform (linux/{machine} on this node)"
         ))),
     }
 }
@@ -57,7 +57,7 @@ async fn wanted(daemon: &Daemon, call: &Call) -> Outcome<Vec<String>> {
             let request = v1::FindImageRequest { image: name.to_owned(), auth: auth(call)?, only_tags: true };
             let tags = daemon.own_node().find_image(request).await?.into_inner().tags;
             match tags.is_empty() {
-                true => Err(Problem::missing(format!("the registry has no tags of {name}"))),
+                true => Err(Problem::missing(format!("the registry has no tags for {name}"))),
                 false => Ok(tags.iter().map(|tag| format!("{name}:{tag}")).collect()),
             }
         }

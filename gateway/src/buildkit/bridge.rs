@@ -85,9 +85,9 @@ impl Client {
         let mut ids = request.metadata().get_all(BUILD).iter();
         match (ids.next().and_then(|id| id.to_str().ok()), ids.next()) {
             (Some(id), None) => self.builds.find(id).await,
-            _ => {
-                Err(Status::invalid_argument(format!("the call belongs to no build: {BUILD} is needed once")))
-            }
+            _ => Err(Status::invalid_argument(format!(
+                "the call is not part of a build: {BUILD} is required exactly once"
+            ))),
         }
     }
 
@@ -101,7 +101,7 @@ impl Client {
     ) -> Result<Solved, Status> {
         if !matches!(name, "dockerfile.v0" | "gateway.v0") {
             return Err(Status::invalid_argument(format!(
-                "the front end {name} cannot run here: build a Dockerfile"
+                "frontend {name} is not supported: use a Dockerfile"
             )));
         }
         let frontend = Frontend { daemon: &self.daemon, builds: &self.builds, build, body: Mutex::default() };
@@ -118,7 +118,7 @@ impl Client {
 }
 
 fn unimplemented<T>(call: &str) -> Result<Response<T>, Status> {
-    Err(Status::unimplemented(format!("{call}: the builder runs no other front ends than its own")))
+    Err(Status::unimplemented(format!("{call}: only the built-in frontend is supported")))
 }
 
 #[tonic::async_trait]
@@ -172,7 +172,9 @@ impl LlbBridge for Client {
             (None, Some(api::result::Result::RefDeprecated(id))) => Ok(id),
             (None, None) => Ok(String::new()),
             (None, Some(_)) => {
-                return Err(Status::invalid_argument("return the build: the node builds for one platform"));
+                return Err(Status::invalid_argument(
+                    "return the build: multi-platform builds are not supported",
+                ));
             }
         });
         Ok(Response::new(api::ReturnResponse {}))

@@ -93,7 +93,7 @@ pub(super) struct Builds {
 impl Builds {
     pub(super) fn begin(&self, build: Build) -> Result<Running, Status> {
         if build.id.is_empty() {
-            return Err(Status::invalid_argument("start a build: it has no id"));
+            return Err(Status::invalid_argument("start a build: missing build ID"));
         }
         let build = Arc::new(build);
         let is_new = self.all.send_if_modified(|all| {
@@ -106,7 +106,7 @@ impl Builds {
         match is_new {
             true => Ok(Running(build)),
             false => {
-                Err(Status::already_exists(format!("start the build {}: there is one of this id", build.id)))
+                Err(Status::already_exists(format!("start the build {}: the ID is already in use", build.id)))
             }
         }
     }

@@ -32,7 +32,7 @@ const STREAM_WINDOW: u32 = 1 << 20;
 fn upgrade(headers: &HeaderMap) -> Outcome<Reply> {
     let protocol = headers.get(UPGRADE).map(HeaderValue::as_bytes).unwrap_or_default();
     if !protocol.eq_ignore_ascii_case(b"h2c") {
-        return Err(Problem::invalid("this endpoint speaks gRPC: send the header `Upgrade: h2c`"));
+        return Err(Problem::invalid("this endpoint requires gRPC: send the header `Upgrade: h2c`"));
     }
     let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
     reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
@@ -46,7 +46,7 @@ pub(crate) fn serve_grpc(daemon: &Arc<Daemon>, call: Call) -> Outcome<(Reply, Op
     let serve = async move {
         match upgraded.await {
             Ok(connection) => serve(connection, daemon).await,
-            Err(e) => tracing::debug!(error = %e, "a client of the builder disconnected early"),
+            Err(e) => tracing::debug!(error = %e, "builder client disconnected early"),
         }
     };
     Ok((reply, Some(Box::pin(serve))))
@@ -78,7 +78,7 @@ async fn serve(connection: Upgraded, daemon: Arc<Daemon>) {
         .await;
     if let Err(e) = served {
         // Clients close a first connection at once, with which they only look for the endpoint.
-        tracing::debug!(error = %e, "connection of a client of the builder ended");
+        tracing::debug!(error = %e, "builder client connection closed");
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn open_session(daemon: &Arc<Daemon>, call: Call) -> Outcome<(Reply, 
             Err(e) if e.code() == Code::Unavailable => {
                 tracing::debug!(error = e.message(), "a client disconnected before its session began");
             }
-            Err(e) => tracing::warn!(error = e.message(), "cannot open the session of a build"),
+            Err(e) => tracing::warn!(error = e.message(), "cannot open build session"),
         }
     };
     Ok((reply, Some(Box::pin(serve))))

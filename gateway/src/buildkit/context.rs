@@ -179,7 +179,7 @@ pub(super) async fn open(
 ) -> Result<Folder, Status> {
     let opened = Folder::open(session, folder, &Selection { exclude, ..Selection::default() }).await?;
     opened.ok_or_else(|| {
-        Status::not_found(format!("read the build context: the client offers no folder {folder}"))
+        Status::not_found(format!("read the build context: the client does not provide directory {folder}"))
     })
 }
 

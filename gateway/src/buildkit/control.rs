@@ -52,7 +52,7 @@ impl Client {
     async fn run(&self, request: api::SolveRequest) -> Result<api::SolveResponse, Status> {
         if let Some(name) = request.entitlements.iter().find(|name| *name != HOST_NETWORK) {
             return Err(Status::permission_denied(format!(
-                "{name} is not allowed: steps run confined, as tasks do"
+                "{name} is not allowed: build steps are confined like tasks"
             )));
         }
         let outputs = outputs(&request)?;
@@ -60,7 +60,7 @@ impl Client {
         let caches = request.cache.map(|cache| cache.exports).unwrap_or_default();
         if let Some(other) = caches.iter().find(|cache| cache.r#type != "inline") {
             return Err(Status::invalid_argument(format!(
-                "--cache-to type={}: the node keeps its cache itself; there is type=inline for others",
+                "--cache-to type={}: the node manages its own cache; use type=inline to share it",
                 other.r#type
             )));
         }
@@ -102,8 +102,8 @@ impl Control for Client {
     ) -> Result<Response<Self::StatusStream>, Status> {
         let build = self.builds.find(&request.into_inner().r#ref).await?;
         let messages = build.log.read();
-        let messages =
-            messages.ok_or_else(|| Status::failed_precondition("another call reads the progress"))?;
+        let messages = messages
+            .ok_or_else(|| Status::failed_precondition("another call is already reading the progress"))?;
         let mut response = Response::new(ReceiverStream::new(messages).map(Ok).boxed());
         if let Ok(now) = MetadataValue::try_from(self.daemon.now().to_string()) {
             response.metadata_mut().insert(NOW, now);
@@ -178,14 +178,14 @@ impl Control for Client {
         &self,
         _: Request<api::BuildHistoryRequest>,
     ) -> Result<Response<Self::ListenBuildHistoryStream>, Status> {
-        Err(Status::unimplemented("the builder keeps no history of builds"))
+        Err(Status::unimplemented("build history is not supported"))
     }
 
     async fn update_build_history(
         &self,
         _: Request<api::UpdateBuildHistoryRequest>,
     ) -> Result<Response<api::UpdateBuildHistoryResponse>, Status> {
-        Err(Status::unimplemented("the builder keeps no history of builds"))
+        Err(Status::unimplemented("build history is not supported"))
     }
 }
 
@@ -205,7 +205,7 @@ fn record(size: u64) -> api::UsageRecord {
 fn until_ms(request: &api::PruneRequest, now_ms: u64) -> Result<u64, Status> {
     if let Some(filter) = request.filter.iter().find(|filter| !filter.is_empty()) {
         return Err(Status::invalid_argument(format!(
-            "filter {filter}: the build cache is pruned by age (until=24h)"
+            "filter {filter}: the build cache can only be pruned by age (until=24h)"
         )));
     }
     let keep_ms = u64::try_from(request.keep_duration).unwrap_or(0) / 1_000_000;

@@ -58,7 +58,7 @@ impl Output {
             "local" => Ok(Output::Folder),
             "tar" => Ok(Output::Tar),
             other => Err(Status::invalid_argument(format!(
-                "exporter {other:?} could not be found: there are image, local and tar; `docker save` writes archives of images"
+                "exporter {other:?} could not be found: use image, local or tar, or `docker save` for an image archive"
             ))),
         }
     }
@@ -76,7 +76,7 @@ pub(super) fn outputs(request: &SolveRequest) -> Result<Vec<Output>, Status> {
     match outputs.iter().filter(|output| output.needs_files()).count() {
         0 | 1 => Ok(outputs),
         _ => Err(Status::invalid_argument(
-            "files of one build go to one folder or archive: build once for each",
+            "a build can export to only one directory or archive: run a separate build for each",
         )),
     }
 }
@@ -84,8 +84,7 @@ pub(super) fn outputs(request: &SolveRequest) -> Result<Vec<Output>, Status> {
 /// Returns the name with its registry and tag: `docker.io/library/x:latest` for `x`.
 fn full_name(name: &str) -> Result<String, Status> {
     let parsed = ImageName::parse(name).ok().filter(|name| name.digest.is_none());
-    let parsed =
-        parsed.ok_or_else(|| Status::invalid_argument(format!("invalid name for the image: {name:?}")))?;
+    let parsed = parsed.ok_or_else(|| Status::invalid_argument(format!("invalid image name: {name:?}")))?;
     let domain = match parsed.domain {
         None | Some("index.docker.io") => "docker.io",
         Some(domain) => domain,
@@ -116,7 +115,7 @@ pub(super) async fn export(
         let done = match output {
             Output::Image(names) => name_image(daemon, build, &built.image, names, (&steps, &step)).await,
             Output::Folder | Output::Tar => {
-                let files = built.files.take().ok_or_else(|| Status::internal("the node has sent no files"));
+                let files = built.files.take().ok_or_else(|| Status::internal("the node sent no files"));
                 let session = daemon.build_sessions.find(&build.session).await?;
                 match output {
                     Output::Folder => send_folder(session.channel(), position, files?).await,

@@ -66,7 +66,7 @@ pub(super) async fn send_folder(
     let pack = async move {
         let pieces = Pieces { receiver, current: Bytes::new() };
         let done = tokio::task::spawn_blocking(move || send_entries(pieces, &packets, requests)).await;
-        let done = done.map_err(|_| Status::unavailable("the daemon stops"))?;
+        let done = done.map_err(|_| Status::unavailable("the daemon is shutting down"))?;
         done.map_err(|e| Status::unknown(format!("send the files of the image: {e}")))
     };
     let mut client = FileSendClient::new(client);
@@ -105,7 +105,7 @@ fn send_entries(
     mut requests: mpsc::Receiver<u32>,
 ) -> io::Result<()> {
     let send =
-        |packet| packets.blocking_send(packet).map_err(|_| io::Error::other("the client has gone away"));
+        |packet| packets.blocking_send(packet).map_err(|_| io::Error::other("the client disconnected"));
     let mut number = 0;
     for entry in tar::Archive::new(pieces).entries()? {
         let mut entry = entry?;
@@ -116,7 +116,7 @@ fn send_entries(
         send(Packet { stat: Some(stat), ..packet(PacketType::PacketStat, 0) })?;
         if entry.header().entry_type().is_file() {
             if requests.blocking_recv() != Some(number) {
-                return Err(io::Error::other("the client does not take them in their order"));
+                return Err(io::Error::other("the client requested them out of order"));
             }
             loop {
                 let mut data = Vec::new();

@@ -120,18 +120,14 @@ impl Folder {
 
     async fn send(&self, kind: PacketType, id: u32) -> Result<(), Status> {
         let packet = Packet { r#type: kind.into(), id, ..Packet::default() };
-        self.requests
-            .send(packet)
-            .await
-            .map_err(|_| Status::unavailable("the client has stopped to send its files"))
+        self.requests.send(packet).await.map_err(|_| Status::unavailable("the client stopped sending files"))
     }
 
     async fn receive(&mut self) -> Result<(), Status> {
         let packet = self.packets.message().await?;
-        let packet =
-            packet.ok_or_else(|| Status::unavailable("the client ended the transfer of its files early"))?;
+        let packet = packet.ok_or_else(|| Status::unavailable("the client ended the file transfer early"))?;
         if packet.r#type() != PacketType::PacketData {
-            return Err(Status::unknown(format!("receive files of the client: {}", reason(&packet))));
+            return Err(Status::unknown(format!("receive files from the client: {}", reason(&packet))));
         }
         let Some(file) = self.open.get_mut(&packet.id) else { return Ok(()) };
         let mut data = packet.data;
@@ -203,7 +199,7 @@ fn resolve(files: &BTreeMap<String, (u32, Stat)>, name: &str) -> Option<String> 
 }
 
 fn failed(folder: &str, why: &str) -> Status {
-    Status::unknown(format!("read the client's folder {folder}: {why}"))
+    Status::unknown(format!("read the client's directory {folder}: {why}"))
 }
 
 /// Returns the text of an error packet.

@@ -145,7 +145,9 @@ impl Frontend<'_> {
             };
             let event = match event {
                 Ok(Some(event)) => event,
-                Ok(None) => return Err(Status::unavailable("the node stopped before the image was done")),
+                Ok(None) => {
+                    return Err(Status::unavailable("the node stopped before the image was complete"));
+                }
                 Err(e) => return Err(reported.failure(&e, &plan.file)),
             };
             if let Some(message) = steps.event(&event, &plan.file, self.daemon.now()) {
@@ -272,7 +274,7 @@ async fn answer(
                 });
                 None
             }
-            Err(e) => Some(format!("read the login for {host}: {}", e.message())),
+            Err(e) => Some(format!("read the credentials for {host}: {}", e.message())),
         },
         Some(About::SshAgent(id)) => match agents.open(session, &id).await {
             Ok(socket) => {
@@ -281,7 +283,7 @@ async fn answer(
             }
             Err(e) => Some(format!("open the SSH agent {id}: {}", e.message())),
         },
-        None => Some("the client does not know this question".to_owned()),
+        None => Some("the client does not support this request".to_owned()),
     };
     answer.error = failed.unwrap_or_default();
     answer

@@ -35,7 +35,9 @@ pub(crate) fn http_build(
     let (id, allows_host_network) = (daemon.ids().next_id(), header.network == "host");
     let build = Build::new(id, call.text("session").to_owned(), outputs, allows_host_network);
     if build.session.is_empty() && build.outputs.iter().any(Output::needs_files) {
-        return Err(Problem::invalid("outputs: files are sent over a session: name one in `session`"));
+        return Err(Problem::invalid(
+            "outputs: exporting files requires a session: specify one in `session`",
+        ));
     }
     let options = options(call, header)?;
     let body: Option<BoxStream<'static, Bytes>> =
@@ -112,12 +114,13 @@ fn options(call: &Call, header: v1::BuildHeader) -> Outcome<Options> {
     let context = match call.text("remote") {
         "" => format!("{UPLOAD}body"),
         "client-session" if call.text("session").is_empty() => {
-            return Err(Problem::invalid("remote=client-session: name the session in `session`"));
+            return Err(Problem::invalid("remote=client-session: specify the session in `session`"));
         }
         "client-session" => String::new(),
         "upload-request" => {
             return Err(Problem::unsupported(
-                "remote=upload-request: not supported: send the archive as the body of this request, or build a folder",
+                "remote=upload-request: not supported: send the archive as the body of this request, or \
+                 build from a directory",
             ));
         }
         address => address.to_owned(),

@@ -22,22 +22,20 @@ impl Listing {
     pub(super) fn add(&mut self, stat: Stat) -> Result<(), String> {
         let path = stat.path.as_str();
         if self.files.len() == FILES_MAX {
-            return Err(format!(
-                "more than {FILES_MAX} files: name those that are not needed in .dockerignore"
-            ));
+            return Err(format!("more than {FILES_MAX} files: exclude unneeded files in .dockerignore"));
         }
         if path.split('/').any(|part| matches!(part, "" | "." | "..") || part.contains('\0')) {
-            return Err(format!("refuse the path {path:?}: it leads out of its folder"));
+            return Err(format!("invalid path {path:?}: it escapes its directory"));
         }
         if self.files.last().is_some_and(|last| last.path.split('/').ge(path.split('/'))) {
-            return Err(format!("refuse the path {path:?}: it is out of order"));
+            return Err(format!("invalid path {path:?}: it is out of order"));
         }
         let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
         while self.open.last().is_some_and(|open| open != parent) {
             self.open.pop();
         }
         if !parent.is_empty() && self.open.is_empty() {
-            return Err(format!("refuse the path {path:?}: {parent:?} is no folder"));
+            return Err(format!("invalid path {path:?}: {parent:?} is not a directory"));
         }
         if kind(&stat) == Kind::Folder {
             self.open.push(path.to_owned());
@@ -80,13 +78,13 @@ mod tests {
             add(&mut listing, path, is_folder).unwrap();
         }
         for (bad, why) in [
-            ("b/x", "no folder"),
-            ("../x", "leads out"),
-            ("/x", "leads out"),
-            ("x//y", "leads out"),
+            ("b/x", "not a directory"),
+            ("../x", "escapes"),
+            ("/x", "escapes"),
+            ("x//y", "escapes"),
             ("a", "out of order"),
             ("b", "out of order"),
-            ("c/d", "no folder"),
+            ("c/d", "not a directory"),
         ] {
             assert!(add(&mut listing, bad, false).unwrap_err().contains(why), "{bad}");
         }

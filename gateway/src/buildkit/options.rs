@@ -154,7 +154,8 @@ fn named(
             _ if value.starts_with("github.com/") => Named::Remote(value),
             _ => {
                 return Err(Refused::Other(format!(
-                    "context {name}={value}: it is a folder, docker-image://IMAGE, the address of a Git repository or archive, or the target of another build"
+                    "context {name}={value}: expected a directory, docker-image://IMAGE, the URL of a Git \
+                     repository or archive, or the target of another build"
                 )));
             }
         };
@@ -167,7 +168,7 @@ fn named(
 fn bytes(key: &str, text: &str) -> Result<u64, Refused> {
     match text {
         "" => Ok(0),
-        text => text.parse().map_err(|_| Refused::Other(format!("--{key} {text}: it is no number of bytes"))),
+        text => text.parse().map_err(|_| Refused::Other(format!("--{key} {text}: expected a size in bytes"))),
     }
 }
 
@@ -183,7 +184,8 @@ fn ulimits(text: &str) -> Result<Vec<v1::Ulimit>, Refused> {
     let limits = text.split(',').filter(|limit| !limit.is_empty());
     limits
         .map(|limit| {
-            let why = || Refused::Other(format!("--ulimit {limit}: it is like nofile=1024:2048"));
+            let why =
+                || Refused::Other(format!("--ulimit {limit}: expected a value such as nofile=1024:2048"));
             ulimit(limit).ok_or_else(why)
         })
         .collect()
@@ -222,10 +224,12 @@ fn hosts(text: &str) -> Result<BTreeMap<String, String>, Refused> {
             let address = address.trim_start_matches('[').trim_end_matches(']');
             match address.parse::<std::net::IpAddr>() {
                 Ok(address) => Ok((name.to_owned(), address.to_string())),
-                Err(_) => Err(Refused::Other(format!("--add-host {pair}: {address} is no IP address"))),
+                Err(_) => {
+                    Err(Refused::Other(format!("--add-host {pair}: {address} is not a valid IP address")))
+                }
             }
         }
-        _ => Err(Refused::Other(format!("--add-host {pair}: it is like NAME:ADDRESS"))),
+        _ => Err(Refused::Other(format!("--add-host {pair}: expected NAME:ADDRESS"))),
     };
     text.split(',').filter(|pair| !pair.is_empty()).map(host).collect()
 }
@@ -239,7 +243,7 @@ fn is_own_syntax(image: &str) -> bool {
 }
 
 fn foreign_syntax(image: &str) -> String {
-    format!("the front end {image} cannot run here: the builder has the syntax of docker/dockerfile")
+    format!("frontend {image} is not supported: the builder only supports docker/dockerfile syntax")
 }
 
 /// Checks the directive `# syntax=` at the start of a Dockerfile. Returns the line and the reason if it needs another

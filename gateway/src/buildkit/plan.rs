@@ -158,13 +158,13 @@ impl Frontend<'_> {
                 let image = result.and_then(|result| self.builds.image(&result));
                 let image = image.ok_or_else(|| {
                     Status::invalid_argument(format!(
-                        "context {name}: the build that makes it is not known here"
+                        "context {name}: the build that produces it was not found"
                     ))
                 })?;
                 Ok(format!("docker-image://{image}"))
             }
             Named::Folder(_) if plan.upload.is_some() => Err(Status::invalid_argument(format!(
-                "context {name}: a folder cannot be added to an archive from standard input: unpack it first"
+                "context {name}: a directory cannot be added to an archive from standard input: unpack it first"
             ))),
             Named::Folder(place) => {
                 let folder = format!("named-{}", plan.parts.len());

@@ -150,12 +150,11 @@ impl Sessions {
     ) -> Result<Opened, Status> {
         let id = about.id.clone();
         if id.is_empty() {
-            return Err(Status::invalid_argument("open a session: it has no id"));
+            return Err(Status::invalid_argument("open a session: missing session ID"));
         }
         let connected = CancellationToken::new();
         let channel = connect(Watched { connection, _closed: connected.clone().drop_guard() }).await;
-        let channel =
-            channel.map_err(|e| Status::unavailable(format!("open the session of the client: {e}")))?;
+        let channel = channel.map_err(|e| Status::unavailable(format!("open the client session: {e}")))?;
         let session = Arc::new(ClientSession { about, channel });
         let is_new = self.0.send_if_modified(|all| {
             let is_new = !all.contains_key(&id);
@@ -166,7 +165,7 @@ impl Sessions {
         });
         match is_new {
             true => Ok(Opened { sessions: Arc::clone(self), id, connected }),
-            false => Err(Status::already_exists(format!("open the session {id}: there is one of this id"))),
+            false => Err(Status::already_exists(format!("open the session {id}: the ID is already in use"))),
         }
     }
 
@@ -175,8 +174,7 @@ impl Sessions {
         let mut open = self.0.subscribe();
         let found = timeout(PATIENCE, open.wait_for(|all| all.contains_key(id))).await;
         let found = found.ok().and_then(Result::ok).and_then(|all| all.get(id).cloned());
-        found
-            .ok_or_else(|| Status::failed_precondition(format!("the session {id} of the client is not open")))
+        found.ok_or_else(|| Status::failed_precondition(format!("client session {id} is not open")))
     }
 }
 

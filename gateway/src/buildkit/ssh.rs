@@ -45,8 +45,8 @@ impl Agents {
         if client.check_agent(CheckAgentRequest { id: id.to_owned() }).await.is_err() {
             return Ok(None);
         }
-        let agent = MetadataValue::try_from(id)
-            .map_err(|_| Status::invalid_argument("invalid id of an SSH agent"))?;
+        let agent =
+            MetadataValue::try_from(id).map_err(|_| Status::invalid_argument("invalid SSH agent ID"))?;
         let (listener, path) =
             self.listen().map_err(|e| Status::internal(format!("create a socket: {e}")))?;
         self.listeners.spawn(async move {
@@ -94,6 +94,6 @@ async fn carry(connection: UnixStream, mut client: SshClient<Channel>, agent: Me
         Ok::<_, Status>(())
     };
     if let ((), Err(e)) = tokio::join!(send, receive) {
-        tracing::debug!(error = e.message(), "connection to the SSH agent of a client ended");
+        tracing::debug!(error = e.message(), "connection to the client's SSH agent closed");
     }
 }

@@ -68,7 +68,7 @@ async fn hosts_a_network_and_images_for_the_cache_have_an_effect() {
     }
     assert_eq!(world.post("/build?networkmode=nope", "").await.status, 404);
     let reply = world.post("/build?networkmode=front", "").await;
-    assert!(reply.status == 400 && reply.body.contains("network of the cluster"), "{}", reply.body);
+    assert!(reply.status == 400 && reply.body.contains("swarm-scoped network"), "{}", reply.body);
 }
 
 #[tokio::test]

@@ -54,7 +54,7 @@ fn unknown_and_malformed_ones_are_refused() {
     for (json, part) in [
         ("[]", "expected"),
         (r#"{"label":[1]}"#, "expected"),
-        (r#"{"color":["red"]}"#, "invalid filter 'color': there are label, name"),
+        (r#"{"color":["red"]}"#, "invalid filter 'color': valid filters are label, name"),
     ] {
         let said = Filters::from_json(json, &["label", "name"]).unwrap_err().to_string();
         assert!(said.contains(part), "{json}: {said}");
@@ -63,7 +63,7 @@ fn unknown_and_malformed_ones_are_refused() {
     assert!(flag("role").is_err() && flag("colour=red").is_err());
     let role = |value: &str| NodeFilter::new(flag(&format!("role={value}")).unwrap()).map(drop);
     assert_eq!(role("Worker"), Ok(()));
-    assert!(role("boss").unwrap_err().to_string().contains("'role=boss': there are manager, worker"));
+    assert!(role("boss").unwrap_err().to_string().contains("'role=boss': valid values are manager, worker"));
 }
 
 #[test]

@@ -140,7 +140,9 @@ impl Init {
         let has_other_port = self.data_path_port > 0 && given.data_path_port != stored.data_path_port;
         if has_other_port || !self.default_addr_pool.is_empty() && given.address_pools != stored.address_pools
         {
-            return invalid("DataPathPort and DefaultAddrPool cannot change after a cluster was created");
+            return invalid(
+                "DataPathPort and DefaultAddrPool cannot be changed after the cluster is created",
+            );
         }
         self.spec.apply(&mut out)?;
         (out.autolock, out.force_rotate) = (stored.autolock || given.autolock, stored.force_rotate);
@@ -182,9 +184,7 @@ impl Spec {
     fn apply(&self, out: &mut ClusterSpec) -> Result<(), Refused> {
         let ca = &self.ca;
         if !(ca.external.is_empty() && ca.cert.is_empty() && ca.key.is_empty()) {
-            return invalid(
-                "CAConfig: the cluster makes its certificate authority itself, and takes no other",
-            );
+            return invalid("CAConfig: external CAs are not supported: the cluster generates its own CA");
         }
         if !self.name.is_empty() {
             out.annotations.name.clone_from(&self.name);

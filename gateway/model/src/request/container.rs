@@ -142,7 +142,9 @@ fn privileges(
         "" | "default" => false,
         "unconfined" => true,
         other => {
-            return invalid(format!("Privileges.Seccomp.Mode: `{other}` is neither default nor unconfined"));
+            return invalid(format!(
+                "Privileges.Seccomp.Mode: invalid mode `{other}`: use default or unconfined"
+            ));
         }
     };
     let no_new_privileges = field.no_new_privileges;
@@ -179,9 +181,7 @@ impl MountField {
     pub(crate) fn read(self) -> Result<Mount, Refused> {
         if let Some(field) = self.foreign_options() {
             let kind = if self.r#type.is_empty() { "volume" } else { &self.r#type };
-            return invalid(format!(
-                "Mounts: {field} has no effect on a mount of type `{kind}`: leave it out"
-            ));
+            return invalid(format!("Mounts: {field} has no effect on a mount of type `{kind}`: remove it"));
         }
         let kind = match self.r#type.as_str() {
             "bind" => self.bind_options.read()?,
@@ -202,7 +202,9 @@ impl MountField {
                 // Docker's clients send back the fields that they received, but only those that they know.
                 follow: Follow::parse(&self.volume_options.follow).unwrap_or_default(),
             }),
-            other => return invalid(format!("Mounts: type `{other}` is none of volume, bind and tmpfs")),
+            other => {
+                return invalid(format!("Mounts: unsupported type `{other}`: use volume, bind or tmpfs"));
+            }
         };
         Ok(Mount { kind, source: self.source, target: self.target, read_only: self.read_only })
     }
@@ -228,7 +230,7 @@ impl BindOptions {
         let propagation =
             if word.is_empty() { Some(Propagation::default()) } else { Propagation::parse(word) };
         let Some(propagation) = propagation else {
-            return invalid(format!("Mounts: `{word}` is no mount propagation"));
+            return invalid(format!("Mounts: invalid mount propagation `{word}`"));
         };
         Ok(MountKind::Bind {
             propagation,
@@ -248,7 +250,7 @@ impl Health {
     pub(crate) fn read(self) -> Result<HealthSpec, Refused> {
         let Some(test) = HealthTest::from_words(&self.test) else {
             return invalid(format!(
-                "Healthcheck.Test: {:?} begins with none of CMD, CMD-SHELL, NONE",
+                "Healthcheck.Test: {:?} must begin with CMD, CMD-SHELL or NONE",
                 self.test
             ));
         };

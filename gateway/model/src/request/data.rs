@@ -46,14 +46,14 @@ pub fn read(body: Value) -> Result<DataSpec, Refused> {
     let data: Data = super::read(body)?;
     if !data.driver.name.is_empty() {
         return invalid(format!(
-            "Driver: there is no `{}`; secrets are kept by the managers",
+            "Driver: unsupported driver `{}`: secrets are stored by the managers",
             data.driver.name
         ));
     }
     let is_template = match data.templating.name.as_str() {
         "" => false,
         "golang" => true,
-        other => return invalid(format!("Templating: there is no `{other}`, only golang")),
+        other => return invalid(format!("Templating: unknown driver `{other}`: only golang is supported")),
     };
     // Docker accepts standard and URL-safe base64.
     let content = STANDARD.decode(&data.data).or_else(|_| URL_SAFE.decode(&data.data));
@@ -69,7 +69,7 @@ pub fn read(body: Value) -> Result<DataSpec, Refused> {
 pub fn volume(body: Value) -> Result<VolumeSpec, Refused> {
     let volume: Volume = super::read(body)?;
     if volume.cluster_volume_spec.is_some() {
-        return invalid("ClusterVolumeSpec: there are no storage plugins");
+        return invalid("ClusterVolumeSpec: storage plugins are not supported");
     }
     Ok(VolumeSpec {
         annotations: Annotations { name: volume.name, labels: volume.labels },

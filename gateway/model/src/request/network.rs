@@ -82,7 +82,10 @@ impl Network {
     fn read(self) -> Result<Wanted, Refused> {
         let is_config = self.config_only;
         if !matches!(self.ipam.driver.as_str(), "" | "default") {
-            return invalid(format!("IPAM.Driver: there is no `{}`, only default", self.ipam.driver));
+            return invalid(format!(
+                "IPAM.Driver: unknown driver `{}`: only default is supported",
+                self.ipam.driver
+            ));
         }
         let drivers = [NetworkDriver::Overlay, NetworkDriver::Bridge, NetworkDriver::Macvlan];
         // Docker's default.
@@ -93,24 +96,22 @@ impl Network {
             driver => driver,
         };
         let Some(driver) = drivers.into_iter().find(|driver| driver.as_str() == wanted) else {
-            return invalid(format!("Driver: `{wanted}` is none of overlay, bridge and macvlan"));
+            return invalid(format!("Driver: unsupported driver `{wanted}`: use overlay, bridge or macvlan"));
         };
         if !matches!(self.scope.as_str(), "" | "local" | "global" | "swarm") {
-            return invalid(format!("Scope: `{}` is neither local nor swarm", self.scope));
+            return invalid(format!("Scope: invalid scope `{}`: use local or swarm", self.scope));
         }
         let is_of_node = driver == NetworkDriver::Bridge && self.scope != "swarm";
         if is_of_node && self.ingress {
-            return invalid(
-                "Ingress: the network for published ports is one of the cluster: use driver overlay",
-            );
+            return invalid("Ingress: the ingress network must be swarm-scoped: use driver overlay");
         }
         if is_of_node && !self.config_from.network.is_empty() {
             return invalid(
-                "ConfigFrom: a bridge network has settings of its own: leave it out, or use driver macvlan",
+                "ConfigFrom: not supported for bridge networks: remove it, or use driver macvlan",
             );
         }
         if !is_of_node && self.ipv4 == Some(false) {
-            return invalid("EnableIPv4: networks of the cluster have IPv4: leave out --ipv4=false");
+            return invalid("EnableIPv4: swarm-scoped networks require IPv4: remove --ipv4=false");
         }
         let mut spec = NetworkSpec {
             annotations: Annotations { name: self.name, labels: self.labels },
@@ -154,7 +155,7 @@ fn boolean(key: &str, text: &str) -> Result<bool, Refused> {
     match text.to_ascii_lowercase().as_str() {
         "" | "true" | "1" | "yes" | "on" => Ok(true),
         "false" | "0" | "no" | "off" => Ok(false),
-        _ => invalid(format!("Options: {key}: `{text}` is neither true nor false")),
+        _ => invalid(format!("Options: {key}: invalid value `{text}`: use true or false")),
     }
 }
 
@@ -165,8 +166,7 @@ impl Subnet {
     }
 
     fn read(self) -> Result<SubnetSpec, Refused> {
-        let parsed =
-            |field: &str, text: &str| format!("IPAM.Config.{field}: `{text}` is not an address of this kind");
+        let parsed = |field: &str, text: &str| format!("IPAM.Config.{field}: invalid address `{text}`");
         let subnet = self.subnet.parse().map_err(|_| Refused::Invalid(parsed("Subnet", &self.subnet)))?;
         let gateway = Some(self.gateway.as_str()).filter(|text| !text.is_empty());
         // Some clients append the prefix length.

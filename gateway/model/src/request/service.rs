@@ -226,7 +226,9 @@ pub fn bridge_warning(spec: &ServiceSpec, networks: &[Network]) -> Option<String
     let task = &spec.task;
     let is_closed = !task.networks.is_empty() && task.networks.iter().all(|place| is_internal(place.network));
     (is_closed && task.container.network == ContainerNetwork::Bridge).then(|| {
-        "the network `bridge` gives no outbound access beside internal networks: add an overlay network that is not internal".into()
+        "the network `bridge` provides no outbound access when combined with internal networks: add an \
+         overlay network that is not internal"
+            .into()
     })
 }
 
@@ -247,7 +249,8 @@ pub fn warnings(spec: &Value) -> Vec<String> {
     let unknown = over.filter(|over| Subject::parse_spread(over).is_none());
     let warning = |over| {
         format!(
-            "Placement.Preferences: `{over}` has no effect: it is none of node.labels.KEY, engine.labels.KEY, node.hostname and node.id"
+            "Placement.Preferences: `{over}` has no effect: use node.labels.KEY, engine.labels.KEY, \
+             node.hostname or node.id"
         )
     };
     unknown.map(warning).collect()

@@ -342,12 +342,12 @@ mod tests {
             (json!({"NetworkMode": "host", "Links": ["db"]}), "host type networking"),
             (json!({"Binds": ["a"]}), "volume specification"),
             (json!({"Binds": ["src/conf:/etc/conf"]}), "use absolute path"),
-            (json!({"Mounts": [{"Source": "../x", "Target": "/x"}]}), "no name of a volume"),
+            (json!({"Mounts": [{"Source": "../x", "Target": "/x"}]}), "not a valid volume name"),
             (json!({"Mounts": [{"Type": "bind", "Source": "x", "Target": "/x"}]}), "must be absolute"),
             (json!({"Binds": ["data:x"]}), "must be absolute"),
             (json!({"Binds": ["/srv:/"]}), "can't be '/'"),
             (json!({"Binds": ["data:/x"], "Tmpfs": {"/x/": ""}}), "Duplicate mount point: /x"),
-            (json!({"PortBindings": {"x/tcp": [{}]}}), "no port"),
+            (json!({"PortBindings": {"x/tcp": [{}]}}), "invalid port `x/tcp`"),
             (json!({"ExtraHosts": ["x"]}), "add-host"),
         ] {
             let refused = read(json!({"Image": "i", "HostConfig": host}), "n").unwrap_err();

@@ -164,7 +164,10 @@ fn wrong_fields_are_named() {
     let mut body = sent();
     body["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "sometimes"});
     let text = service::read(body, &[front()]).unwrap_err().to_string();
-    assert_eq!(text, "RestartPolicy.Condition: `sometimes` is none of none, on-failure, any");
+    assert_eq!(
+        text,
+        "RestartPolicy.Condition: invalid value `sometimes`: expected one of none, on-failure, any"
+    );
     let text = service::read(json!({"Name": 5}), &[]).unwrap_err().to_string();
     assert!(text.starts_with("read the request's JSON: invalid type"), "{text}");
 }
@@ -223,9 +226,9 @@ fn a_bridge_network_is_the_nodes_unless_it_is_for_the_swarm() {
         (1400, "bar", "x")
     );
     for (key, value, why) in [
-        ("Scope", json!("moon"), "neither local nor swarm"),
-        ("Ingress", json!(true), "one of the cluster"),
-        ("ConfigFrom", json!({"Network": "rack"}), "settings of its own"),
+        ("Scope", json!("moon"), "use local or swarm"),
+        ("Ingress", json!(true), "must be swarm-scoped"),
+        ("ConfigFrom", json!({"Network": "rack"}), "not supported for bridge networks"),
     ] {
         let refused = network::read(json!({"Name": "n", key: value})).unwrap_err().to_string();
         assert!(refused.contains(why), "{refused}");

@@ -57,7 +57,7 @@ async fn unlisted(daemon: &Daemon, name: &str) -> Outcome<Joinable> {
     match name.parse() {
         Ok(id) => Ok(Joinable { id, is_internal: false }),
         Err(_) => Err(Problem::invalid(format!(
-            "network {name} not found on this node; to join one of the cluster on a node that is no manager, name it by its id"
+            "network {name} not found on this node; to join a swarm-scoped network on a worker, specify its ID"
         ))),
     }
 }
@@ -71,7 +71,7 @@ pub(super) fn supports(network: &Joinable, name: &str, place: &AttachmentSpec) -
     ];
     match chosen.iter().find(|(option, _)| place.options.contains_key(*option)) {
         Some((_, what)) if !is_of_node(network.id) => Err(Problem::invalid(format!(
-            "{what} on {name}: only networks of one node support it (docker network create -d bridge)"
+            "{what} on {name}: only supported on local networks (docker network create -d bridge)"
         ))),
         _ => Ok(()),
     }
@@ -103,7 +103,7 @@ pub(crate) async fn connect(daemon: &Daemon, call: &mut Call, network: &str) -> 
             }
             others::Linked::Hosts(_) => {
                 return Err(Problem::invalid(format!(
-                    "link {}: {} has no such name on the network; give it that as an alias (--network-alias)",
+                    "link {}: {} does not have this name on the network; add it as an alias (--network-alias)",
                     link.alias, link.container
                 )));
             }

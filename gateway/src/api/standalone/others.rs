@@ -55,7 +55,7 @@ pub(super) async fn add_volumes(
     let spec = &other.task.spec.container;
     if let Some(mount) = spec.mounts.iter().find(|mount| mount.source.contains("{{")) {
         return Err(Problem::invalid(format!(
-            "volumes of {}: `{}` is a template; name the volume with -v",
+            "volumes of {}: `{}` is a template; specify the volume with -v",
             from.container, mount.source
         )));
     }

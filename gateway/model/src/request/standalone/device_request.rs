@@ -30,7 +30,7 @@ impl DeviceRequest {
             return invalid("cannot set both Count and DeviceIDs on device request");
         }
         if self.count > MOST {
-            return invalid(format!("device request: {} GPUs are more than {MOST}", self.count));
+            return invalid(format!("device request: {} GPUs exceed the maximum of {MOST}", self.count));
         }
         let ids = match self.count {
             0 => self.device_ids.clone(),
@@ -38,7 +38,7 @@ impl DeviceRequest {
             count => (0..count).map(|number| number.to_string()).collect(),
         };
         match ids.iter().find(|id| !is_device(id)) {
-            Some(id) => invalid(format!("device request: invalid GPU {id:?}: write its number or its UUID")),
+            Some(id) => invalid(format!("device request: invalid GPU {id:?}: use its index or UUID")),
             None => Ok(ids.into_iter().map(|id| format!("{vendor}gpu={id}")).collect()),
         }
     }
@@ -52,7 +52,7 @@ impl DeviceRequest {
         }
         match self.device_ids.iter().find(|id| split_name(id).is_none()) {
             Some(id) => invalid(format!(
-                "invalid CDI device {id:?}: write VENDOR/CLASS=NAME, such as nvidia.com/gpu=all"
+                "invalid CDI device {id:?}: expected VENDOR/CLASS=NAME, such as nvidia.com/gpu=all"
             )),
             None => Ok(self.device_ids.clone()),
         }
@@ -134,7 +134,7 @@ mod tests {
             (json!({"Driver": "x", "Capabilities": [["gpu"]]}), "could not select device driver \"x\""),
             (json!({"Count": 1}), "could not select device driver"),
             (json!({"Count": 1, "DeviceIDs": ["0"], "Capabilities": [["gpu"]]}), "both Count and DeviceIDs"),
-            (json!({"Count": i64::MAX, "Capabilities": [["gpu"]]}), "more than 1024"),
+            (json!({"Count": i64::MAX, "Capabilities": [["gpu"]]}), "exceed the maximum of 1024"),
             (json!({"DeviceIDs": ["a b"], "Capabilities": [["gpu"]]}), "invalid GPU"),
             (json!({"Driver": "cdi", "Count": 1}), "unexpected count"),
             (json!({"Driver": "cdi", "Options": {"a": "b"}}), "unexpected options"),

@@ -61,16 +61,14 @@ impl Sent {
         let driver = given("VolumeDriver").filter(|driver| *driver != "local");
         if let Some(driver) = driver.filter(|_| self.has_volumes()) {
             return invalid(format!(
-                "VolumeDriver (--volume-driver) {driver} is not supported: leave it out, or use local"
+                "VolumeDriver (--volume-driver) {driver} is not supported: omit it, or use local"
             ));
         }
         for (name, flag, words) in WORDS {
             let Some(value) = given(name) else { continue };
             if !words.iter().any(|word| value == word) {
                 let known = words.join(", ");
-                return invalid(format!(
-                    "{name} ({flag}) {value} is not supported: leave it out, or use {known}"
-                ));
+                return invalid(format!("{name} ({flag}) {value} is not supported: omit it, or use {known}"));
             }
         }
         let dropped = DROPPED.iter().filter(|(name, _)| given(name).is_some());

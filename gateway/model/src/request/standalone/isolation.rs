@@ -17,7 +17,7 @@ pub struct Joined {
 /// Returns the name in `container:NAME`; `None` for any other value.
 fn container(flag: &str, mode: &str) -> Result<Option<String>, Refused> {
     match mode.strip_prefix("container:") {
-        Some("") => invalid(format!("invalid {flag} {mode}: write container:NAME")),
+        Some("") => invalid(format!("invalid {flag} {mode}: expected container:NAME")),
         name => Ok(name.map(str::to_owned)),
     }
 }
@@ -29,7 +29,7 @@ impl Host {
         let ipc_of = container("IpcMode (--ipc)", &self.ipc_mode)?;
         if pid_of.is_none() && !matches!(self.pid_mode.as_str(), "" | "host") {
             return invalid(format!(
-                "PidMode (--pid) {}: leave it out, or use host or container:NAME",
+                "PidMode (--pid) {}: omit it, or use host or container:NAME",
                 self.pid_mode
             ));
         }
@@ -40,7 +40,7 @@ impl Host {
             _ if ipc_of.is_some() => Ipc::Private,
             other => {
                 return invalid(format!(
-                    "IpcMode (--ipc) {other}: leave it out, or use private, shareable, none, host or container:NAME"
+                    "IpcMode (--ipc) {other}: omit it, or use private, shareable, none, host or container:NAME"
                 ));
             }
         };
@@ -50,7 +50,7 @@ impl Host {
         }
         if let Some(rule) = self.device_cgroup_rules.iter().find(|rule| !is_device_rule(rule)) {
             return invalid(format!(
-                "invalid device cgroup format '{rule}' (--device-cgroup-rule): write it like 'c 1:3 rwm'"
+                "invalid device cgroup format '{rule}' (--device-cgroup-rule): expected a rule such as 'c 1:3 rwm'"
             ));
         }
         let lists = [("MaskedPaths", &self.masked_paths), ("ReadonlyPaths", &self.readonly_paths)];
@@ -61,7 +61,7 @@ impl Host {
         }
         if !is_cgroup_parent(&self.cgroup_parent) {
             return invalid(format!(
-                "CgroupParent (--cgroup-parent) {}: write it without . and ..",
+                "CgroupParent (--cgroup-parent) {}: the path must not contain . or ..",
                 self.cgroup_parent
             ));
         }

@@ -48,7 +48,7 @@ pub fn limits(body: &Value) -> Result<(Limits, StandaloneSettings), Refused> {
             ))
         }
         false => invalid(format!(
-            "{}: only memory, processors, processes and the restart policy of a container can be changed",
+            "{}: only the memory, CPU and PID limits and the restart policy of a container can be updated",
             others.join(", ")
         )),
     }
@@ -97,7 +97,7 @@ impl Host {
         for (key, value) in &self.storage_opt {
             if !key.eq_ignore_ascii_case("size") {
                 return invalid(format!(
-                    "StorageOpt (--storage-opt) {key}: only size is possible, such as size=10G"
+                    "StorageOpt (--storage-opt) {key}: only size is supported, such as size=10G"
                 ));
             }
             bytes = size::parse(value)

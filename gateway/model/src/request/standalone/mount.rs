@@ -81,8 +81,8 @@ fn check(mounts: &[Mount]) -> Result<(), Refused> {
         // The name becomes that of a folder.
         if name == "volume" && !source.is_empty() && valid::volume_name(source).is_err() {
             return invalid(format!(
-                "create {source}: \"{source}\" is no name of a volume: use at least two letters, digits, `_`, `.` and `-`, the \
-                 first a letter or digit. If you intended to pass a host directory, use absolute path"
+                "create {source}: \"{source}\" is not a valid volume name: use at least two letters, digits, `_`, `.` \
+                 or `-`, starting with a letter or digit. If you intended to pass a host directory, use absolute path"
             ));
         }
     }

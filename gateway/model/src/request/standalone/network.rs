@@ -88,11 +88,11 @@ impl Endpoint {
             mac_option(mac)?;
         }
         if let Some(name) = self.driver_opts.get(DEVICE).filter(|name| !is_device(name)) {
-            return invalid(format!("{DEVICE}: `{name}` is no name for an interface"));
+            return invalid(format!("{DEVICE}: invalid interface name `{name}`"));
         }
         match has_options {
             false => Ok(()),
-            true => invalid("DriverOpts (--network driver-opt) is not supported: leave it out"),
+            true => invalid("DriverOpts (--network driver-opt) is not supported: omit it"),
         }
     }
 
@@ -120,7 +120,7 @@ fn differ(networks: &Places) -> Result<(), Refused> {
     let mut chosen = networks.values().filter_map(|(place, _)| place.options.get(DEVICE));
     match chosen.find(|name| !names.insert(*name)) {
         None => Ok(()),
-        Some(name) => invalid(format!("{DEVICE}: two interfaces cannot both be `{name}`")),
+        Some(name) => invalid(format!("{DEVICE}: duplicate interface name `{name}`")),
     }
 }
 
@@ -138,7 +138,8 @@ fn link_local_option(addrs: &[String]) -> Result<Option<(String, String)>, Refus
     let addrs: Vec<&String> = addrs.iter().filter(|addr| !addr.is_empty()).collect();
     if let Some(other) = addrs.iter().find(|addr| link_local::parse(addr).is_none()) {
         return invalid(format!(
-            "{other} is no address for --link-local-ip: choose one of 169.254.0.0/16, except 169.254.169.0/24, which clouds use"
+            "invalid --link-local-ip {other}: use an address in 169.254.0.0/16, except 169.254.169.0/24, \
+             which cloud providers use"
         ));
     }
     let addrs = addrs.into_iter().map(|addr| addr.trim().to_owned()).collect::<Vec<_>>().join(",");
@@ -288,9 +289,9 @@ mod tests {
             networking.read("front", &[], "").map(|(_, places)| places.len())
         };
         assert_eq!(places("wan0", "eth0"), Ok(2));
-        assert!(places("wan0", "wan0").unwrap_err().to_string().contains("cannot both be"));
+        assert!(places("wan0", "wan0").unwrap_err().to_string().contains("duplicate interface name"));
         for bad in ["", "lo", "a/b", "a b", "sixteen-letters0"] {
-            assert!(places(bad, "eth0").unwrap_err().to_string().contains("no name"), "{bad}");
+            assert!(places(bad, "eth0").unwrap_err().to_string().contains("invalid interface name"), "{bad}");
         }
     }
 
@@ -314,7 +315,7 @@ mod tests {
         assert_eq!(read("bridge", "bridge", "169.254.8.8"), wanted);
         assert_eq!(read("web", "web", "169.254.8.8"), wanted);
         assert!(read("host", "host", "169.254.8.8").is_err());
-        assert!(read("web", "web", "169.254.169.254").unwrap_err().to_string().contains("clouds"));
+        assert!(read("web", "web", "169.254.169.254").unwrap_err().to_string().contains("cloud providers"));
     }
 
     #[test]

@@ -21,7 +21,7 @@ fn targets(text: &str) -> Result<impl ExactSizeIterator<Item = Port>, Refused> {
             host_ip: None,
             is_restricted: false,
         })),
-        _ => invalid(format!("`{text}` is no port: NUMBER/tcp, NUMBER/udp or NUMBER/sctp")),
+        _ => invalid(format!("invalid port `{text}`: expected NUMBER/tcp, NUMBER/udp or NUMBER/sctp")),
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn ports(bindings: &BTreeMap<String, Vec<Binding>>) -> Result<Vec<Por
             let host_ip = port::address(ip).map_err(|_| wrong(ip, "an IP address"))?;
             let ports = targets(target)?;
             if ports.len() > 1 && published > 0 {
-                return Err(wrong(target, "one port, as the published one is"));
+                return Err(wrong(target, "a single port, like the published port"));
             }
             all.extend(ports.map(|port| Port { published, host_ip, ..port }));
         }
@@ -70,8 +70,8 @@ pub(super) fn ports(bindings: &BTreeMap<String, Vec<Binding>>) -> Result<Vec<Por
 pub(super) fn refuse_sources(labels: &Labels) -> Result<(), Refused> {
     match labels.keys().find(|name| name.starts_with(LABEL_PREFIX)) {
         None => Ok(()),
-        Some(name) => {
-            invalid(format!("label `{name}`: only ports of services have sources: create a service"))
-        }
+        Some(name) => invalid(format!(
+            "label `{name}`: source restrictions only apply to service ports: create a service"
+        )),
     }
 }
