@@ -53,7 +53,7 @@ pub(crate) fn make(cluster: &str, host: &str) -> Result<PathBuf, SystemError> {
 }
 
 fn make_dir(path: &Path) -> Result<(), SystemError> {
-    std::fs::create_dir_all(path).map_err(SystemError::file("make the cgroup", path))
+    std::fs::create_dir_all(path).map_err(SystemError::file("create the cgroup", path))
 }
 
 fn hand_down(path: &Path) {

@@ -15,7 +15,7 @@ pub enum SystemError {
     },
     #[error("run `{command}`: {output}")]
     Failed { command: String, output: String },
-    #[error("run `{command}`: no answer in {seconds} s")]
+    #[error("run `{command}`: timed out after {seconds} s")]
     Slow { command: String, seconds: u64 },
     #[error("{action} {}", path.display())]
     File {
@@ -45,11 +45,13 @@ impl SystemError {
 /// Errors while a cluster is started.
 #[derive(Debug, thiserror::Error)]
 pub enum UpError {
-    #[error("name cluster `{0}`: one to eight of a-z and 0-9 are allowed")]
+    #[error("invalid cluster name `{0}`: use 1 to 8 characters from a-z and 0-9")]
     Name(String),
-    #[error("make {managers} managers and {workers} workers: 1 to 7 managers and at most 100 workers fit")]
+    #[error(
+        "cannot create {managers} managers and {workers} workers: use 1 to 7 managers and at most 100 workers"
+    )]
     Size { managers: usize, workers: usize },
-    #[error("create cluster `{0}`: it exists already, `swarmctl dev down --name {0}` removes it")]
+    #[error("create cluster `{0}`: it already exists; remove it with `swarmctl dev down --name {0}`")]
     Exists(String),
     #[error("create network namespaces: root is required")]
     NotRoot,
@@ -57,19 +59,19 @@ pub enum UpError {
     Missing { program: &'static str, package: &'static str },
     #[error("find a free address block: 250 clusters are up")]
     NoBlock,
-    #[error("find the cgroup v2 hierarchy: neither /sys/fs/cgroup nor a directory below is one")]
+    #[error("find the cgroup v2 hierarchy: not mounted at or below /sys/fs/cgroup")]
     NoCgroup,
     #[error(transparent)]
     System(#[from] SystemError),
-    #[error("start the daemon of {host}: no answer on its socket after {waited:?}; its log ends in:\n{log}")]
+    #[error("start the daemon of {host}: no response on its socket after {waited:?}; last log lines:\n{log}")]
     Silent { host: String, waited: Duration, log: String },
-    #[error("start the daemon of {host}: it ended; its log ends in:\n{log}")]
+    #[error("start the daemon of {host}: it exited; last log lines:\n{log}")]
     Ended { host: String, log: String },
     // part of the text instead of a source, because a cause printed after the log would be overlooked
-    #[error("{step} on {host}: {}; the log of its daemon ends in:\n{log}", swarm_sys::error::chain(cause))]
+    #[error("{step} on {host}: {}; last log lines of its daemon:\n{log}", swarm_sys::error::chain(cause))]
     Form { step: &'static str, host: String, log: String, cause: SystemError },
     #[error(
-        "wait for every node to be Ready: {missing} not after {waited:?}; the log of {host} ends in:\n{log}"
+        "wait for every node to be Ready: {missing} not ready after {waited:?}; last log lines of {host}:\n{log}"
     )]
     NotReady { missing: String, waited: Duration, host: String, log: String },
     #[error("bring cluster `{0}` up: interrupted")]
@@ -85,9 +87,9 @@ pub enum UpError {
 /// Errors while a cluster is opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("open cluster `{0}`: there is none of that name")]
+    #[error("open cluster `{0}`: no such cluster")]
     Unknown(String),
-    #[error("open a cluster: none is up, `swarmctl dev up` creates one")]
+    #[error("open a cluster: no cluster is running; create one with `swarmctl dev up`")]
     None,
     #[error("open a cluster: choose one with --name ({})", .0.join(", "))]
     Which(Vec<String>),
@@ -109,13 +111,13 @@ pub enum HostError {
     Unknown { host: String, cluster: String, known: String },
     #[error("{action} {host}: it is not running")]
     Stopped { action: &'static str, host: String },
-    #[error("start {host}: it is running")]
+    #[error("start {host}: it is already running")]
     Running { host: String },
     #[error("{action} {host}: it has no daemon")]
     NoDaemon { action: &'static str, host: String },
-    #[error("start {host}: no answer on its socket after {waited:?}; its log ends in:\n{log}")]
+    #[error("start {host}: no response on its socket after {waited:?}; last log lines:\n{log}")]
     Silent { host: String, waited: Duration, log: String },
-    #[error("start {host}: its daemon ended; its log ends in:\n{log}")]
+    #[error("start {host}: its daemon exited; last log lines:\n{log}")]
     Ended { host: String, log: String },
     #[error("run `{program}` on {host}")]
     Exec {
@@ -139,7 +141,7 @@ pub enum HostError {
 /// Errors while a cluster is removed.
 #[derive(Debug, thiserror::Error)]
 pub enum DownError {
-    #[error("name cluster `{0}`: one to eight of a-z and 0-9 are allowed")]
+    #[error("invalid cluster name `{0}`: use 1 to 8 characters from a-z and 0-9")]
     Name(String),
     #[error("remove cluster `{name}`: still there: {}", left.join(", "))]
     Left { name: String, left: Vec<String> },

@@ -29,7 +29,7 @@ pub enum ImageError {
         #[source]
         source: io::Error,
     },
-    #[error("use {} for an image: it is not a static program, install the Debian package busybox-static", .0.display())]
+    #[error("use {} for an image: it is not statically linked; install the Debian package busybox-static", .0.display())]
     Dynamic(PathBuf),
     #[error("write the image {}", path.display())]
     Write {
