@@ -12,7 +12,7 @@ use swarm_types::node::NodeState;
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeMove};
-use swarm_types::volume_snapshot::{LEVEL, VolumeSnapshot};
+use swarm_types::volume_snapshot::{LEVEL, SnapshotKind, VolumeSnapshot};
 
 use super::{Denied, all_managers_know, resolve};
 use crate::store::View;
@@ -117,7 +117,12 @@ pub fn chosen<'a>(
     until: Timestamp,
 ) -> Result<Option<&'a Located>, Denied> {
     let fits = |one: &VolumeSnapshot| {
-        one.kind.is_listed() && one.id.as_str().starts_with(id) && (until.is_zero() || one.taken_at <= until)
+        // Replaced data has the time of its replacement. After a failover it is an older copy, whose content is far older.
+        let is_named = !id.is_empty() || one.kind != SnapshotKind::Replaced;
+        is_named
+            && one.kind.is_listed()
+            && one.id.as_str().starts_with(id)
+            && (until.is_zero() || one.taken_at <= until)
     };
     let found: Vec<&Located> = snapshots.iter().filter(|(_, one)| fits(one)).collect();
     if !id.is_empty() && found.len() > 1 {
@@ -131,7 +136,6 @@ pub fn chosen<'a>(
 mod tests {
     use swarm_types::testing;
     use swarm_types::volume::VolumeCopy;
-    use swarm_types::volume_snapshot::SnapshotKind;
 
     use super::*;
     use crate::store::Draft;
@@ -152,7 +156,9 @@ mod tests {
             ("", 9, None),
             ("", 10, Some("aa")),
             ("", 39, Some("ab")),
-            ("", 0, Some("d")),
+            ("", 0, Some("ab")),
+            ("", 41, Some("ab")),
+            ("d", 0, Some("d")),
             ("aa", 0, Some("aa")),
             ("c", 0, None),
         ] {

@@ -131,6 +131,11 @@ async fn remove_in_time(shared: &Shared, (name, node): Place) -> Option<Place> {
     }
 }
 
+/// The caller takes `NotFound` for a place without snapshots.
+fn unconfirmed(status: &Status) -> Status {
+    Status::unavailable(format!("the volume's node does not respond: {}", status.message()))
+}
+
 /// Returns true if the node has no standby snapshot of the volume any more.
 async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<bool, Status> {
     let mut client = NodeApiClient::new(shared.node_channel(node).await?);
@@ -141,6 +146,23 @@ async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<bool, Statu
     // After the list: a former leader, whose view is old, must not remove the copy that its successor has recorded.
     shared.barrier().await?;
     let ids = removable(&shared.state.view(), name, &node, &copies);
+    if ids.len() == copies.len() && !ids.is_empty() {
+        // A node that has just died still counts as ready.
+        let holder = shared
+            .state
+            .view()
+            .volume_by_name(name)
+            .and_then(|volume| volume.newest())
+            .map(|(holder, _)| holder);
+        if let Some(holder) = holder {
+            let request =
+                v1::ListOwnSnapshotsRequest { volume: name.to_owned(), changes_since: String::new() };
+            let answer = NodeApiClient::new(shared.node_channel(holder).await.map_err(|e| unconfirmed(&e))?)
+                .list_own_snapshots(request)
+                .await;
+            answer.map_err(|e| unconfirmed(&e))?;
+        }
+    }
     if !ids.is_empty() {
         let snapshot_ids = ids.iter().map(ToString::to_string).collect();
         let request = v1::RemoveOwnSnapshotsRequest { volume: name.to_owned(), snapshot_ids };

@@ -53,6 +53,7 @@ pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Ve
     }
     let mut warnings = Vec::new();
     if volume.spec.standby == 0 {
+        check_data_survives(draft, &before)?;
         volume.standby = None;
     } else if volume.standby.is_none() {
         unfit_service::check_volume(draft, name_of(&before))?;
@@ -61,6 +62,19 @@ pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Ve
     }
     draft.put_volume(volume);
     Ok(warnings)
+}
+
+/// Fails if the standby copy may be the last copy of the data.
+fn check_data_survives(view: &View, volume: &Volume) -> Result<(), Denied> {
+    let Some(standby) = volume.standby.as_deref().filter(|standby| standby.copy.is_some()) else {
+        return Ok(());
+    };
+    let Some(lost) = newest_node(volume).filter(|node| !super::is_ready(view, node)) else { return Ok(()) };
+    let (name, lost, to) = (name_of(volume), view.node_name(&lost), view.node_name(&standby.node));
+    Err(Denied::Precondition(format!(
+        "the standby copy of volume {name} may be its last copy, because node {lost} is not ready: wait for that node, or \
+         fail over first with `swarmctl volume use --node {to} {name}`"
+    )))
 }
 
 /// Fails if the tasks could not stay with their data, because its node is too old.

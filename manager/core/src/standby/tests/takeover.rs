@@ -69,6 +69,17 @@ fn a_node_keeps_its_copy_until_newer_data_is_on_two_ready_nodes() {
 }
 
 #[test]
+fn the_standby_copy_of_a_lost_node_cannot_be_turned_off() {
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    world.bed.set_state("w1", NodeState::Down);
+    let (id, off) = (world.volume().id, Settings { standby: Some(0), snapshots: None });
+    let mut draft = crate::store::Draft::new(world.bed.view(), world.bed.now);
+    let refused = standby::update(&mut draft, &id, off).unwrap_err().to_string();
+    assert!(refused.contains("`swarmctl volume use --node w2 data`"), "{refused}");
+}
+
+#[test]
 fn a_restored_cluster_deletes_no_copy_and_offers_them() {
     let mut world = World::new(&[("data", 1), ("logs", 1)]);
     world.copy();
