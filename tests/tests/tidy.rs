@@ -150,7 +150,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("stack", 11),
     ("sys", 20),
     ("tests", 772),
-    ("types", 15),
+    ("types", 14),
     ("worker/agent", 67),
     ("worker/archive", 1),
     ("worker/network/dns", 188),
@@ -160,7 +160,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/network/wireguard", 71),
     ("worker/repository", 6),
     ("worker/runtime", 199),
-    ("worker/shim", 33),
+    ("worker/shim", 29),
     ("xtask", 21),
 ];
 

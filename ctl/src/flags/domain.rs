@@ -57,7 +57,7 @@ mod tests {
         let mut domains = read(&["a.example", "a.example/api:81"]);
         assert_eq!(in_vain(&domains, &read(&["a.example/api"])), [""; 0]);
         let vain = in_vain(&domains, &read(&["b.example"]));
-        assert_eq!(vain, ["the service has no domain b.example; there are: a.example, a.example/api:81"]);
+        assert_eq!(vain, ["the service has no domain b.example; its domains: a.example, a.example/api:81"]);
         change(&mut domains, &read(&["a.example:80", "c.example"]), &read(&["a.example/api", "b.example"]));
         assert_eq!(domains, read(&["a.example:80", "c.example"]));
         let labelled = Domain { is_from_label: true, ..domains[0].clone() };

@@ -76,7 +76,7 @@ step "a service that mounts Docker's socket gets one"
 socket=/var/run/docker.sock
 [ ! -e $socket ] || fail "the host has $socket"
 quiet swarmctl service create --detach --name agent --stop-grace-period 1s --mount type=bind,src=$socket,dst=$socket web /busybox sleep 1d
-grep "admin's rights" log || fail "the rights by the socket are not named"
+grep "admin access" log || fail "the rights by the socket are not named"
 agent_lists_services() { curl -fsS -m 20 --unix-socket "/proc/$(pgrep -f '^/busybox sleep 1d')/root$socket" http://docker/services | grep '"agent"'; }
 until_ok agent_lists_services
 

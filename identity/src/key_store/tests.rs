@@ -62,7 +62,7 @@ fn an_exposed_file_is_refused() {
                 _ => store.load_secret(name).unwrap_err(),
             };
             let text = format!(
-                "refuse {}: group or others can access it (mode {exposed:04o}, wanted 0600)",
+                "refusing to use {}: group or others can access it (mode {exposed:04o}, expected 0600)",
                 path.display()
             );
             assert_eq!(error.to_string(), text);
@@ -72,7 +72,7 @@ fn an_exposed_file_is_refused() {
     assert!(serial(&store).is_some());
     chmod(&store.dir, 0o755);
     let error = KeyStore::open(&store.dir).unwrap_err().to_string();
-    assert!(error.ends_with("group or others can access it (mode 0755, wanted 0700)"), "{error}");
+    assert!(error.ends_with("group or others can access it (mode 0755, expected 0700)"), "{error}");
 }
 
 #[test]

@@ -271,8 +271,8 @@ mod tests {
         let asked = async {
             assert_eq!(client.secret("key").await, Ok(Some(Secret(Bytes::from_static(b"x")))));
             assert_eq!(client.secret("other").await, Err("the file is gone".into()));
-            assert!(client.login("registry:5000").await.unwrap_err().contains("gone"));
-            assert!(client.login("registry:5000").await.unwrap_err().contains("gone"));
+            assert!(client.login("registry:5000").await.unwrap_err().contains("disconnected"));
+            assert!(client.login("registry:5000").await.unwrap_err().contains("disconnected"));
         };
         tokio::join!(answered, asked);
     }

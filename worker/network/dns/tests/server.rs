@@ -536,7 +536,7 @@ async fn a_flood_is_dropped_counted_and_told_of_and_others_are_answered() {
     until("the excess is dropped", async || rig.server.counters().flooded > 100).await;
     assert_eq!(addrs(&rig.udp("web.").await), ["10.1.1.1"]);
     let [problem] = &rig.server.problems()[..] else { panic!("no problem") };
-    assert!(problem.subject == "names of front" && problem.text.starts_with("db.4 (127.0.0.9) asks"));
+    assert!(problem.subject == "names of front" && problem.text.starts_with("db.4 (127.0.0.9) sends"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

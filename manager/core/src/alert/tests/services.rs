@@ -28,7 +28,7 @@ fn a_global_service_that_lacks_tasks_is_an_alert() {
     assert_eq!(trial.sent(), [""; 0], "too early");
     trial.pass(Duration::from_secs(90));
     let sent = trial.sent();
-    assert!(sent.len() == 1 && sent[0].starts_with("tasks-missing big: 0 of 5 tasks run: "), "{sent:?}");
+    assert!(sent.len() == 1 && sent[0].starts_with("tasks-missing big: 0 of 5 tasks running: "), "{sent:?}");
     // To leave out all nodes is the usual way to stop a global service.
     trial.world.service(testing::service("big").global().constraint("node.labels.on==yes").build());
     trial.pass(HOUR);

@@ -282,7 +282,7 @@ fn only_a_volume_that_needs_reflinks_moves_within_its_node() {
     m.end();
     let (id, node) = (m.id, m.moving.from);
     let why = begin(&mut m.draft(|_| {}), &id, node).unwrap_err().to_string();
-    assert!(why.ends_with("already"), "{why}");
+    assert!(why.ends_with("is already on node a"), "{why}");
     let mut moving = None;
     m.world.change(|d| {
         let mut volume = Volume::clone(d.volume(&id).unwrap());
