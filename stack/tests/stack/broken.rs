@@ -40,7 +40,7 @@ unknown: 1
 "#,
     );
     expect![[r#"
-        compose.yaml:3:5: service web: unknown key `imgae`: is `image` meant?
+        compose.yaml:3:5: service web: unknown key `imgae`: did you mean `image`?
         compose.yaml:5:9: service web: ports: invalid port `80:eighty`: `eighty` is not a number from 1 to 65535; write "PUBLISHED:TARGET"
         compose.yaml:7:20: service web: ports.published: `70000` is not an integer from 0 to 65535
         compose.yaml:9:9: service web: environment: invalid entry (a mapping): write `- NAME=value` in a list, or `NAME: value` without the dash

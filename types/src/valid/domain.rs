@@ -61,7 +61,7 @@ mod tests {
         assert!(refused(&["a.example:80", "A.example:81"], |_| {}).contains("a.example is given twice"));
         assert!(refused(&["a.example"], |spec| spec.mode = Mode::GlobalJob).contains("job"));
         assert!(
-            refused(&["a.example"], |spec| spec.domains[0].name = "A.b".into()).contains("written `a.b`")
+            refused(&["a.example"], |spec| spec.domains[0].name = "A.b".into()).contains("written as `a.b`")
         );
         assert!(refused(&["a.example"], |spec| spec.domains[0].path = "x".into()).contains("written"));
         let host = |spec: &mut ServiceSpec| {
