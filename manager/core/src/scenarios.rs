@@ -505,8 +505,8 @@ fn a_drain_during_a_bad_update_keeps_what_was_good() {
     world.edit_node("w1", |n| n.spec.availability = Availability::Drain);
     world.passes();
     expect![[r#"
-        1 w1 image:1 running/running
         1 w2 image:2 running/assigned
+        1 w1 image:1 running/running
     "#]]
     .assert_eq(&world.tasks(&id));
     world.settle(60 * SECOND);

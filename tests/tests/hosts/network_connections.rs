@@ -31,7 +31,7 @@ fn open_connections_survive_changes() {
 #[test]
 fn connections_avoid_dead_tasks_without_managers() {
     let mut hosts = Hosts::up(1, 2);
-    hosts.expect_log(&["does not answer", "is not responding"]);
+    hosts.expect_log(&["is not responding"]);
     hosts.ok("m1", "service create -d --name flows --mode global -p 7036:80 demo:1 httpd -f -p 80");
     let tasks = hosts.until_running("m1", "flows", 3);
     let on_w1 = tasks.iter().find(|task| task.node == "w1").expect("one on each node");

@@ -53,7 +53,7 @@ fn a_task_continues_with_the_standby_copy_after_a_power_loss() {
     let mut h = Hosts::up(1, 2);
     h.expect_log(&["node is down", "node is lost: its tasks continue with the standby copy"]);
     let created = h.ctl("m1", "volume create --standby 1 db");
-    assert!(created.code == 0 && created.err.contains("stop when the managers are lost"), "{created}");
+    assert!(created.code == 0 && created.err.contains("stop when the managers are unreachable"), "{created}");
     let flags =
         "--network none --stop-signal SIGKILL --constraint node.role==worker --mount source=db,target=/data";
     h.ok("m1", &format!("service create -d --name db {flags} demo:1 sh -c '{WRITER}'"));

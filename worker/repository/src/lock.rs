@@ -438,7 +438,7 @@ mod tests {
             take(&node(""), &backend, &key, Access::Shared).err().unwrap();
         }
         let removed = remove_all(&backend, &key, &node("n1")).unwrap();
-        assert!(matches!(&removed[..], [one] if one.contains("of m1, since 1970-")), "{removed:?}");
+        assert!(matches!(&removed[..], [one] if one.contains("on m1, since 1970-")), "{removed:?}");
         drop(take(&node("n1"), &backend, &key, Access::Shared).unwrap());
         leave("n1", child.id());
         drop(take(&node("n1"), &backend, &key, Access::Exclusive).unwrap());

@@ -199,7 +199,7 @@ fn tasks_from_before_are_replaced_before_the_first_copy() {
     let (on, mut warnings) = (Settings { standby: Some(1), snapshots: None }, Vec::new());
     world.bed.change(|draft| warnings = standby::update(draft, &id, on).unwrap());
     let expected = [
-        "the tasks of volume data stop when the managers are lost for more than 8s",
+        "the tasks of volume data stop when the managers are unreachable for more than 8s",
         "task db.1 is replaced by one that runs with a lease",
     ];
     assert_eq!(warnings, expected);

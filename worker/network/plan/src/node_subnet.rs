@@ -273,7 +273,7 @@ mod tests {
             (requesting("10.6.0.0/24", Some("10.7.0.1"), None), "invalid gateway address 10.7.0.1"),
             (requesting("10.6.0.0/24", None, Some("10.7.0.0/25")), "invalid ip-range"),
             (requesting("172.17.4.0/24", None, None), "Pool overlaps"),
-            (requesting("192.0.2.0/24", None, None), "address 192.0.2.7/24 of this host"),
+            (requesting("192.0.2.0/24", None, None), "address 192.0.2.7/24, which this host uses"),
             (requesting("10.6.0.0/31", None, None), "no address for a container"),
             (requesting("fd00::/64", Some("fd01::1"), None), "invalid gateway address fd01::1"),
         ] {

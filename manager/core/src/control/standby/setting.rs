@@ -95,8 +95,9 @@ fn consequences(view: &View, volume: &Volume) -> Vec<String> {
     let services = || view.services().filter(|service| service.spec.uses_volume(&service.id, name));
     let shortest = services().map(|service| failover_time(&service.spec.annotations.labels)).min();
     let lease = duration::format(lease_for(shortest.unwrap_or_else(|| longest_needed(view, name))));
-    let mut warnings =
-        vec![format!("the tasks of volume {name} stop when the managers are lost for more than {lease}")];
+    let mut warnings = vec![format!(
+        "the tasks of volume {name} stop when the managers are unreachable for more than {lease}"
+    )];
     for task in users(view, name).iter().filter(|task| task.is_wanted()) {
         warnings.push(match is_replaceable(task) {
             true => format!("task {} is replaced by one that runs with a lease", task.name()),
