@@ -1,7 +1,7 @@
 //! Keeps the standby copies of volumes up to date: takes the snapshots that `core::control::standby` finds due, and has
 //! their changes sent to the standby nodes.
 
-mod removal;
+pub(crate) mod removal;
 mod transport;
 mod usage;
 

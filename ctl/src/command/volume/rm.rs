@@ -12,7 +12,7 @@ pub(crate) struct Args {
     /// Ignore missing volumes
     #[arg(short, long)]
     force: bool,
-    /// Remove only the copy on this node, unless it is the newest one
+    /// Remove only the copy on this node, unless it is the newest one or the last standby copy
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
     #[arg(required = true, value_name = "VOLUME")]

@@ -273,7 +273,8 @@ pub fn holder(view: &View, volume: &Volume, reference: &str) -> Result<NodeId, D
 /// Removes the record of a copy that a node no longer has.
 ///
 /// # Errors
-/// Fails if there is no such volume, it is on shared storage or being moved, or a task uses it on the node.
+/// Fails if there is no such volume, it is on shared storage or being moved, a task uses it on the node, or the node has
+/// a standby copy that may be the last one.
 pub fn forget_copy(draft: &mut Draft, id: &VolumeId, node: &NodeId) -> Result<(), Denied> {
     let mut volume = on_nodes(draft, id)?;
     let name = &volume.spec.annotations.name;
@@ -284,6 +285,7 @@ pub fn forget_copy(draft: &mut Draft, id: &VolumeId, node: &NodeId) -> Result<()
             task.name()
         )));
     }
+    standby::removal::forget(draft, &mut volume, node)?;
     volume.copies.remove(node);
     volume.nodes.remove(node);
     draft.put_volume(volume);

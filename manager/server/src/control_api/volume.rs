@@ -20,7 +20,7 @@ use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 use crate::status::{denied, malformed};
-use crate::{removed_volumes, standby_choice};
+use crate::{removed_volumes, standby_choice, standby_copy};
 
 /// Longest wait for the answer of a node on whether a volume has reflinks.
 const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
@@ -178,6 +178,13 @@ async fn remove_copy(
             "volume {name} has its newest data on node {node}: `swarmctl volume use` lets tasks continue with another copy, or \
              none, and then it can be removed"
         )));
+    }
+    if volume.standby.is_some() {
+        let mut trial = Draft::new(shared.state.view(), shared.now());
+        control::volume::forget_copy(&mut trial, &volume.id, &node).map_err(|e| denied(&e))?;
+        if shared.state.view().node(&node).is_some() {
+            standby_copy::removal::confirm_holder(shared, name, node).await?;
+        }
     }
     shared.write(|draft, _| control::volume::forget_copy(draft, &volume.id, &node)).await?;
     // The data of a node that was removed from the cluster is out of reach.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use swarm_manager_core::control::standby::removal::removable;
+use swarm_manager_core::control::standby::removal::{removable, witness};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
@@ -14,11 +14,14 @@ use tonic::{Code, Status};
 use v1::node_api_client::NodeApiClient;
 
 use super::{LOOK_EVERY, is_usable};
+use crate::control_api::find_volume_on;
 use crate::shared::Shared;
 use crate::status::malformed;
 
 /// Time for the calls about one volume on one node.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// Time for the holder to show that it is alive.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
 /// Pause before the snapshots at a place are removed, and before a failed removal is repeated.
 const AGAIN: Duration = Duration::from_secs(10);
 /// Most places that are worked on at a time.
@@ -131,9 +134,23 @@ async fn remove_in_time(shared: &Shared, (name, node): Place) -> Option<Place> {
     }
 }
 
-/// The caller takes `NotFound` for a place without snapshots.
-fn unconfirmed(status: &Status) -> Status {
-    Status::unavailable(format!("the volume's node does not respond: {}", status.message()))
+/// Fails unless the node with the newest data responds, before the standby copy on `node` is deleted.
+pub(crate) async fn confirm_holder(shared: &Shared, name: &str, node: NodeId) -> Result<(), Status> {
+    let view = shared.state.view();
+    let Some(holder) = view.volume_by_name(name).and_then(|volume| witness(volume, &node)) else {
+        return Ok(());
+    };
+    let answer = timeout(CONFIRM_WITHIN, Box::pin(find_volume_on(shared, holder, name))).await;
+    let why = match answer {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(e)) => e.message().to_owned(),
+        Err(_) => "timed out".to_owned(),
+    };
+    Err(Status::failed_precondition(format!(
+        "the standby copy of volume {name} may be its last copy, because node {} is not responding ({why}): try again \
+         when that node is ready",
+        view.node_name(&holder)
+    )))
 }
 
 /// Returns true if the node has no standby snapshot of the volume any more.
@@ -147,21 +164,7 @@ async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<bool, Statu
     shared.barrier().await?;
     let ids = removable(&shared.state.view(), name, &node, &copies);
     if ids.len() == copies.len() && !ids.is_empty() {
-        // A node that has just died still counts as ready.
-        let holder = shared
-            .state
-            .view()
-            .volume_by_name(name)
-            .and_then(|volume| volume.newest())
-            .map(|(holder, _)| holder);
-        if let Some(holder) = holder {
-            let request =
-                v1::ListOwnSnapshotsRequest { volume: name.to_owned(), changes_since: String::new() };
-            let answer = NodeApiClient::new(shared.node_channel(holder).await.map_err(|e| unconfirmed(&e))?)
-                .list_own_snapshots(request)
-                .await;
-            answer.map_err(|e| unconfirmed(&e))?;
-        }
+        confirm_holder(shared, name, node).await?;
     }
     if !ids.is_empty() {
         let snapshot_ids = ids.iter().map(ToString::to_string).collect();

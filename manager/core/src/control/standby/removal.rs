@@ -1,16 +1,17 @@
 //! Removal: the one rule that decides whether a snapshot of a standby copy may be deleted.
 //!
 //! Reads:   Cluster: `restored_at`; a volume, nodes; the snapshots that a node has listed.
-//! Writes:  nothing.
+//! Writes:  Volume.standby: `copy` and `previous`, when a user removes them.
 //! Never:   gives up the newest snapshot of a node before newer data is known to be on ready nodes.
-//! Start:   [`removable`].
+//! Start:   [`removable`], [`check_data_survives`].
 
 use swarm_types::id::{NodeId, SnapshotId};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 
-use super::{is_ready, newest_node, restored};
+use super::{is_ready, name_of, newest_node, restored};
+use crate::control::Denied;
 use crate::store::View;
 
 /// Returns the standby snapshots of the volume `name` that a node may delete. `snapshots`: the node's, the newest first.
@@ -49,4 +50,46 @@ fn is_replaced(view: &View, volume: Option<&Volume>, taken_at: Timestamp) -> boo
         // A user has removed the volume, unless it is only missing from the backup that the cluster was restored from.
         (None, None) => view.cluster().is_none_or(|cluster| cluster.restored_at <= taken_at),
     }
+}
+
+/// Returns the nodes with a recorded standby copy, the current one first.
+fn nodes_with_copy(volume: &Volume) -> impl Iterator<Item = NodeId> {
+    let standby = volume.standby.as_deref();
+    let current = standby.filter(|standby| standby.copy.is_some()).map(|standby| standby.node);
+    current.into_iter().chain(standby.and_then(|standby| standby.previous).map(|(node, _)| node))
+}
+
+/// Checks a user's request to delete a standby copy.
+///
+/// # Errors
+/// Fails if it may be the last copy of the data.
+pub(super) fn check_data_survives(view: &View, volume: &Volume) -> Result<(), Denied> {
+    let Some(to) = nodes_with_copy(volume).next() else { return Ok(()) };
+    let Some(lost) = newest_node(volume).filter(|node| !is_ready(view, node)) else { return Ok(()) };
+    let (name, lost, to) = (name_of(volume), view.node_name(&lost), view.node_name(&to));
+    Err(Denied::Precondition(format!(
+        "the standby copy of volume {name} may be its last copy, because node {lost} is not ready: wait for that node, or \
+         fail over first with `swarmctl volume use --node {to} {name}`"
+    )))
+}
+
+/// Removes the record of the standby copy on a node whose data a user deletes, so that no failover relies on it.
+///
+/// # Errors
+/// As [`check_data_survives`].
+pub(crate) fn forget(view: &View, volume: &mut Volume, node: &NodeId) -> Result<(), Denied> {
+    if nodes_with_copy(volume).any(|with_copy| with_copy == *node) {
+        check_data_survives(view, volume)?;
+    }
+    if let Some(standby) = volume.standby.as_deref_mut() {
+        standby.copy = standby.copy.filter(|_| standby.node != *node);
+        standby.previous = standby.previous.filter(|(previous, _)| previous != node);
+    }
+    Ok(())
+}
+
+/// Returns the node that must respond before the last standby snapshot of a volume is deleted from `node`. A node that has
+/// just failed still counts as ready.
+pub fn witness(volume: &Volume, node: &NodeId) -> Option<NodeId> {
+    newest_node(volume).filter(|holder| holder != node)
 }

@@ -18,7 +18,7 @@ use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::LEVEL;
 
 use super::group::Group;
-use super::{failover_time, longest_needed, name_of, newest_node, unfit_service};
+use super::{failover_time, longest_needed, name_of, newest_node, removal, unfit_service};
 use crate::control::volume::users;
 use crate::control::{Denied, all_managers_know};
 use crate::standby::is_replaceable;
@@ -53,7 +53,7 @@ pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Ve
     }
     let mut warnings = Vec::new();
     if volume.spec.standby == 0 {
-        check_data_survives(draft, &before)?;
+        removal::check_data_survives(draft, &before)?;
         volume.standby = None;
     } else if volume.standby.is_none() {
         unfit_service::check_volume(draft, name_of(&before))?;
@@ -62,19 +62,6 @@ pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Ve
     }
     draft.put_volume(volume);
     Ok(warnings)
-}
-
-/// Fails if the standby copy may be the last copy of the data.
-fn check_data_survives(view: &View, volume: &Volume) -> Result<(), Denied> {
-    let Some(standby) = volume.standby.as_deref().filter(|standby| standby.copy.is_some()) else {
-        return Ok(());
-    };
-    let Some(lost) = newest_node(volume).filter(|node| !super::is_ready(view, node)) else { return Ok(()) };
-    let (name, lost, to) = (name_of(volume), view.node_name(&lost), view.node_name(&standby.node));
-    Err(Denied::Precondition(format!(
-        "the standby copy of volume {name} may be its last copy, because node {lost} is not ready: wait for that node, or \
-         fail over first with `swarmctl volume use --node {to} {name}`"
-    )))
 }
 
 /// Fails if the tasks could not stay with their data, because its node is too old.

@@ -80,6 +80,22 @@ fn the_standby_copy_of_a_lost_node_cannot_be_turned_off() {
 }
 
 #[test]
+fn a_user_removes_a_standby_copy_only_while_the_holder_is_ready() {
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    let id = world.volume().id;
+    world.bed.set_state("w1", NodeState::Down);
+    let mut draft = crate::store::Draft::new(world.bed.view(), world.bed.now);
+    let refused = volume::forget_copy(&mut draft, &id, &"w2".into()).unwrap_err().to_string();
+    assert!(refused.contains("may be its last copy"), "{refused}");
+
+    world.bed.set_state("w1", NodeState::Ready);
+    world.bed.change(|draft| volume::forget_copy(draft, &id, &"w2".into()).unwrap());
+    assert_eq!(world.state().copy, None, "no failover relies on the deleted copy");
+    assert_eq!(standby::due(&world.bed.view())[0].base, None);
+}
+
+#[test]
 fn a_restored_cluster_deletes_no_copy_and_offers_them() {
     let mut world = World::new(&[("data", 1), ("logs", 1)]);
     world.copy();
