@@ -10,7 +10,7 @@ use swarm_types::volume::Volume;
 
 use crate::client::Client;
 use crate::command::network::confirm::confirmed;
-use crate::command::volume::backup::in_snapshot;
+use crate::command::volume::backup::{in_snapshot, way_back_together};
 use crate::error::{Failure, Outcome};
 use crate::output::{self, human};
 
@@ -61,9 +61,15 @@ pub(super) async fn roll_back(
     let answer = client.control().roll_back_stack_data(request).await?.into_inner();
     for volume in answer.volumes.iter().filter(|volume| !quiet && volume.error.is_empty()) {
         output::line(&format!("Restored volume {}", volume.volume));
-        if !volume.replaced_snapshot_id.is_empty() {
-            output::note(&in_snapshot(&volume.volume, &volume.node, &volume.replaced_snapshot_id));
-        }
+    }
+    let replaced: Vec<_> =
+        answer.volumes.iter().filter(|volume| !quiet && !volume.replaced_snapshot_id.is_empty()).collect();
+    match replaced.as_slice() {
+        [] => {}
+        [one] => output::note(&in_snapshot(&one.volume, &one.node, &one.replaced_snapshot_id)),
+        several => output::note(&way_back_together(
+            several.iter().map(|one| (one.volume.as_str(), one.replaced_snapshot_id.clone())),
+        )),
     }
     check(&stack, &answer.volumes)?;
     Ok(answer.applied.unwrap_or_default().changes)

@@ -82,7 +82,9 @@ pub(super) async fn follow(
                 match replaced.as_slice() {
                     [] => {}
                     [one] => output::note(&way_back(one)),
-                    several => output::note(&way_back_together(several)),
+                    several => output::note(&way_back_together(several.iter().map(|one| {
+                        (one.volume.as_str(), format!("{}{}", one.replaced, one.replaced_snapshot_id))
+                    }))),
                 }
             }
             if shown.format != "json" {
@@ -104,11 +106,11 @@ fn way_back(progress: &VolumeBackupProgress) -> String {
     )
 }
 
-/// Returns the command that brings back the replaced data of several volumes.
-fn way_back_together(all: &[VolumeBackupProgress]) -> String {
-    let id = |one: &VolumeBackupProgress| format!("--id {}{}", one.replaced, one.replaced_snapshot_id);
-    let ids = all.iter().map(id).collect::<Vec<_>>().join(" ");
-    let volumes = all.iter().map(|one| one.volume.as_str()).collect::<Vec<_>>().join(" ");
+/// Returns the command that brings back the replaced data of several volumes, each given with the ID of that data.
+pub(crate) fn way_back_together<'a>(all: impl Iterator<Item = (&'a str, String)>) -> String {
+    let (volumes, ids): (Vec<&str>, Vec<String>) =
+        all.map(|(volume, id)| (volume, format!("--id {id}"))).unzip();
+    let (volumes, ids) = (volumes.join(" "), ids.join(" "));
     format!(
         "The replaced data is kept for 7 days. To return to it:\n  swarmctl volume restore {ids} {volumes}"
     )

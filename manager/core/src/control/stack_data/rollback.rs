@@ -138,7 +138,8 @@ fn warnings(view: &View, stack: &str, snapshots: &BTreeMap<String, DeploySnapsho
         let (back, newest) = (view.node_name(&snapshot.node), view.node_name(&newest));
         Some(format!(
             "volume {name} returns to node {back}, which has its snapshot: what was written on {newest} is \
-             not used, and is kept there as an older copy"
+             not used, and is kept there as an older copy; to return to it, stop the tasks and run \
+             `swarmctl volume use --node {newest} {name}`"
         ))
     };
     volumes_of(view, stack).iter().filter_map(warning).collect()
