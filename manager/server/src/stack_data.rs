@@ -327,10 +327,10 @@ async fn restore(
         false => Err(format!("the tasks of the stack did not stop within {} s", STOPS_WITHIN.as_secs())),
     };
     let mut volume = message(shared, target);
-    let newest = shared.state.view().volume(&target.restore.id).and_then(|volume| volume.newest());
+    let newest = shared.state.view().volume(&target.restore.id).and_then(|volume| Some(volume.newest()?.0));
     match restored {
         // This node had an older copy: its snapshot does not undo the rollback.
-        Ok(_) if newest.is_some_and(|(newest, _)| newest != *node) => {}
+        Ok(_) if newest.is_some_and(|newest| newest != *node) => {}
         Ok(answer) => volume.replaced_snapshot_id = answer.replaced.map(|one| one.id).unwrap_or_default(),
         Err(why) => volume.error = why,
     }
