@@ -105,6 +105,7 @@ impl Node {
             }
             Err(e) => tracing::warn!(error = %e, "leftover containers cannot be listed"),
         }
+        self.machine.executor.volumes().leave_cluster();
         self.machine.executor.networks().apply(Arc::default()).await;
     }
 }

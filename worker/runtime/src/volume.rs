@@ -430,6 +430,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_next_cluster_does_not_remove_the_data_of_a_volume_with_the_same_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(Noon)).unwrap();
+        let mount = |generation| VolumeMount { generation, ..VolumeMount::default() };
+        volumes.ready("data", &mount(5), "").await.unwrap();
+        assert_eq!(volumes.outdated("data", &mount(9)).unwrap(), Some(Outdated::Removed));
+        volumes.clear_generations().unwrap();
+        assert_eq!(volumes.outdated("data", &mount(9)).unwrap(), None);
+    }
+
+    #[tokio::test]
     async fn volumes_are_made_once_and_go_with_their_containers() {
         let dir = tempfile::tempdir().unwrap();
         let open = || Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(Noon)).unwrap();

@@ -32,6 +32,8 @@ pub trait VolumeService: Send + Sync {
     /// # Errors
     /// The mark cannot be written to the disk.
     fn keep(&self, task: TaskId) -> Result<(), ExecError>;
+    /// Detaches the volumes from the cluster that this node leaves, so that another one can use their data.
+    fn leave_cluster(&self) {}
     /// Returns the access to snapshots; none if this node can have none.
     fn snapshots(&self) -> Option<&dyn SnapshotService> {
         None

@@ -288,6 +288,11 @@ impl VolumeService for NodeVolumes {
         let own = self.store.of(task.as_str()).map_err(temporary)?;
         own.iter().try_for_each(|name| self.store.keep(name)).map_err(temporary)
     }
+    fn leave_cluster(&self) {
+        if let Err(e) = self.store.clear_generations() {
+            tracing::warn!(error = %chain(&e), "volumes cannot be detached from the cluster: another cluster may replace their data");
+        }
+    }
     fn snapshots(&self) -> Option<&dyn SnapshotService> {
         Some(self)
     }

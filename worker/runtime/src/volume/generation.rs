@@ -9,6 +9,15 @@ use swarm_types::container::VolumeMount;
 
 use super::{Record, VolumeError, Volumes, disk};
 
+/// Least distance between generations from before and after a restore of the cluster, which skips 2^32 versions.
+const RESTORE_GAP: u64 = 1 << 31;
+
+/// True if data of this generation is of a volume that was removed before the one of the generation `current` was created. A
+/// restored cluster also creates the volumes again that are only missing from its backup, and their data must stay.
+pub(super) fn is_outdated(generation: u64, current: u64) -> bool {
+    generation > 0 && (1..RESTORE_GAP).contains(&current.saturating_sub(generation))
+}
+
 /// Reason why the directory does not belong to the requested volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outdated {
@@ -30,6 +39,13 @@ impl Volumes {
         }
         let record = self.record(name).map_err(|source| disk("read", name, source))?;
         Ok(outdated(&record, mount))
+    }
+
+    /// Clears the generations of all volumes. Those of the next cluster are unrelated, and must not cause a removal.
+    pub(crate) fn clear_generations(&self) -> Result<(), VolumeError> {
+        let all = self.list_reachable().map_err(|source| disk("read", "records", source))?;
+        let mut numbered = all.iter().filter(|(_, record)| record.generation.unwrap_or(0) > 0);
+        numbered.try_for_each(|(name, _)| self.commit_change(name, |record| record.generation = Some(0)))
     }
 
     /// Returns the record of a volume for a container, after updating it with the managers' current data.
@@ -69,7 +85,7 @@ impl Volumes {
 
 fn outdated(record: &Record, mount: &VolumeMount) -> Option<Outdated> {
     let known = record.generation.unwrap_or(0);
-    if record.is_removed || (known > 0 && mount.generation > known) {
+    if record.is_removed || is_outdated(known, mount.generation) {
         return Some(Outdated::Removed);
     }
     // The spec of a container that users start on a worker does not describe the volume.
@@ -106,6 +122,9 @@ mod tests {
         for (known, wanted, expected) in [
             (record(Some(5), ""), mount(5, ""), None),
             (record(Some(5), ""), mount(9, ""), removed),
+            // The volume is missing from the backup that the cluster was restored from.
+            (record(Some(5), ""), mount(3 + (1 << 32), ""), None),
+            (record(Some(1 << 32), ""), mount(4 + (1 << 32), ""), removed),
             // A task of an earlier volume, which was removed since.
             (record(Some(9), ""), mount(5, ""), None),
             (record(Some(9), ""), mount(0, ""), None),

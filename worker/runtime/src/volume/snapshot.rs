@@ -36,6 +36,7 @@ use swarm_types::valid::volume_name;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot, check_id};
 use swarm_worker_shim::record::{Durability, read, write};
 
+use super::generation::is_outdated;
 use super::{VolumeError, Volumes, disk};
 use pin::Pin;
 pub(super) use pin::Pins;
@@ -130,11 +131,6 @@ fn read_record(dir: &Path) -> io::Result<Option<(VolumeSnapshot, u64)>> {
         size_bytes: stored.size_bytes,
     };
     Ok(Some((about, stored.generation)))
-}
-
-/// True if a snapshot of this generation is of a volume that was removed before the one of the generation `current`.
-fn is_outdated(generation: u64, current: u64) -> bool {
-    generation > 0 && generation < current
 }
 
 impl Volumes {

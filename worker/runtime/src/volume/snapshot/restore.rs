@@ -18,10 +18,11 @@ use swarm_types::volume_snapshot::SnapshotKind;
 use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
 
 use super::super::extent::changed_ranges;
+use super::super::generation::is_outdated;
 use super::super::pack::{look, open};
 use super::super::{Record, VolumeError, Volumes, discard, disk};
 use super::inode::parent_of;
-use super::{Pinned, check_name, clone_tree, is_outdated};
+use super::{Pinned, check_name, clone_tree};
 use crate::sys::exchange;
 use crate::walk::{Walk, is_gone, open_plain};
 
