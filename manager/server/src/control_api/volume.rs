@@ -54,6 +54,13 @@ pub(super) async fn update(
     let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
     let name = &volume.spec.annotations.name;
     let settings = Settings { snapshots: request.snapshots, standby: request.standby };
+    // A node that has just failed still counts as ready.
+    if let Some(standby) = volume.standby.as_deref().filter(|_| request.standby == Some(0))
+        && standby.copy.is_some()
+        && view.node(&standby.holder).is_some_and(|node| node.status.state == NodeState::Ready)
+    {
+        Box::pin(standby_copy::removal::confirm_holder(shared, name, standby.node)).await?;
+    }
     let mut warnings = if request.dry_run {
         let mut draft = Draft::new(view.clone(), shared.now());
         control::standby::update(&mut draft, &volume.id, settings).map_err(|e| denied(&e))?

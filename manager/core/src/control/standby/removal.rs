@@ -64,6 +64,9 @@ fn nodes_with_copy(volume: &Volume) -> impl Iterator<Item = NodeId> {
 /// # Errors
 /// Fails if it may be the last copy of the data.
 pub(super) fn check_data_survives(view: &View, volume: &Volume) -> Result<(), Denied> {
+    if let Some(advice) = restored::advice(view, volume) {
+        return Err(Denied::Precondition(format!("any copy may be the newest one: {advice}")));
+    }
     let Some(to) = nodes_with_copy(volume).next() else { return Ok(()) };
     let Some(lost) = newest_node(volume).filter(|node| !is_ready(view, node)) else { return Ok(()) };
     let (name, lost, to) = (name_of(volume), view.node_name(&lost), view.node_name(&to));
@@ -78,7 +81,7 @@ pub(super) fn check_data_survives(view: &View, volume: &Volume) -> Result<(), De
 /// # Errors
 /// As [`check_data_survives`].
 pub(crate) fn forget(view: &View, volume: &mut Volume, node: &NodeId) -> Result<(), Denied> {
-    if nodes_with_copy(volume).any(|with_copy| with_copy == *node) {
+    if restored::waits(view, volume) || nodes_with_copy(volume).any(|with_copy| with_copy == *node) {
         check_data_survives(view, volume)?;
     }
     if let Some(standby) = volume.standby.as_deref_mut() {

@@ -118,6 +118,11 @@ fn a_restored_cluster_deletes_no_copy_and_offers_them() {
     let view = world.bed.view();
     assert_eq!(unrecorded::candidates(&view, view.volume_by_name("logs").unwrap()), ["logs", "data"]);
     assert!(removable(&view, "newer", &"w2".into(), &[snapshot("a", 1)]).is_empty());
+    let mut draft = Draft::new(view, world.bed.now);
+    let off = standby::update(&mut draft, &logs.id, Settings { standby: Some(0), snapshots: None });
+    for refused in [off.map(drop), volume::forget_copy(&mut draft, &logs.id, &"w2".into())] {
+        assert!(refused.unwrap_err().to_string().contains("any copy may be the newest one"));
+    }
 }
 
 #[test]
