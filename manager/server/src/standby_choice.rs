@@ -1,14 +1,16 @@
-//! Lets a user continue with a standby copy: requests a failover, or restores a copy that the store does not name.
+//! Lets a user continue with a standby copy: requests a failover, or restores a copy that the store does not name. Keeps
+//! the copy if the user continues with other data.
 
 use futures::future::join_all;
 use swarm_manager_core::control::standby::absence;
 use swarm_manager_core::control::standby::unrecorded::{self, Holdings};
 use swarm_manager_core::control::volume::{self, Choice};
-use swarm_manager_core::control::volume_snapshot::check_node;
+use swarm_manager_core::control::volume_snapshot::{Located, check_node};
 use swarm_manager_core::control::{Denied, resolve};
 use swarm_manager_core::store::Draft;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
+use swarm_types::replaced_volume;
 use swarm_types::standby::FailoverRequest;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
@@ -18,8 +20,9 @@ use v1::node_api_client::NodeApiClient;
 
 use crate::control_api::find_volume_on;
 use crate::shared::Shared;
+use crate::standby_copy::removal::confirm_holder;
 use crate::status::denied;
-use crate::volume_snapshot::list_on;
+use crate::volume_snapshot::{list_on, on_node, restore_on};
 
 /// Lets the tasks of a volume continue with the standby copy on a node, and returns a notice for the user. None, and no
 /// change: the node has no standby copy that could take the place of the data.
@@ -45,13 +48,94 @@ pub(crate) async fn take(
     let Some(first) = chosen.first() else { return Ok(None) };
     // Before any data is replaced.
     use_all(&mut Draft::new(shared.state.view(), shared.now()), &chosen, node).map_err(|e| denied(&e))?;
+    let mut notices = Vec::new();
+    for snapshot in &chosen {
+        notices.extend(Box::pin(keep_last_copy(shared, &snapshot.volume, Some(snapshot.taken_at))).await?);
+    }
     for snapshot in &chosen {
         restore(shared, node, &snapshot.volume, snapshot.id.to_string()).await?;
     }
     shared.write(|draft, _| use_all(draft, &chosen, node)).await?;
     let names = chosen.iter().map(|one| one.volume.as_str()).collect::<Vec<_>>().join(", ");
     let (time, node) = (first.taken_at, view.node_name(&node));
-    Ok(Some(format!("volume {names} continues with the standby copy of {time} on {node}")))
+    notices.insert(0, format!("volume {names} continues with the standby copy of {time} on {node}"));
+    Ok(Some(notices.join("; ")))
+}
+
+/// Keeps the standby copy as a separate volume before a user continues with other data, if it may be the last copy: the next
+/// standby copy replaces it. Returns warnings for the user. `chosen_at`: see [`unrecorded::last_copy`].
+pub(crate) async fn keep_last_copy(
+    shared: &Shared,
+    name: &str,
+    chosen_at: Option<Timestamp>,
+) -> Result<Vec<String>, Status> {
+    let (view, mut warnings) = (shared.state.view(), Vec::new());
+    let Some(volume) = view.volume_by_name(name) else { return Ok(warnings) };
+    let Some(standby) = volume.standby.as_deref() else { return Ok(warnings) };
+    if unrecorded::candidates(&view, volume).is_empty()
+        && Box::pin(confirm_holder(shared, name, NodeId::default())).await.is_ok()
+    {
+        return Ok(warnings);
+    }
+    let copies = Box::pin(newest_copies(shared, name)).await;
+    if standby.copy.is_some() && copies.iter().all(|(node, _)| *node != standby.node) {
+        warnings.push(format!(
+            "node {} is not responding: its standby copy of volume {name} is deleted after it returns",
+            view.node_name(&standby.node)
+        ));
+    }
+    let Some((node, snapshot)) = unrecorded::last_copy(&copies, chosen_at) else { return Ok(warnings) };
+    let (place, time) = (view.node_name(node), snapshot.taken_at);
+    let kept = Box::pin(set_aside(shared, *node, snapshot)).await.map_err(|e| {
+        Status::failed_precondition(format!(
+            "keep the standby copy of volume {name}, which may be its last copy: {}; try again, or continue with that copy \
+             with `swarmctl volume use --node {place} {name}`",
+            on_node(shared, *node, &e)
+        ))
+    })?;
+    warnings.push(format!(
+        "the standby copy of volume {name} from {time} is kept on {place} as volume {kept} until you remove it: restore it \
+         with `swarmctl volume restore --node {place} --id {kept} {name}`"
+    ));
+    Ok(warnings)
+}
+
+/// Same as [`keep_last_copy`], before a user continues with the data on `node`, or with none.
+pub(crate) async fn keep_unless_on(
+    shared: &Shared,
+    volume: &Volume,
+    node: Option<NodeId>,
+) -> Result<Vec<String>, Status> {
+    let name = &volume.spec.annotations.name;
+    let chosen_at = match node {
+        Some(node) if check_node(&shared.state.view(), &node).is_ok() => {
+            Box::pin(holdings_on(shared, node, name)).await.ok().and_then(|holdings| holdings.written_at)
+        }
+        // The tasks wait for that node, and no copy is replaced until it is back.
+        Some(node) if volume.newest().is_some_and(|(newest, _)| newest == node) => return Ok(Vec::new()),
+        Some(_) | None => None,
+    };
+    Box::pin(keep_last_copy(shared, name, chosen_at)).await
+}
+
+/// Lets a node make a separate volume of a standby snapshot, and returns its name. A second call returns the same.
+pub(crate) async fn set_aside(
+    shared: &Shared,
+    node: NodeId,
+    snapshot: &VolumeSnapshot,
+) -> Result<String, Status> {
+    let name = replaced_volume::name(&snapshot.volume, snapshot.taken_at);
+    if find_volume_on(shared, node, &name).await?.is_none() {
+        let request = v1::RestoreOwnSnapshotRequest {
+            volume: snapshot.volume.clone(),
+            snapshot_id: snapshot.id.to_string(),
+            name: name.clone(),
+            ..Default::default()
+        };
+        restore_on(shared, node, request).await?;
+        tracing::info!(volume.name = snapshot.volume, node.id = %node, kept_as = name, "standby copy is kept as another volume");
+    }
+    Ok(name)
 }
 
 fn use_all(draft: &mut Draft, snapshots: &[VolumeSnapshot], node: NodeId) -> Result<(), Denied> {
@@ -100,17 +184,27 @@ pub(crate) async fn offers(shared: &Shared, volume: &Volume) -> Vec<String> {
     if volume.standby.is_none() || unrecorded::candidates(&view, volume).is_empty() {
         return Vec::new();
     }
-    let nodes: Vec<NodeId> = view.nodes().map(|node| node.id).collect();
+    let copies = Box::pin(newest_copies(shared, name)).await;
+    let offer = |(node, newest): &Located| {
+        let (node, time) = (view.node_name(node), newest.taken_at);
+        format!(
+            "node {node} has a standby copy of {time}: continue with it with `swarmctl volume use --node {node} {name}`"
+        )
+    };
+    copies.iter().map(offer).collect()
+}
+
+/// Returns the newest standby snapshot of a volume on each node that responds.
+async fn newest_copies(shared: &Shared, name: &str) -> Vec<Located> {
+    let nodes: Vec<NodeId> = shared.state.view().nodes().map(|node| node.id).collect();
     let calls: Vec<_> = nodes.iter().map(|node| list_on(shared, *node, name, None)).collect();
-    let mut offers = Vec::new();
-    for (node, answer) in nodes.iter().zip(join_all(calls).await) {
+    let answers = join_all(calls).await;
+    let mut copies = Vec::new();
+    for (node, answer) in nodes.into_iter().zip(answers) {
         let (snapshots, _) = answer.unwrap_or_default();
-        if let Some(newest) = snapshots.iter().find(|one| one.kind == SnapshotKind::Standby) {
-            let (node, time) = (view.node_name(node), newest.taken_at);
-            offers.push(format!(
-                "node {node} has a standby copy of {time}: continue with it with `swarmctl volume use --node {node} {name}`"
-            ));
-        }
+        copies.extend(
+            snapshots.into_iter().find(|one| one.kind == SnapshotKind::Standby).map(|one| (node, one)),
+        );
     }
-    offers
+    copies
 }

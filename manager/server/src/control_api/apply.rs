@@ -51,8 +51,15 @@ pub(super) async fn roll_back_with_data(
         failed::replaced(&shared.state.view(), &stack).unwrap_or_else(|| SnapshotId::new(shared.new_id()));
     let request = rollback::Request { stack, revision, commands: commands.clone(), replaced };
     let checked = Box::pin(stack_data::check(shared, &request, dry_run)).await?;
-    let ((applied, warnings), volumes) =
+    let mut kept = Vec::new();
+    if !dry_run {
+        for one in &checked.1 {
+            kept.extend(Box::pin(crate::standby_choice::keep_last_copy(shared, &one.volume, None)).await?);
+        }
+    }
+    let ((applied, mut warnings), volumes) =
         if dry_run { checked } else { Box::pin(stack_data::roll_back(shared, request)).await? };
+    warnings.extend(kept);
     let applied = Some(answer(applied, &shared.state.view(), &commands, warnings));
     Ok(v1::RollBackStackDataResponse { applied, volumes })
 }

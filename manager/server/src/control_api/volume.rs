@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_manager_core::context::Context;
 use swarm_manager_core::control;
 use swarm_manager_core::control::standby::Settings;
 use swarm_manager_core::control::volume::Choice;
@@ -19,6 +20,7 @@ use tonic::Status;
 use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
+use crate::stack_data::try_out;
 use crate::status::{denied, malformed};
 use crate::{removed_volumes, standby_choice, standby_copy};
 
@@ -254,20 +256,25 @@ pub(super) async fn use_copy(
         }
         found = Some(node);
     }
-    shared
-        .write(|draft, _| {
-            if let Some(node) = found {
-                control::volume::found_data(draft, &volume.id, node);
-            }
-            control::volume::use_copy(draft, &volume.id, choice)
-        })
-        .await?;
+    let decide = |draft: &mut Draft, _: &mut Context<'_>| {
+        if let Some(node) = found {
+            control::volume::found_data(draft, &volume.id, node);
+        }
+        control::volume::use_copy(draft, &volume.id, choice)
+    };
+    let mut notice = String::new();
+    if volume.standby.is_some() {
+        try_out(shared, decide)?;
+        let node = if let Choice::Of(node) = choice { Some(node) } else { None };
+        notice = Box::pin(standby_choice::keep_unless_on(shared, &volume, node)).await?.join("; ");
+    }
+    shared.write(decide).await?;
     tracing::info!(
         volume.name = volume.spec.annotations.name,
         node.name = request.node,
         "volume copy selected for its tasks"
     );
-    Ok(v1::UseVolumeResponse::default())
+    Ok(v1::UseVolumeResponse { notice })
 }
 
 pub(super) async fn set_backup(

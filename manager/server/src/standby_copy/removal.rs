@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use swarm_manager_core::control::standby::removal::{removable, witness};
+use swarm_manager_core::control::standby::removal::{inherited, removable, witness};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
@@ -16,6 +16,7 @@ use v1::node_api_client::NodeApiClient;
 use super::{LOOK_EVERY, is_usable};
 use crate::control_api::find_volume_on;
 use crate::shared::Shared;
+use crate::standby_choice::set_aside;
 use crate::status::malformed;
 
 /// Time for the calls about one volume on one node.
@@ -165,6 +166,10 @@ async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<bool, Statu
     let ids = removable(&shared.state.view(), name, &node, &copies);
     if ids.len() == copies.len() && !ids.is_empty() {
         confirm_holder(shared, name, node).await?;
+    }
+    let last = inherited(&shared.state.view(), name, &copies).filter(|one| ids.contains(&one.id));
+    if let Some(last) = last {
+        Box::pin(set_aside(shared, node, last)).await?;
     }
     if !ids.is_empty() {
         let snapshot_ids = ids.iter().map(ToString::to_string).collect();

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_manager_core::context::Context;
-use swarm_manager_core::control::resolve;
 use swarm_manager_core::control::volume_backup::{self, Restore};
+use swarm_manager_core::control::{Denied, resolve};
 use swarm_manager_core::store::Draft;
 use swarm_manager_core::volume_schedule::{Found, NotChosen, chosen};
 use swarm_proto::v1;
@@ -20,6 +20,8 @@ use super::snapshot::{self, Source};
 use super::{BackupStream, Report, copies, followed, message, next, repository, unused};
 use crate::control_api::find_volume_on;
 use crate::shared::Shared;
+use crate::stack_data::try_out;
+use crate::standby_choice::keep_last_copy;
 use crate::status::denied;
 use crate::volume_move::{AGAIN, connect, outdated};
 
@@ -29,16 +31,19 @@ pub(crate) async fn start(
     shared: &Arc<Shared>,
     request: v1::RestoreVolumeRequest,
 ) -> Result<BackupStream, Status> {
-    let checked = Box::pin(super::together::check(shared, request)).await?;
-    let begin = |draft: &mut Draft, _: &mut Context<'_>| {
-        checked
-            .iter()
-            .map(|one| volume_backup::begin_restore(draft, &one.name, one.node, one.is_new))
-            .collect()
-    };
-    let restores: Vec<Restore> = shared.write(begin).await?;
+    let mut checked = Box::pin(super::together::check(shared, request)).await?;
+    try_out(shared, |draft, _| begin(draft, &checked))?;
+    for one in &mut checked {
+        let kept = Box::pin(keep_last_copy(shared, &one.name, None)).await?;
+        one.warnings.extend(kept);
+    }
+    let restores = shared.write(|draft, _| begin(draft, &checked)).await?;
     let parts = checked.into_iter().zip(restores).collect();
     Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, parts))))
+}
+
+fn begin(draft: &mut Draft, checked: &[CheckedRestore]) -> Result<Vec<Restore>, Denied> {
+    checked.iter().map(|one| volume_backup::begin_restore(draft, &one.name, one.node, one.is_new)).collect()
 }
 
 /// A restore whose backup or snapshot exists, and fits on the node.

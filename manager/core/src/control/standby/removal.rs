@@ -52,6 +52,13 @@ fn is_replaced(view: &View, volume: Option<&Volume>, taken_at: Timestamp) -> boo
     }
 }
 
+/// Returns the snapshot that must be kept as a separate volume before it is deleted: the newest one of a volume that was missing
+/// from the backup of a restored cluster, and may have started empty since. `copies`: a node's standby snapshots, the newest first.
+pub fn inherited<'a>(view: &View, name: &str, copies: &'a [VolumeSnapshot]) -> Option<&'a VolumeSnapshot> {
+    let restored_at = restored::before_creation(view, view.volume_by_name(name)?)?;
+    copies.iter().find(|one| one.taken_at < restored_at)
+}
+
 /// Returns the nodes with a recorded standby copy, the current one first.
 fn nodes_with_copy(volume: &Volume) -> impl Iterator<Item = NodeId> {
     let standby = volume.standby.as_deref();

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
 use super::{edited, name_of, newest_node};
@@ -30,6 +31,12 @@ pub(crate) fn waits(view: &View, volume: &Volume) -> bool {
     !standby.since.is_zero()
         && view.cluster().is_some_and(|cluster| cluster.restored_at == standby.since)
         && volume.newest().is_some()
+}
+
+/// Returns the time of the cluster's restore, if the volume was created after it: nodes may have its data from before.
+pub(super) fn before_creation(view: &View, volume: &Volume) -> Option<Timestamp> {
+    let restored_at = view.cluster()?.restored_at;
+    (!restored_at.is_zero() && restored_at <= volume.meta.created_at).then_some(restored_at)
 }
 
 /// Returns the reason why the tasks of a volume wait, and the command that lets them start.

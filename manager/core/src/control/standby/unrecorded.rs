@@ -3,13 +3,14 @@
 //! Reads:   volumes, nodes; the data and the snapshots that a node has listed.
 //! Writes:  nothing.
 //! Never:   prefers a snapshot to data that was written after it.
-//! Start:   [`candidates`], [`choose`].
+//! Start:   [`candidates`], [`choose`], [`last_copy`].
 
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 
 use super::{group, is_ready, name_of, newest_node, restored};
+use crate::control::volume_snapshot::Located;
 use crate::store::View;
 
 /// What one node has of a volume.
@@ -25,7 +26,8 @@ pub struct Holdings {
 /// restored cluster, or while the node with the newest data is lost. Otherwise empty.
 pub fn candidates(view: &View, volume: &Volume) -> Vec<String> {
     let is_lost = newest_node(volume).is_some_and(|node| !is_ready(view, &node));
-    if !is_lost && !restored::waits(view, volume) {
+    let is_recreated = volume.copies.is_empty() && restored::before_creation(view, volume).is_some();
+    if !is_lost && !is_recreated && !restored::waits(view, volume) {
         return Vec::new();
     }
     let mut names = vec![name_of(volume).to_owned()];
@@ -47,4 +49,11 @@ pub fn choose(holdings: &[Holdings]) -> Vec<VolumeSnapshot> {
     };
     let newer = || first.snapshots.iter().filter(is_newer);
     newer().find_map(of_all).unwrap_or_else(|| newer().take(1).cloned().collect())
+}
+
+/// Returns the standby copy that must be kept when a user continues with other data: the newest one, unless the chosen data was
+/// written after it. `chosen_at`: the time of that data; none: unknown, or there is none.
+pub fn last_copy(copies: &[Located], chosen_at: Option<Timestamp>) -> Option<&Located> {
+    let newer = copies.iter().filter(|(_, one)| chosen_at.is_none_or(|at| at < one.taken_at));
+    newer.max_by_key(|(node, one)| (one.taken_at, *node))
 }
