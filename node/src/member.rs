@@ -350,7 +350,6 @@ impl Member {
         self.stop_manager(machine).await;
         self.worker_port.close().await;
         machine.manager_calls.set_place(None);
-        machine.executor.volumes().leave_cluster();
         self.keys.clear()?;
         machine.state.clear()?;
         Ok(warning)

@@ -51,7 +51,10 @@ impl Node {
         let mut warning = None;
         match std::mem::replace(&mut *phase, Phase::Inactive) {
             Phase::Member(active) => match active.leave(&self.machine).await {
-                Ok(left) => warning = left,
+                Ok(left) => {
+                    self.machine.executor.volumes().leave_cluster();
+                    warning = left;
+                }
                 Err(e) => {
                     *phase = Phase::Failed(chain(&e));
                     return Err(Status::internal(format!("leave the swarm: {}", chain(&e))));

@@ -27,6 +27,7 @@ use crate::scheduler::needs::Needs;
 use crate::store::Draft;
 use crate::testbed::Testbed;
 
+mod last_copy;
 mod takeover;
 mod together;
 

@@ -44,7 +44,7 @@ impl World {
     }
 }
 
-fn snapshot(id: &str, at: u64) -> VolumeSnapshot {
+pub(super) fn snapshot(id: &str, at: u64) -> VolumeSnapshot {
     let kind = if id == "users" { SnapshotKind::Requested } else { SnapshotKind::Standby };
     VolumeSnapshot { id: id.into(), kind, taken_at: Timestamp(at), ..VolumeSnapshot::default() }
 }
@@ -137,30 +137,6 @@ fn an_unrecorded_copy_is_the_same_for_a_group_and_newer_than_the_data() {
     assert_eq!(chosen(&[has(None, &both), has(None, &[("a", 4)])]), "aa");
     assert_eq!(chosen(&[has(Some(5), &both), has(None, &[])]), "b");
     assert_eq!(chosen(&[has(Some(8), &both)]), "");
-}
-
-#[test]
-fn the_newest_copy_is_kept_unless_the_chosen_data_is_as_new() {
-    let copies = [(NodeId::from("w2"), snapshot("b", 8)), (NodeId::from("w3"), snapshot("a", 4))];
-    let kept =
-        |at: Option<u64>| unrecorded::last_copy(&copies, at.map(Timestamp)).map(|(node, _)| node.to_string());
-    assert_eq!([kept(None), kept(Some(4)), kept(Some(8))], [Some("w2".into()), Some("w2".into()), None]);
-}
-
-#[test]
-fn the_copy_of_a_volume_that_is_missing_from_the_backup_is_offered_and_kept() {
-    let mut world = World::new(&[("data", 1)]);
-    let mut spec = VolumeSpec { standby: 1, ..VolumeSpec::default() };
-    spec.annotations.name = "newer".into();
-    world.bed.change(|draft| {
-        draft.put_cluster(Cluster { restored_at: draft.now(), ..Cluster::default() });
-        assert!(volume::create(draft, spec).is_ok());
-    });
-    let view = world.bed.view();
-    assert_eq!(unrecorded::candidates(&view, view.volume_by_name("newer").unwrap()), ["newer"]);
-    let copies = [snapshot("c", world.bed.now.0 + 1), snapshot("b", 2), snapshot("a", 1)];
-    let kept = |name: &str| standby::removal::inherited(&view, name, &copies).map(|one| one.id.to_string());
-    assert_eq!([kept("newer"), kept("data")], [Some("b".into()), None]);
 }
 
 #[test]

@@ -1,0 +1,34 @@
+//! Tests of standby copies that may be the last copy of a volume, and of the remedies that users are given.
+//!
+//! Reads:   everything.
+//! Writes:  everything, through the testbed.
+//! Never:   is part of a build.
+//! Start:   [`World`].
+
+use super::takeover::snapshot;
+use super::*;
+use crate::control::standby::unrecorded;
+
+#[test]
+fn the_newest_copy_is_kept_unless_the_chosen_data_is_as_new() {
+    let copies = [(NodeId::from("w2"), snapshot("b", 8)), (NodeId::from("w3"), snapshot("a", 4))];
+    let kept =
+        |at: Option<u64>| unrecorded::last_copy(&copies, at.map(Timestamp)).map(|(node, _)| node.to_string());
+    assert_eq!([kept(None), kept(Some(4)), kept(Some(8))], [Some("w2".into()), Some("w2".into()), None]);
+}
+
+#[test]
+fn the_copy_of_a_volume_that_is_missing_from_the_backup_is_offered_and_kept() {
+    let mut world = World::new(&[("data", 1)]);
+    let mut spec = VolumeSpec { standby: 1, ..VolumeSpec::default() };
+    spec.annotations.name = "newer".into();
+    world.bed.change(|draft| {
+        assert!(volume::create(draft, spec).is_ok());
+        draft.put_cluster(Cluster { restored_at: draft.now(), ..Cluster::default() });
+    });
+    let view = world.bed.view();
+    assert_eq!(unrecorded::candidates(&view, view.volume_by_name("newer").unwrap()), ["newer"]);
+    let copies = [snapshot("c", world.bed.now.0 + 1), snapshot("b", 2), snapshot("a", 1)];
+    let kept = |name: &str| standby::removal::inherited(&view, name, &copies).map(|one| one.id.to_string());
+    assert_eq!([kept("newer"), kept("data")], [Some("b".into()), None]);
+}
