@@ -278,12 +278,18 @@ async fn run(shared: &Shared, begun: Rollback) -> Vec<v1::RolledBackVolume> {
     };
     let calls: Vec<_> =
         begun.targets.iter().map(|target| restore(shared, target, begun.replaced, has_stopped)).collect();
-    let volumes = join_all(calls).await;
+    let mut volumes = join_all(calls).await;
     let errors: BTreeMap<String, String> = volumes
         .iter()
         .filter(|one| !one.error.is_empty())
         .map(|one| (one.volume.clone(), one.error.clone()))
         .collect();
+    if !errors.is_empty() {
+        // Users are told to keep the current data, which is not with the snapshot if the volume has moved since.
+        for (volume, target) in volumes.iter_mut().zip(&begun.targets) {
+            volume.node = shared.state.view().node_name(&target.restore.moving.from);
+        }
+    }
     // The tasks depend on it.
     while let Err(e) = shared.write(|draft, _| rollback::finish(draft, &begun, &errors)).await {
         tracing::info!(error = e.message(), "tasks cannot start again after a rollback yet, will retry");

@@ -31,13 +31,13 @@ pub fn replaced(view: &View, stack: &str) -> Option<SnapshotId> {
 
 /// Returns the reason why the tasks of a volume stay stopped, and the commands that let them start.
 pub fn advice(view: &View, volume: &Volume) -> Option<String> {
-    let (error, command, node) = match snapshot(volume) {
-        Some(one) => (&one.error, format!("stack rollback --data {}", one.stack), one.node),
-        None if keeps_stopped(volume) => {
-            (&volume.restore_error, "volume restore".to_owned(), volume.moving?.from)
-        }
+    let (error, command) = match snapshot(volume) {
+        Some(one) => (&one.error, format!("stack rollback --data {}", one.stack)),
+        None if keeps_stopped(volume) => (&volume.restore_error, "volume restore".to_owned()),
         None => return None,
     };
+    // Not the node of the snapshot, which has only an older copy if the volume has moved since.
+    let node = volume.moving.map(|moving| moving.from).or_else(|| snapshot(volume).map(|one| one.node))?;
     let (name, node) = (&volume.spec.annotations.name, view.node_name(&node));
     Some(format!(
         "the tasks of volume {name} stay stopped, because {error}. Repeat `swarmctl {command}`, or accept \

@@ -235,6 +235,15 @@ fn after_a_failure_a_user_can_take_the_data_as_it_is() {
 }
 
 #[test]
+fn after_a_failure_the_advice_names_the_node_with_the_current_data() {
+    let world = after_a_failure();
+    let mut moved = Volume::clone(&data(&world));
+    moved.deploy_snapshot.as_mut().unwrap().node = "former".into();
+    let advice = failed::advice(&world.view(), &moved).unwrap();
+    assert!(advice.ends_with("`swarmctl volume use --node a data`"), "{advice}");
+}
+
+#[test]
 fn a_rollback_that_cannot_restore_all_data_is_refused() {
     fn refused(prepare: impl FnOnce(&mut Testbed), revision: u64, expected: &str) {
         let mut world = world();
