@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_manager_core::context::Context;
+use swarm_manager_core::control::stack_data::failed::keeps_stopped;
 use swarm_manager_core::control::volume_backup::{self, Restore};
 use swarm_manager_core::control::{Denied, resolve};
 use swarm_manager_core::store::Draft;
@@ -37,9 +38,12 @@ pub(crate) async fn start(
         let kept = Box::pin(keep_last_copy(shared, &one.name, None)).await?;
         one.warnings.extend(kept);
     }
+    let view = shared.state.view();
+    let is_retry =
+        checked.iter().filter_map(|one| view.volume_by_name(&one.name)).any(|volume| keeps_stopped(volume));
     let restores = shared.write(|draft, _| begin(draft, &checked)).await?;
     let parts = checked.into_iter().zip(restores).collect();
-    Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, parts))))
+    Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, parts, is_retry))))
 }
 
 fn begin(draft: &mut Draft, checked: &[CheckedRestore]) -> Result<Vec<Restore>, Denied> {
@@ -213,7 +217,8 @@ fn free_bytes(disk_bytes: u64, pool: Option<v1::PoolState>) -> Option<u64> {
     }
 }
 
-async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Restore)>) {
+/// `is_retry`: an earlier restore has left data of different times, so the tasks must not start if this one fails.
+async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Restore)>, is_retry: bool) {
     let names: Vec<String> = parts.iter().map(|(one, _)| one.name.clone()).collect();
     let mut place = String::new();
     for (one, restore) in &parts {
@@ -229,9 +234,9 @@ async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Re
     let (e, is_mixed) = match report.unless_left(unused(&shared, &names)).await {
         Ok(()) => match Box::pin(replace_all(&shared, &report, &parts)).await {
             Ok(()) => return,
-            Err(e) => (e, parts.len() > 1),
+            Err(e) => (e, is_retry || parts.len() > 1),
         },
-        Err(e) => (e, false),
+        Err(e) => (e, is_retry),
     };
     let (names, why) = (names.join(", "), e.message());
     let give_up = |draft: &mut Draft, _: &mut Context<'_>| {
