@@ -11,8 +11,10 @@ use swarm_manager_core::store::Draft;
 use swarm_manager_core::volume_schedule::{Found, NotChosen, chosen};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
+use swarm_types::node::NodeState;
 use swarm_types::replaced_volume::replaced_at;
 use swarm_types::time::Timestamp;
+use swarm_types::volume::VolumeMove;
 use tonic::Status;
 use v1::node_api_client::NodeApiClient;
 use v1::volume_backup_progress::Step;
@@ -284,7 +286,7 @@ async fn replace_all(
             step: Step::Done.into(),
             volume: name.clone(),
             node,
-            ..done
+            ..with_true_undo(done, &restore.moving)
         });
     }
     shared
@@ -292,9 +294,28 @@ async fn replace_all(
         .await?;
     for ((one, restore), done) in parts.iter().zip(results) {
         tracing::info!(volume.name = one.name, node.id = %restore.moving.to, source = one.describe(), "volume restored");
+        let view = shared.state.view();
+        let former = view.node(&restore.moving.from).filter(|node| node.id != restore.moving.to);
+        if let Some(former) = former.filter(|node| node.status.state == NodeState::Ready) {
+            let (name, former) = (&one.name, former.display_name());
+            let warning = format!(
+                "the previous data of volume {name} stays on {former} as an older copy: to return to it, stop the tasks \
+                 and run `swarmctl volume use --node {former} {name}`"
+            );
+            report.progress(v1::VolumeBackupProgress { warning, ..Default::default() });
+        }
         report.send(Ok(done)).await;
     }
     Ok(())
+}
+
+/// Omits the replaced data of a restore on another node: that was an older copy, and restoring it does not undo anything.
+fn with_true_undo(mut done: v1::VolumeBackupProgress, moving: &VolumeMove) -> v1::VolumeBackupProgress {
+    if moving.from != moving.to {
+        done.replaced.clear();
+        done.replaced_snapshot_id.clear();
+    }
+    done
 }
 
 /// Lets the node fetch the copy. Returns the volume of the node that has the replaced data.
@@ -341,6 +362,17 @@ async fn fetch(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_older_copy_on_another_node_is_not_offered_as_the_previous_data() {
+        for (to, expected) in [("w1", "vs"), ("w2", "")] {
+            let (replaced, replaced_snapshot_id) = ("v".to_owned(), "s".to_owned());
+            let done = v1::VolumeBackupProgress { replaced, replaced_snapshot_id, ..Default::default() };
+            let moving = VolumeMove { from: "w1".into(), to: to.into(), ..VolumeMove::default() };
+            let done = with_true_undo(done, &moving);
+            assert_eq!(done.replaced + &done.replaced_snapshot_id, expected);
+        }
+    }
 
     #[test]
     fn the_room_of_a_pool_counts_instead_of_that_of_its_disk() {
