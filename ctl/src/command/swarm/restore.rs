@@ -61,7 +61,7 @@ fn text(cluster: &str, answer: &RestoreResponse) -> String {
                 }
             };
         }
-        text += "\n";
+        text += "\nA standby copy is usually newer than a backup. Check for one first with: swarmctl volume history VOLUME\n\n";
     }
     text += &format!(
         "To add a manager to this swarm, run 'swarmctl join-token manager' and follow the instructions. To add a worker:\n\n    \
@@ -104,6 +104,8 @@ mod tests {
 
                 db, on m1    (to start empty: swarmctl volume use --empty db)
                 files, on m1    (to get its last backup: swarmctl volume restore files)
+
+            A standby copy is usually newer than a backup. Check for one first with: swarmctl volume history VOLUME
 
             To add a manager to this swarm, run 'swarmctl join-token manager' and follow the instructions. To add a worker:
 

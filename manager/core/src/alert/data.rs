@@ -88,6 +88,15 @@ fn describe(view: &View, volume: &Volume, since: Timestamp) -> String {
         choices.push(format!("start {place} again to recover all data"));
     }
     let older = |at: Timestamp| format!("of {}, {} older", minute(at), span(last.since(at)));
+    let standby = volume.standby.as_deref();
+    let standby = standby.and_then(|standby| Some((view.node_name(&standby.node), standby.copy?.taken_at)));
+    if let Some((other, at)) = standby {
+        let age = older(at);
+        choices
+            .push(format!("the standby copy on {other} {age}: `swarmctl volume use --node {other} {name}`"));
+    } else if volume.standby.is_some() {
+        choices.push(format!("a standby copy: `swarmctl volume history {name}` lists them"));
+    }
     let backup = volume.backups.newest;
     if !backup.is_zero() {
         choices.push(format!("the backup {}: `swarmctl volume restore {name}`", older(backup)));
@@ -118,5 +127,26 @@ fn span(time: Duration) -> String {
         minutes @ 0..120 => format!("{minutes} min"),
         minutes @ 120..2880 => format!("{} h", minutes / 60),
         minutes => format!("{} days", minutes / 1440),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::standby::{Standby, StandbyCopy};
+
+    use super::*;
+
+    #[test]
+    fn the_standby_copy_is_the_first_copy_that_is_offered() {
+        let used = VolumeCopy { started_at: Timestamp(1), ..VolumeCopy::default() };
+        let mut volume = Volume { copies: [("w1".into(), used)].into(), ..Volume::default() };
+        volume.backups.newest = Timestamp(1);
+        for (copy, first) in
+            [(Some(StandbyCopy::default()), "the standby copy on w2"), (None, "a standby copy")]
+        {
+            volume.standby = Some(Box::new(Standby { node: "w2".into(), copy, ..Standby::default() }));
+            let text = describe(&View::default(), &volume, Timestamp(2));
+            assert!(text.contains(&format!("Options: {first}")), "{text}");
+        }
     }
 }

@@ -302,7 +302,7 @@ async fn replace_all(
                 "the previous data of volume {name} stays on {former} as an older copy: to return to it, stop the tasks \
                  and run `swarmctl volume use --node {former} {name}`"
             );
-            report.progress(v1::VolumeBackupProgress { warning, ..Default::default() });
+            report.warning(warning, &done.node).await;
         }
         report.send(Ok(done)).await;
     }
