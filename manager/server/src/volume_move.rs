@@ -19,6 +19,7 @@ use swarm_proto::v1;
 use swarm_types::id::{NodeId, VolumeId};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Volume, VolumeMove};
+use swarm_types::volume_snapshot::LEVEL;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -327,10 +328,26 @@ impl Move {
                 Action::Copy | Action::Wait(_) | Action::GoBack(_) | Action::End => {}
             }
             transfer.pass(Pass::default(), |bytes| self.report(Step::CopyingRest, bytes)).await?;
+            Box::pin(self.keep_other_data()).await?;
             transfer.put().await
         };
         self.unless_left(rest).await?;
         self.write(volume_move::arrive).await
+    }
+
+    /// Renames the data on the destination, if the move would destroy its only copy. Older nodes do not have the call.
+    async fn keep_other_data(&self) -> Result<(), Status> {
+        let (view, to) = (self.shared.state.view(), self.moving.to);
+        let is_other =
+            view.volume(&self.id).is_some_and(|one| volume_move::replaces_other_data(one, &self.moving));
+        if is_other && view.node(&to).is_some_and(|node| node.description.container_level >= LEVEL) {
+            let request =
+                v1::SetOwnVolumeAsideRequest { name: self.name.clone(), at_ms: self.moving.began_at.0 };
+            let mut node = NodeApiClient::new(self.shared.node_channel(to).await?);
+            let kept_as = node.set_own_volume_aside(request).await?.into_inner().kept_as;
+            tracing::info!(volume.name = self.name, node.id = %to, kept_as, "older data is kept as another volume");
+        }
+        Ok(())
     }
 
     /// Waits until tasks run with the data. Lets them return if they do not start.

@@ -112,6 +112,11 @@ pub fn base(volume: &Volume, moving: &VolumeMove) -> Option<SnapshotId> {
     standby.copy.map(|copy| copy.snapshot)
 }
 
+/// True if the destination has data from before the volume was started empty, which the moved data does not contain.
+pub fn replaces_other_data(volume: &Volume, moving: &VolumeMove) -> bool {
+    volume.copies.get(&moving.to).is_some_and(|copy| copy.started_at <= volume.emptied_at)
+}
+
 /// Fails if the node would drop the volume's settings, or has data that a move would destroy.
 fn node_accepts(view: &View, volume: &Volume, to: &NodeId) -> Result<(), Denied> {
     let (name, node) = (&volume.spec.annotations.name, view.node_name(to));

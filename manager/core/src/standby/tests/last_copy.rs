@@ -32,3 +32,21 @@ fn the_copy_of_a_volume_that_is_missing_from_the_backup_is_offered_and_kept() {
     let kept = |name: &str| standby::removal::inherited(&view, name, &copies).map(|one| one.id.to_string());
     assert_eq!([kept("newer"), kept("data")], [Some("b".into()), None]);
 }
+
+#[test]
+fn a_move_keeps_the_data_from_before_the_volume_was_emptied() {
+    use crate::control::volume_move::{begin, replaces_other_data};
+
+    let mut world = World::new(&[("data", 0)]);
+    let id = world.volume().id;
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Empty).unwrap());
+    world.bed.settle(10 * SECOND);
+    world.bed.set_state("w1", NodeState::Ready);
+    world.bed.settle(10 * SECOND);
+    for (to, is_kept) in [("w1", true), ("w3", false)] {
+        let moving = begin(&mut Draft::new(world.bed.view(), world.bed.now), &id, to.into()).unwrap();
+        assert_eq!(replaces_other_data(&world.volume(), &moving), is_kept, "{to}");
+    }
+}
