@@ -80,7 +80,8 @@ pub(crate) async fn keep_last_copy(
     let copies = Box::pin(newest_copies(shared, name)).await;
     if standby.copy.is_some() && copies.iter().all(|(node, _)| *node != standby.node) {
         warnings.push(format!(
-            "node {} is not responding: its standby copy of volume {name} is deleted after it returns",
+            "node {} with the standby copy of volume {name} is not responding: if it returns, look for that copy with \
+             `swarmctl volume ls --size`. It is not kept if you remove the volume's former node first",
             view.node_name(&standby.node)
         ));
     }

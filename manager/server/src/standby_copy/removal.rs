@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use swarm_manager_core::control::standby::removal::{inherited, removable, witness};
+use swarm_manager_core::control::standby::removal::{removable, to_set_aside, witness};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
@@ -167,7 +167,7 @@ async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<bool, Statu
     if ids.len() == copies.len() && !ids.is_empty() {
         confirm_holder(shared, name, node).await?;
     }
-    let last = inherited(&shared.state.view(), name, &copies).filter(|one| ids.contains(&one.id));
+    let last = to_set_aside(&shared.state.view(), name, &node, &copies).filter(|one| ids.contains(&one.id));
     if let Some(last) = last {
         Box::pin(set_aside(shared, node, last)).await?;
     }

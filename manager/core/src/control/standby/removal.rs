@@ -52,11 +52,27 @@ fn is_replaced(view: &View, volume: Option<&Volume>, taken_at: Timestamp) -> boo
     }
 }
 
-/// Returns the snapshot that must be kept as a separate volume before it is deleted: the newest one of a volume that was missing
-/// from the backup of a restored cluster, and may have started empty since. `copies`: a node's standby snapshots, the newest first.
-pub fn inherited<'a>(view: &View, name: &str, copies: &'a [VolumeSnapshot]) -> Option<&'a VolumeSnapshot> {
-    let restored_at = restored::before_creation(view, view.volume_by_name(name)?)?;
-    copies.iter().find(|one| one.taken_at < restored_at)
+/// Returns the snapshot that must be kept as a separate volume before it is deleted, because the volume has continued without
+/// its data: it was missing from the backup of a restored cluster, or a user gave up a lost holder while `node` was away.
+/// `copies`: the node's standby snapshots, the newest first.
+pub fn to_set_aside<'a>(
+    view: &View,
+    name: &str,
+    node: &NodeId,
+    copies: &'a [VolumeSnapshot],
+) -> Option<&'a VolumeSnapshot> {
+    let volume = view.volume_by_name(name)?;
+    if let Some(restored_at) = restored::before_creation(view, volume)
+        && let Some(last) = copies.iter().find(|one| one.taken_at < restored_at)
+    {
+        return Some(last);
+    }
+    let (_, newest) = volume.newest().filter(|(holder, _)| holder != node)?;
+    // A failover, a switchover and a move all record the end of the former copy.
+    let (_, lost) =
+        volume.older().into_iter().find(|(on, copy)| copy.ended_at.is_zero() && !is_ready(view, on))?;
+    let until = volume.standby.as_ref().map_or(newest.started_at, |standby| standby.since);
+    copies.iter().find(|one| (lost.started_at..until).contains(&one.taken_at))
 }
 
 /// Returns the nodes with a recorded standby copy, the current one first.

@@ -7,6 +7,7 @@
 
 use super::takeover::snapshot;
 use super::*;
+use crate::control::standby::removal::to_set_aside;
 use crate::control::standby::unrecorded;
 
 #[test]
@@ -29,7 +30,7 @@ fn the_copy_of_a_volume_that_is_missing_from_the_backup_is_offered_and_kept() {
     let view = world.bed.view();
     assert_eq!(unrecorded::candidates(&view, view.volume_by_name("newer").unwrap()), ["newer"]);
     let copies = [snapshot("c", world.bed.now.0 + 1), snapshot("b", 2), snapshot("a", 1)];
-    let kept = |name: &str| standby::removal::inherited(&view, name, &copies).map(|one| one.id.to_string());
+    let kept = |name: &str| to_set_aside(&view, name, &"w2".into(), &copies).map(|one| one.id.to_string());
     assert_eq!([kept("newer"), kept("data")], [Some("b".into()), None]);
 }
 
@@ -48,5 +49,28 @@ fn a_move_keeps_the_data_from_before_the_volume_was_emptied() {
     for (to, is_kept) in [("w1", true), ("w3", false)] {
         let moving = begin(&mut Draft::new(world.bed.view(), world.bed.now), &id, to.into()).unwrap();
         assert_eq!(replaces_other_data(&world.volume(), &moving), is_kept, "{to}");
+    }
+}
+
+#[test]
+fn a_standby_node_that_was_away_keeps_the_copy_of_a_holder_that_a_user_gave_up() {
+    for is_failover in [true, false] {
+        let mut world = World::new(&[("data", 1)]);
+        world.copy();
+        let (id, copies) = (world.volume().id, [snapshot("s1", world.bed.now.0)]);
+        world.bed.set_state("w1", NodeState::Down);
+        if is_failover {
+            world.bed.settle(10 * SECOND);
+            assert!(world.drive());
+        } else {
+            world.bed.set_state("w2", NodeState::Down);
+            world.bed.settle(10 * SECOND);
+            world.bed.change(|draft| {
+                volume::found_data(draft, &id, "w3".into());
+                volume::use_copy(draft, &id, Choice::Of("w3".into())).unwrap();
+            });
+        }
+        let other = if is_failover { "w3" } else { "w2" };
+        assert_eq!(to_set_aside(&world.bed.view(), "data", &other.into(), &copies).is_none(), is_failover);
     }
 }
