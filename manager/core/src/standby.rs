@@ -1,7 +1,8 @@
 //! Standby: keeps the holder of the leases with the newest data of a volume, and chooses the node for its standby copy.
 //!
 //! Reads:   volumes with a standby copy or a failover, the services and tasks that use them, nodes.
-//! Writes:  Volume.standby, except a new copy; Task.desired_state SHUTDOWN of tasks that run without a lease or were lost
+//! Writes:  Volume.standby, except a new copy; the newest copy in a failback;
+//!          Task.desired_state SHUTDOWN of tasks that run without a lease or were lost
 //!          in a failover, and replacements in their slots.
 //! Never:   takes the leases from a node that has not reported the end of its tasks: see [`crate::lease`].
 //! Start:   [`Standbys::plan`].
@@ -22,8 +23,8 @@ use swarm_types::volume::Volume;
 use crate::context::Context;
 use crate::control::standby::group::{self, Group};
 use crate::control::standby::{
-    absence, change_holder, due_holder, edited, failover, is_ready, longest_needed, name_of, obstacle,
-    previous, restored, switchover,
+    absence, change_holder, due_holder, edited, failback, failover, is_ready, longest_needed, name_of,
+    obstacle, previous, restored, switchover,
 };
 use crate::control::volume::users;
 use crate::control_loop::{ControlLoop, Wake};
@@ -86,7 +87,10 @@ impl ControlLoop for Standbys {
             if plan.is_full() {
                 return Wake::Now;
             }
-            place(plan, &group);
+            match failback::due(plan, &group) {
+                Some(node) => fail_back(plan, ctx, &group, node),
+                None => place(plan, &group),
+            }
         }
         self.is_dirty = false;
         Wake::Never
@@ -161,6 +165,16 @@ fn replace_tasks(plan: &mut Plan, ctx: &mut Context<'_>, volume: &Volume) -> boo
         leave(plan, ctx, &task, why);
     }
     true
+}
+
+/// Makes the data on `node` the newest again, and replaces the tasks that wait to start on the holder.
+fn fail_back(plan: &mut Plan, ctx: &mut Context<'_>, group: &Group, node: NodeId) {
+    for volume in &group.volumes {
+        plan.put_volume(failback::returned_to(volume, node, ctx.now), Reason::Standby);
+        for task in users(plan, name_of(volume)).iter().filter(|task| task.is_wanted()) {
+            leave(plan, ctx, task, Unfit::VolumeMoves);
+        }
+    }
 }
 
 /// Sets the standby node of a group, and the reason why it gets no copy or no failover.

@@ -6,6 +6,7 @@
 //! Start:   [`update`], [`due`], [`copied`].
 
 pub mod absence;
+pub(crate) mod failback;
 pub mod failover;
 mod fit;
 pub(crate) mod group;

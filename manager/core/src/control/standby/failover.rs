@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use swarm_types::id::{NodeId, SnapshotId, TaskId, VolumeId};
+use swarm_types::id::{NodeId, SnapshotId, VolumeId};
 use swarm_types::policy::RestartCondition;
 use swarm_types::standby::{Failover, FailoverRequest};
 use swarm_types::task::Task;
@@ -17,7 +17,7 @@ use swarm_types::volume::{MoveStep, Volume, VolumeCopy};
 
 use super::fit::misfit;
 use super::group::{self, Group};
-use super::{absence, edited, is_ready, name_of, newest_node, set_error, switchover};
+use super::{absence, edited, failback, is_ready, name_of, newest_node, set_error, switchover};
 use crate::control::volume::users;
 use crate::control::volume_move::choose;
 use crate::store::{Draft, View};
@@ -147,7 +147,8 @@ pub(crate) fn carry_out(draft: &mut Draft, volume: &Volume, job: &FailoverJob, s
     // A move from the lost node cannot go on.
     volume.moving = None;
     volume.nodes.insert(job.to);
-    let restored = VolumeCopy { task: TaskId::default(), started_at: now, ended_at: copy.taken_at };
+    let task = failback::last_writer(draft, &volume, &job.from);
+    let restored = VolumeCopy { task, started_at: now, ended_at: copy.taken_at };
     choose(draft, &mut volume, job.to, restored);
     let at = volume.copies.get(&job.to).map_or(now, |copy| copy.started_at);
     // After a switchover the former holder has nothing newer: its data stays as an older copy, as after a move.
@@ -226,6 +227,7 @@ pub(crate) fn has_returned(view: &View, volume: &Volume, node: &NodeId) -> bool 
         && is_ready(view, node)
         && newest_node(volume) != Some(*node)
         && users(view, name_of(volume)).iter().all(|task| task.node != *node)
+        && !failback::is_possible(view, volume, node)
 }
 
 /// Records that a node has renamed its data to the volume `kept_as`; empty: it had none.

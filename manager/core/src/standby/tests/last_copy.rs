@@ -5,6 +5,8 @@
 //! Never:   is part of a build.
 //! Start:   [`World`].
 
+use swarm_types::node::Availability;
+
 use super::takeover::snapshot;
 use super::*;
 use crate::control::standby::removal::to_set_aside;
@@ -72,5 +74,35 @@ fn a_standby_node_that_was_away_keeps_the_copy_of_a_holder_that_a_user_gave_up()
         }
         let other = if is_failover { "w3" } else { "w2" };
         assert_eq!(to_set_aside(&world.bed.view(), "data", &other.into(), &copies).is_none(), is_failover);
+    }
+}
+
+#[test]
+fn a_volume_returns_to_its_former_node_if_its_task_is_rejected_on_the_new_one() {
+    for is_drain in [true, false] {
+        let mut world = World::new(&[("data", 1), ("logs", 1)]);
+        let image = world.task("w1").spec.container.image.clone();
+        world.copy();
+        if is_drain {
+            world.set_availability("w1", Availability::Drain);
+            world.bed.settle(SECOND);
+            world.copy();
+        } else {
+            world.bed.set_state("w1", NodeState::Down);
+            world.bed.settle(10 * SECOND);
+        }
+        world.bed.broken.insert(image);
+        assert!(world.drive());
+        world.bed.settle(SECOND);
+        assert_eq!(world.volume().newest().unwrap().0, "w2".into());
+
+        world.bed.set_state("w1", NodeState::Ready);
+        world.set_availability("w1", Availability::Active);
+        assert!(failover::returned(&world.bed.view()).is_empty(), "its data is not set aside");
+        world.bed.broken.clear();
+        world.bed.settle(120 * SECOND);
+        assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
+        assert!(world.volume().failovers.is_empty());
+        assert_eq!(world.state().holder, "w1".into());
     }
 }
