@@ -192,7 +192,17 @@ pub(crate) async fn offers(shared: &Shared, volume: &Volume) -> Vec<String> {
             "node {node} has a standby copy of {time}: continue with it with `swarmctl volume use --node {node} {name}`"
         )
     };
-    copies.iter().map(offer).collect()
+    let mut offers: Vec<String> = copies.iter().map(offer).collect();
+    for (node, failover) in volume.failovers.iter().filter(|(node, _)| view.node(node).is_some()) {
+        if let Some(kept) = failover.kept_as.as_deref().filter(|kept| !kept.is_empty()) {
+            let (node, time) = (view.node_name(node), failover.at);
+            offers.push(format!(
+                "node {node} has all data up to the failover of {time}, unless you removed it: restore it with `swarmctl \
+                 volume restore --id {kept} {name}`"
+            ));
+        }
+    }
+    offers
 }
 
 /// Returns the newest standby snapshot of a volume on each node that responds.
