@@ -1,9 +1,8 @@
 //! Standby: keeps the holder of the leases with the newest data of a volume, and chooses the node for its standby copy.
 //!
 //! Reads:   volumes with a standby copy or a failover, the services and tasks that use them, nodes.
-//! Writes:  Volume.standby, except a new copy; the newest copy in a failback;
-//!          Task.desired_state SHUTDOWN of tasks that run without a lease or were lost
-//!          in a failover, and replacements in their slots.
+//! Writes:  Volume.standby, except a new copy; the newest copy in a failback; Task.desired_state SHUTDOWN of tasks that run
+//!          without a lease or were lost in a failover, and replacements in their slots.
 //! Never:   takes the leases from a node that has not reported the end of its tasks: see [`crate::lease`].
 //! Start:   [`Standbys::plan`].
 

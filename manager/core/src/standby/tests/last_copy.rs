@@ -91,7 +91,7 @@ fn a_volume_returns_to_its_former_node_if_its_task_is_rejected_on_the_new_one() 
             world.bed.set_state("w1", NodeState::Down);
             world.bed.settle(10 * SECOND);
         }
-        world.bed.broken.insert(image);
+        world.bed.broken.push(image);
         assert!(world.drive());
         world.bed.settle(SECOND);
         assert_eq!(world.volume().newest().unwrap().0, "w2".into());
