@@ -234,7 +234,13 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
             drop_lost(draft, &mut volume);
         }
         // A task that starts at this very moment has a newer copy.
-        Choice::Empty => volume.emptied_at = newest.max(Timestamp(1)),
+        Choice::Empty => {
+            volume.emptied_at = newest.max(Timestamp(1));
+            // A pending failover restores the standby copy while it waits for the leases.
+            let standby = volume.standby.as_deref().filter(|one| !standby::is_ready(draft, &one.holder));
+            let restoring = standby.filter(|one| one.copy.is_some()).map(|one| one.node);
+            volume.nodes.extend(restoring);
+        }
     }
     standby::data_replaced(&mut volume, draft.now());
     draft.put_volume(volume);

@@ -256,6 +256,13 @@ pub(super) async fn use_copy(
         }
         found = Some(node);
     }
+    // A failover that was called off has left data there.
+    if let Some(standby) = volume.standby.as_deref().filter(|_| choice == Choice::Empty)
+        && let Ok(Ok(Some(_))) =
+            tokio::time::timeout(LOOKUP_WITHIN, Box::pin(find_on(shared, standby.node, name))).await
+    {
+        found = Some(standby.node);
+    }
     let decide = |draft: &mut Draft, _: &mut Context<'_>| {
         if let Some(node) = found {
             control::volume::found_data(draft, &volume.id, node);

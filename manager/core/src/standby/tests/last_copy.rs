@@ -106,3 +106,15 @@ fn a_volume_returns_to_its_former_node_if_its_task_is_rejected_on_the_new_one() 
         assert_eq!(world.state().holder, "w1".into());
     }
 }
+
+#[test]
+fn an_empty_volume_does_not_start_where_a_failover_has_restored_the_copy() {
+    let mut world = World::new(&[("data", 1)]);
+    let id = world.volume().id;
+    world.copy();
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Empty).unwrap());
+    world.bed.settle(SECOND);
+    assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:1");
+}
