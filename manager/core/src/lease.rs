@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::id::{NodeId, TaskId, VolumeId};
-use swarm_types::standby::{Lease, Standby, lease_for};
+use swarm_types::standby::{FailoverRequest, Lease, Standby, lease_for};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
@@ -232,7 +232,8 @@ impl Leases {
                 return Some(edited(volume, |standby| standby.since = since));
             }
         } else if due_holder(view, volume).is_some_and(|node| node != standby.holder)
-            && self.end_within(volume, Duration::ZERO, uptime)
+            && (standby.absence.is_some_and(|absence| absence.request == Some(FailoverRequest::Immediately))
+                || self.end_within(volume, Duration::ZERO, uptime))
         {
             self.set_limit(volume, Duration::ZERO);
             return Some(edited(volume, |standby| standby.holder = NodeId::default()));

@@ -127,6 +127,12 @@ fn updated(view: &View, volume: &Volume, now: Timestamp) -> Volume {
             (standby.node, standby.copy) = (NodeId::default(), None);
         }
     });
+    // Such a volume is in no group, so `place` does not update these.
+    if let Some(advice) = absence::lease_advice(view, &changed)
+        && let Some(standby) = changed.standby.as_deref_mut()
+    {
+        (standby.error, standby.obstacle) = (advice.clone(), advice);
+    }
     for (node, failover) in &mut changed.failovers {
         if view.node(node).is_none() {
             // Its data has left the cluster with it.

@@ -11,7 +11,7 @@ use swarm_manager_core::store::Draft;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::replaced_volume;
-use swarm_types::standby::FailoverRequest;
+use swarm_types::standby::{FAILOVER_AFTER, FailoverRequest};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
@@ -76,6 +76,14 @@ pub(crate) async fn keep_last_copy(
         && Box::pin(confirm_holder(shared, name, NodeId::default())).await.is_ok()
     {
         return Ok(warnings);
+    }
+    let leases_end_at = standby.absence.map(|absence| absence.leases_end_at);
+    if let Some(end) = leases_end_at.filter(|end| end.since(shared.now()) > FAILOVER_AFTER) {
+        warnings.push(format!(
+            "the tasks of volume {name} wait until {end} for the leases of node {}: if it is powered off, start them with \
+             `swarmctl volume use --node NODE --force {name}`, where NODE is their new node",
+            view.node_name(&standby.holder)
+        ));
     }
     let copies = Box::pin(newest_copies(shared, name)).await;
     if standby.copy.is_some() && copies.iter().all(|(node, _)| *node != standby.node) {

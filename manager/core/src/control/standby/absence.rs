@@ -14,7 +14,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
 use super::group::{self, Group};
-use super::{edited, failover, is_ready, is_stopped, name_of, switchover};
+use super::{due_holder, edited, failover, is_ready, is_stopped, name_of, switchover};
 use crate::control::Denied;
 use crate::scheduler::advice::minute;
 use crate::store::{Draft, View};
@@ -68,6 +68,27 @@ pub(super) fn staleness(view: &View, group: &Group, copy: &StandbyCopy) -> Optio
     })
 }
 
+/// Returns the node with the data that a user has chosen, while a lost holder still has the leases.
+fn successor(view: &View, volume: &Volume) -> Option<NodeId> {
+    let holder = volume.standby.as_ref()?.holder;
+    if holder.is_empty() || is_ready(view, &holder) {
+        return None;
+    }
+    due_holder(view, volume).filter(|node| *node != holder)
+}
+
+/// Returns why the tasks do not start yet with the data that a user has chosen, and the command that ends the wait.
+pub(crate) fn lease_advice(view: &View, volume: &Volume) -> Option<String> {
+    let (to, standby) = (view.node_name(&successor(view, volume)?), volume.standby.as_deref()?);
+    let (name, from) = (name_of(volume), view.node_name(&standby.holder));
+    let end = standby.absence.map(|absence| absence.leases_end_at).filter(|end| !end.is_zero());
+    let end = end.map(|end| format!(" at {},", minute(end))).unwrap_or_default();
+    Some(format!(
+        "its tasks start on {to}{end} when the leases of {from} have expired; if {from} is powered off, `swarmctl volume use \
+         --node {to} --force {name}` starts them now"
+    ))
+}
+
 /// Requests the failover of a volume's group to `node`, whatever it loses, and returns a notice for the user. None, and no
 /// change: the holder is ready, or the node does not have the recorded standby copy.
 ///
@@ -79,6 +100,21 @@ pub fn request(
     node: &NodeId,
     request: FailoverRequest,
 ) -> Result<Option<String>, Denied> {
+    if request == FailoverRequest::Immediately
+        && let Some(volume) =
+            draft.volume(id).filter(|volume| successor(draft, volume) == Some(*node)).cloned()
+    {
+        let changed = edited(&volume, |standby| {
+            let absence = updated(draft, standby, draft.now()).unwrap_or_default();
+            standby.absence = Some(HolderAbsence { request: Some(request), ..absence });
+        });
+        draft.put_volume(changed);
+        return Ok(Some(format!(
+            "the tasks of volume {} start on {} now",
+            name_of(&volume),
+            draft.node_name(node)
+        )));
+    }
     let Some(group) = draft.volume(id).and_then(|volume| group::of(draft, volume)) else { return Ok(None) };
     let is_open = !is_ready(draft, &group.holder) && !group.volumes.iter().any(|volume| is_stopped(volume));
     let Some(copy) = group.copy().filter(|_| is_open && group.node() == Some(*node)) else { return Ok(None) };

@@ -6,6 +6,7 @@
 //! Start:   [`World`].
 
 use swarm_types::node::Availability;
+use swarm_types::standby::FailoverRequest;
 
 use super::takeover::snapshot;
 use super::*;
@@ -117,4 +118,24 @@ fn an_empty_volume_does_not_start_where_a_failover_has_restored_the_copy() {
     world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Empty).unwrap());
     world.bed.settle(SECOND);
     assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:1");
+}
+
+#[test]
+fn a_user_can_end_the_wait_for_the_leases_of_a_node_whose_data_was_given_up() {
+    let mut world = World::new(&[("data", 1)]);
+    let (old, id) = (world.task("w1"), world.volume().id);
+    assert_eq!(world.renew(&old), GRANTED);
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Empty).unwrap());
+    world.bed.passes();
+    let new = world.task("w2");
+    world.drive();
+    assert_eq!(world.renew(&new), None);
+    assert!(world.state().error.contains("--node w2 --force data"), "{}", world.state().error);
+    world.bed.change(|draft| {
+        assert!(absence::request(draft, &id, &new.node, FailoverRequest::Immediately).unwrap().is_some());
+    });
+    world.drive();
+    assert_eq!((world.renew(&old), world.renew(&new)), (Some(Lease::Refused), GRANTED));
 }
