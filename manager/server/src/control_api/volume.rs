@@ -240,29 +240,7 @@ pub(super) async fn use_copy(
             "--force applies only to a failover, when the node of volume {name} is not ready and --node names its standby node"
         )));
     }
-    // A node stays in the volume's list after an interrupted move to it. Without this check, a task would start there
-    // with an empty volume, which would then be the newest copy.
-    let mut found = None;
-    if let Choice::Of(node) = choice
-        && view.node(&node).is_some_and(|node| node.status.state == NodeState::Ready)
-        && let Ok(own) = find_on(shared, node, &volume.spec.annotations.name).await
-    {
-        if own.is_none() {
-            return Err(Status::failed_precondition(format!(
-                "node {} has no copy of volume {}: `swarmctl volume ls --size` lists the copies",
-                view.node_name(&node),
-                volume.spec.annotations.name
-            )));
-        }
-        found = Some(node);
-    }
-    // A failover that was called off has left data there.
-    if let Some(standby) = volume.standby.as_deref().filter(|_| choice == Choice::Empty)
-        && let Ok(Ok(Some(_))) =
-            tokio::time::timeout(LOOKUP_WITHIN, Box::pin(find_on(shared, standby.node, name))).await
-    {
-        found = Some(standby.node);
-    }
+    let found = Box::pin(node_with_data(shared, &volume, choice)).await?;
     let decide = |draft: &mut Draft, _: &mut Context<'_>| {
         if let Some(node) = found {
             control::volume::found_data(draft, &volume.id, node);
@@ -282,6 +260,30 @@ pub(super) async fn use_copy(
         "volume copy selected for its tasks"
     );
     Ok(v1::UseVolumeResponse { notice })
+}
+
+/// Returns a node whose data must be on record for a choice. Fails if the chosen node has none.
+async fn node_with_data(shared: &Shared, volume: &Volume, choice: Choice) -> Result<Option<NodeId>, Status> {
+    let (view, name) = (shared.state.view(), &volume.spec.annotations.name);
+    let node = match (choice, volume.standby.as_deref()) {
+        (Choice::Of(node), _) => node,
+        // A failover that was called off has left data there.
+        (Choice::Empty, Some(standby)) => standby.node,
+        (Choice::Empty, None) => return Ok(None),
+    };
+    if view.node(&node).is_none_or(|node| node.status.state != NodeState::Ready) {
+        return Ok(None);
+    }
+    match find_on(shared, node, name).await {
+        Ok(Some(_)) => Ok(Some(node)),
+        // A node stays in the volume's list after an interrupted move to it. Without this check, a task would start there
+        // with an empty volume, which would then be the newest copy.
+        Ok(None) if choice != Choice::Empty => Err(Status::failed_precondition(format!(
+            "node {} has no copy of volume {name}: `swarmctl volume ls --size` lists the copies",
+            view.node_name(&node)
+        ))),
+        Ok(None) | Err(_) => Ok(None),
+    }
 }
 
 pub(super) async fn set_backup(
