@@ -358,7 +358,7 @@ impl Move {
             self.report(if is_back { Step::Returning } else { Step::Starting }, 0);
             match self.next_action().await? {
                 Action::GoBack(reason) => {
-                    why = reason;
+                    why = reason + " (anything written on the new node stays only in its copy)";
                     self.write(volume_move::go_back).await?;
                 }
                 Action::End if !is_back => return Ok(()),
