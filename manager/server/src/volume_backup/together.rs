@@ -9,6 +9,7 @@ use swarm_proto::v1;
 use swarm_types::node::NodeState;
 use swarm_types::replaced_volume::{self, replaced_at};
 use tonic::Status;
+use v1::node_api_client::NodeApiClient;
 
 use super::copies;
 use super::restore::{self, CheckedRestore};
@@ -105,14 +106,33 @@ async fn saved_with(shared: &Arc<Shared>, source: &Source, name: &str) -> Result
     };
     if let Some(at) = replaced_at(&backup.snapshot_id) {
         let kept = Some(replaced_volume::name(name, at));
-        let is_set_aside =
-            volume.is_some_and(|volume| volume.failovers.values().any(|one| one.kept_as == kept));
-        return Ok(kept.filter(|_| is_set_aside));
+        let Some(volume) = volume else { return Ok(None) };
+        if volume.failovers.values().any(|one| one.kept_as == kept) {
+            return Ok(kept);
+        }
+        let Some((node, _)) = volume.newest() else { return Ok(None) };
+        let request = v1::ListOwnVolumesRequest { name: String::new(), without_sizes: true };
+        let list =
+            async { NodeApiClient::new(shared.node_channel(node).await?).list_own_volumes(request).await };
+        // If the node does not answer, the restore reports that.
+        let all = Box::pin(list).await.map(|answer| answer.into_inner().volumes).unwrap_or_default();
+        return Ok(replaced_with(&all, &backup.snapshot_id, name));
     }
     let is_with_it = |other: &v1::SavedVolume| {
         other.volume == name && other.taken_at_ms == backup.taken_at_ms && other.hostname == backup.hostname
     };
     Ok(copies(shared).await?.volumes.into_iter().find(is_with_it).map(|other| other.snapshot_id))
+}
+
+/// Returns the replaced data of the volume `name` that the same task used last as the replaced data `first`. Their names can
+/// differ in the time, because a restore replaces one volume after the other.
+fn replaced_with(all: &[v1::OwnVolume], first: &str, name: &str) -> Option<String> {
+    let task = &all.iter().find(|own| own.name == first)?.last_use.as_ref()?.task_id;
+    let is_with_it = |own: &&v1::OwnVolume| {
+        replaced_at(&own.name).is_some_and(|at| replaced_volume::name(name, at) == own.name)
+            && own.last_use.as_ref().is_some_and(|last| last.task_id == *task)
+    };
+    all.iter().find(is_with_it).map(|own| own.name.clone())
 }
 
 /// Refuses to leave out a volume of the same running task that was saved at the same moment, and warns of its other volumes.
@@ -144,6 +164,18 @@ async fn check_others(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replaced_data_belongs_together_if_the_same_task_used_it_last() {
+        let own = |name: &str, second: u8, task: &str| v1::OwnVolume {
+            name: format!("{name}.before-2026-11-21T03420{second}Z"),
+            last_use: Some(v1::VolumeUse { task_id: task.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let all = [own("a", 1, "t2"), own("b", 1, "t1"), own("b", 2, "t2"), own("c", 1, "t1")];
+        assert_eq!(replaced_with(&all, &all[0].name, "b").as_ref(), Some(&all[2].name));
+        assert_eq!(replaced_with(&all, &all[0].name, "c"), None);
+    }
 
     #[test]
     fn a_request_names_one_volume_or_a_list_of_different_ones() {
