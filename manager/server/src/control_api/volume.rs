@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_manager_core::context::Context;
 use swarm_manager_core::control;
 use swarm_manager_core::control::standby::Settings;
 use swarm_manager_core::control::volume::Choice;
@@ -19,6 +20,7 @@ use tonic::Status;
 use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
+use crate::stack_data::try_out;
 use crate::status::{denied, malformed};
 use crate::{removed_volumes, standby_choice, standby_copy};
 
@@ -54,6 +56,13 @@ pub(super) async fn update(
     let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
     let name = &volume.spec.annotations.name;
     let settings = Settings { snapshots: request.snapshots, standby: request.standby };
+    // A node that has just failed still counts as ready.
+    if let Some(standby) = volume.standby.as_deref().filter(|_| request.standby == Some(0))
+        && standby.copy.is_some()
+        && view.node(&standby.holder).is_some_and(|node| node.status.state == NodeState::Ready)
+    {
+        Box::pin(standby_copy::removal::confirm_holder(shared, name, standby.node)).await?;
+    }
     let mut warnings = if request.dry_run {
         let mut draft = Draft::new(view.clone(), shared.now());
         control::standby::update(&mut draft, &volume.id, settings).map_err(|e| denied(&e))?
@@ -231,36 +240,50 @@ pub(super) async fn use_copy(
             "--force applies only to a failover, when the node of volume {name} is not ready and --node names its standby node"
         )));
     }
-    // A node stays in the volume's list after an interrupted move to it. Without this check, a task would start there
-    // with an empty volume, which would then be the newest copy.
-    let mut found = None;
-    if let Choice::Of(node) = choice
-        && view.node(&node).is_some_and(|node| node.status.state == NodeState::Ready)
-        && let Ok(own) = find_on(shared, node, &volume.spec.annotations.name).await
-    {
-        if own.is_none() {
-            return Err(Status::failed_precondition(format!(
-                "node {} has no copy of volume {}: `swarmctl volume ls --size` lists the copies",
-                view.node_name(&node),
-                volume.spec.annotations.name
-            )));
+    let found = Box::pin(node_with_data(shared, &volume, choice)).await?;
+    let decide = |draft: &mut Draft, _: &mut Context<'_>| {
+        if let Some(node) = found {
+            control::volume::found_data(draft, &volume.id, node);
         }
-        found = Some(node);
+        control::volume::use_copy(draft, &volume.id, choice)
+    };
+    let mut notice = String::new();
+    if volume.standby.is_some() {
+        try_out(shared, decide)?;
+        let node = if let Choice::Of(node) = choice { Some(node) } else { None };
+        notice = Box::pin(standby_choice::keep_unless_on(shared, &volume, node)).await?.join("; ");
     }
-    shared
-        .write(|draft, _| {
-            if let Some(node) = found {
-                control::volume::found_data(draft, &volume.id, node);
-            }
-            control::volume::use_copy(draft, &volume.id, choice)
-        })
-        .await?;
+    shared.write(decide).await?;
     tracing::info!(
         volume.name = volume.spec.annotations.name,
         node.name = request.node,
         "volume copy selected for its tasks"
     );
-    Ok(v1::UseVolumeResponse::default())
+    Ok(v1::UseVolumeResponse { notice })
+}
+
+/// Returns a node whose data must be on record for a choice. Fails if the chosen node has none.
+async fn node_with_data(shared: &Shared, volume: &Volume, choice: Choice) -> Result<Option<NodeId>, Status> {
+    let (view, name) = (shared.state.view(), &volume.spec.annotations.name);
+    let node = match (choice, volume.standby.as_deref()) {
+        (Choice::Of(node), _) => node,
+        // A failover that was called off has left data there.
+        (Choice::Empty, Some(standby)) => standby.node,
+        (Choice::Empty, None) => return Ok(None),
+    };
+    if view.node(&node).is_none_or(|node| node.status.state != NodeState::Ready) {
+        return Ok(None);
+    }
+    match find_on(shared, node, name).await {
+        Ok(Some(_)) => Ok(Some(node)),
+        // A node stays in the volume's list after an interrupted move to it. Without this check, a task would start there
+        // with an empty volume, which would then be the newest copy.
+        Ok(None) if choice != Choice::Empty => Err(Status::failed_precondition(format!(
+            "node {} has no copy of volume {name}: `swarmctl volume ls --size` lists the copies",
+            view.node_name(&node)
+        ))),
+        Ok(None) | Err(_) => Ok(None),
+    }
 }
 
 pub(super) async fn set_backup(

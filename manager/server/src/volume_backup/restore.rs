@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_manager_core::context::Context;
-use swarm_manager_core::control::resolve;
+use swarm_manager_core::control::stack_data::failed::keeps_stopped;
 use swarm_manager_core::control::volume_backup::{self, Restore};
+use swarm_manager_core::control::{Denied, resolve};
 use swarm_manager_core::store::Draft;
 use swarm_manager_core::volume_schedule::{Found, NotChosen, chosen};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
+use swarm_types::node::NodeState;
 use swarm_types::replaced_volume::replaced_at;
 use swarm_types::time::Timestamp;
+use swarm_types::volume::VolumeMove;
 use tonic::Status;
 use v1::node_api_client::NodeApiClient;
 use v1::volume_backup_progress::Step;
@@ -20,6 +23,8 @@ use super::snapshot::{self, Source};
 use super::{BackupStream, Report, copies, followed, message, next, repository, unused};
 use crate::control_api::find_volume_on;
 use crate::shared::Shared;
+use crate::stack_data::try_out;
+use crate::standby_choice::keep_last_copy;
 use crate::status::denied;
 use crate::volume_move::{AGAIN, connect, outdated};
 
@@ -29,16 +34,22 @@ pub(crate) async fn start(
     shared: &Arc<Shared>,
     request: v1::RestoreVolumeRequest,
 ) -> Result<BackupStream, Status> {
-    let checked = Box::pin(super::together::check(shared, request)).await?;
-    let begin = |draft: &mut Draft, _: &mut Context<'_>| {
-        checked
-            .iter()
-            .map(|one| volume_backup::begin_restore(draft, &one.name, one.node, one.is_new))
-            .collect()
-    };
-    let restores: Vec<Restore> = shared.write(begin).await?;
+    let mut checked = Box::pin(super::together::check(shared, request)).await?;
+    try_out(shared, |draft, _| begin(draft, &checked))?;
+    for one in &mut checked {
+        let kept = Box::pin(keep_last_copy(shared, &one.name, None)).await?;
+        one.warnings.extend(kept);
+    }
+    let view = shared.state.view();
+    let is_retry =
+        checked.iter().filter_map(|one| view.volume_by_name(&one.name)).any(|volume| keeps_stopped(volume));
+    let restores = shared.write(|draft, _| begin(draft, &checked)).await?;
     let parts = checked.into_iter().zip(restores).collect();
-    Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, parts))))
+    Ok(followed(shared, move |shared, report| Box::pin(run(shared, report, parts, is_retry))))
+}
+
+fn begin(draft: &mut Draft, checked: &[CheckedRestore]) -> Result<Vec<Restore>, Denied> {
+    checked.iter().map(|one| volume_backup::begin_restore(draft, &one.name, one.node, one.is_new)).collect()
 }
 
 /// A restore whose backup or snapshot exists, and fits on the node.
@@ -208,7 +219,8 @@ fn free_bytes(disk_bytes: u64, pool: Option<v1::PoolState>) -> Option<u64> {
     }
 }
 
-async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Restore)>) {
+/// `is_retry`: an earlier restore has left data of different times, so the tasks must not start if this one fails.
+async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Restore)>, is_retry: bool) {
     let names: Vec<String> = parts.iter().map(|(one, _)| one.name.clone()).collect();
     let mut place = String::new();
     for (one, restore) in &parts {
@@ -224,9 +236,9 @@ async fn run(shared: Arc<Shared>, report: Report, parts: Vec<(CheckedRestore, Re
     let (e, is_mixed) = match report.unless_left(unused(&shared, &names)).await {
         Ok(()) => match Box::pin(replace_all(&shared, &report, &parts)).await {
             Ok(()) => return,
-            Err(e) => (e, parts.len() > 1),
+            Err(e) => (e, is_retry || parts.len() > 1),
         },
-        Err(e) => (e, false),
+        Err(e) => (e, is_retry),
     };
     let (names, why) = (names.join(", "), e.message());
     let give_up = |draft: &mut Draft, _: &mut Context<'_>| {
@@ -274,7 +286,7 @@ async fn replace_all(
             step: Step::Done.into(),
             volume: name.clone(),
             node,
-            ..done
+            ..with_true_undo(done, &restore.moving)
         });
     }
     shared
@@ -282,9 +294,28 @@ async fn replace_all(
         .await?;
     for ((one, restore), done) in parts.iter().zip(results) {
         tracing::info!(volume.name = one.name, node.id = %restore.moving.to, source = one.describe(), "volume restored");
+        let view = shared.state.view();
+        let former = view.node(&restore.moving.from).filter(|node| node.id != restore.moving.to);
+        if let Some(former) = former.filter(|node| node.status.state == NodeState::Ready) {
+            let (name, former) = (&one.name, former.display_name());
+            let warning = format!(
+                "the previous data of volume {name} stays on {former} as an older copy: to return to it, stop the tasks \
+                 and run `swarmctl volume use --node {former} {name}`"
+            );
+            report.warning(warning, &done.node).await;
+        }
         report.send(Ok(done)).await;
     }
     Ok(())
+}
+
+/// Omits the replaced data of a restore on another node: that was an older copy, and restoring it does not undo anything.
+fn with_true_undo(mut done: v1::VolumeBackupProgress, moving: &VolumeMove) -> v1::VolumeBackupProgress {
+    if moving.from != moving.to {
+        done.replaced.clear();
+        done.replaced_snapshot_id.clear();
+    }
+    done
 }
 
 /// Lets the node fetch the copy. Returns the volume of the node that has the replaced data.
@@ -331,6 +362,17 @@ async fn fetch(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_older_copy_on_another_node_is_not_offered_as_the_previous_data() {
+        for (to, expected) in [("w1", "vs"), ("w2", "")] {
+            let (replaced, replaced_snapshot_id) = ("v".to_owned(), "s".to_owned());
+            let done = v1::VolumeBackupProgress { replaced, replaced_snapshot_id, ..Default::default() };
+            let moving = VolumeMove { from: "w1".into(), to: to.into(), ..VolumeMove::default() };
+            let done = with_true_undo(done, &moving);
+            assert_eq!(done.replaced + &done.replaced_snapshot_id, expected);
+        }
+    }
 
     #[test]
     fn the_room_of_a_pool_counts_instead_of_that_of_its_disk() {

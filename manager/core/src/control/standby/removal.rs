@@ -52,6 +52,29 @@ fn is_replaced(view: &View, volume: Option<&Volume>, taken_at: Timestamp) -> boo
     }
 }
 
+/// Returns the snapshot that must be kept as a separate volume before it is deleted, because the volume has continued without
+/// its data: it was missing from the backup of a restored cluster, or a user gave up a lost holder while `node` was away.
+/// `copies`: the node's standby snapshots, the newest first.
+pub fn to_set_aside<'a>(
+    view: &View,
+    name: &str,
+    node: &NodeId,
+    copies: &'a [VolumeSnapshot],
+) -> Option<&'a VolumeSnapshot> {
+    let volume = view.volume_by_name(name)?;
+    if let Some(restored_at) = restored::before_creation(view, volume)
+        && let Some(last) = copies.iter().find(|one| one.taken_at < restored_at)
+    {
+        return Some(last);
+    }
+    let (_, newest) = volume.newest().filter(|(holder, _)| holder != node)?;
+    // A failover, a switchover and a move all record the end of the former copy.
+    let (_, lost) =
+        volume.older().into_iter().find(|(on, copy)| copy.ended_at.is_zero() && !is_ready(view, on))?;
+    let until = volume.standby.as_ref().map_or(newest.started_at, |standby| standby.since);
+    copies.iter().find(|one| (lost.started_at..until).contains(&one.taken_at))
+}
+
 /// Returns the nodes with a recorded standby copy, the current one first.
 fn nodes_with_copy(volume: &Volume) -> impl Iterator<Item = NodeId> {
     let standby = volume.standby.as_deref();
@@ -64,6 +87,9 @@ fn nodes_with_copy(volume: &Volume) -> impl Iterator<Item = NodeId> {
 /// # Errors
 /// Fails if it may be the last copy of the data.
 pub(super) fn check_data_survives(view: &View, volume: &Volume) -> Result<(), Denied> {
+    if let Some(advice) = restored::advice(view, volume) {
+        return Err(Denied::Precondition(format!("any copy may be the newest one: {advice}")));
+    }
     let Some(to) = nodes_with_copy(volume).next() else { return Ok(()) };
     let Some(lost) = newest_node(volume).filter(|node| !is_ready(view, node)) else { return Ok(()) };
     let (name, lost, to) = (name_of(volume), view.node_name(&lost), view.node_name(&to));
@@ -78,7 +104,7 @@ pub(super) fn check_data_survives(view: &View, volume: &Volume) -> Result<(), De
 /// # Errors
 /// As [`check_data_survives`].
 pub(crate) fn forget(view: &View, volume: &mut Volume, node: &NodeId) -> Result<(), Denied> {
-    if nodes_with_copy(volume).any(|with_copy| with_copy == *node) {
+    if restored::waits(view, volume) || nodes_with_copy(volume).any(|with_copy| with_copy == *node) {
         check_data_survives(view, volume)?;
     }
     if let Some(standby) = volume.standby.as_deref_mut() {

@@ -1,0 +1,141 @@
+//! Tests of standby copies that may be the last copy of a volume, and of the remedies that users are given.
+//!
+//! Reads:   everything.
+//! Writes:  everything, through the testbed.
+//! Never:   is part of a build.
+//! Start:   [`World`].
+
+use swarm_types::node::Availability;
+use swarm_types::standby::FailoverRequest;
+
+use super::takeover::snapshot;
+use super::*;
+use crate::control::standby::removal::to_set_aside;
+use crate::control::standby::unrecorded;
+
+#[test]
+fn the_newest_copy_is_kept_unless_the_chosen_data_is_as_new() {
+    let copies = [(NodeId::from("w2"), snapshot("b", 8)), (NodeId::from("w3"), snapshot("a", 4))];
+    let kept =
+        |at: Option<u64>| unrecorded::last_copy(&copies, at.map(Timestamp)).map(|(node, _)| node.to_string());
+    assert_eq!([kept(None), kept(Some(4)), kept(Some(8))], [Some("w2".into()), Some("w2".into()), None]);
+}
+
+#[test]
+fn the_copy_of_a_volume_that_is_missing_from_the_backup_is_offered_and_kept() {
+    let mut world = World::new(&[("data", 1)]);
+    let mut spec = VolumeSpec { standby: 1, ..VolumeSpec::default() };
+    spec.annotations.name = "newer".into();
+    world.bed.change(|draft| {
+        assert!(volume::create(draft, spec).is_ok());
+        draft.put_cluster(Cluster { restored_at: draft.now(), ..Cluster::default() });
+    });
+    let view = world.bed.view();
+    assert_eq!(unrecorded::candidates(&view, view.volume_by_name("newer").unwrap()), ["newer"]);
+    let copies = [snapshot("c", world.bed.now.0 + 1), snapshot("b", 2), snapshot("a", 1)];
+    let kept = |name: &str| to_set_aside(&view, name, &"w2".into(), &copies).map(|one| one.id.to_string());
+    assert_eq!([kept("newer"), kept("data")], [Some("b".into()), None]);
+}
+
+#[test]
+fn a_move_keeps_the_data_from_before_the_volume_was_emptied() {
+    use crate::control::volume_move::{begin, replaces_other_data};
+
+    let mut world = World::new(&[("data", 0)]);
+    let id = world.volume().id;
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Empty).unwrap());
+    world.bed.settle(10 * SECOND);
+    world.bed.set_state("w1", NodeState::Ready);
+    world.bed.settle(10 * SECOND);
+    for (to, is_kept) in [("w1", true), ("w3", false)] {
+        let moving = begin(&mut Draft::new(world.bed.view(), world.bed.now), &id, to.into()).unwrap();
+        assert_eq!(replaces_other_data(&world.volume(), &moving), is_kept, "{to}");
+    }
+}
+
+#[test]
+fn a_standby_node_that_was_away_keeps_the_copy_of_a_holder_that_a_user_gave_up() {
+    for is_failover in [true, false] {
+        let mut world = World::new(&[("data", 1)]);
+        world.copy();
+        let (id, copies) = (world.volume().id, [snapshot("s1", world.bed.now.0)]);
+        world.bed.set_state("w1", NodeState::Down);
+        if is_failover {
+            world.bed.settle(10 * SECOND);
+            assert!(world.drive());
+        } else {
+            world.bed.set_state("w2", NodeState::Down);
+            world.bed.settle(10 * SECOND);
+            world.bed.change(|draft| {
+                volume::found_data(draft, &id, "w3".into());
+                volume::use_copy(draft, &id, Choice::Of("w3".into())).unwrap();
+            });
+        }
+        let other = if is_failover { "w3" } else { "w2" };
+        assert_eq!(to_set_aside(&world.bed.view(), "data", &other.into(), &copies).is_none(), is_failover);
+    }
+}
+
+#[test]
+fn a_volume_returns_to_its_former_node_if_its_task_is_rejected_on_the_new_one() {
+    for is_drain in [true, false] {
+        let mut world = World::new(&[("data", 1), ("logs", 1)]);
+        let image = world.task("w1").spec.container.image.clone();
+        world.copy();
+        if is_drain {
+            world.set_availability("w1", Availability::Drain);
+            world.bed.settle(SECOND);
+            world.copy();
+        } else {
+            world.bed.set_state("w1", NodeState::Down);
+            world.bed.settle(10 * SECOND);
+        }
+        world.bed.broken.push(image);
+        assert!(world.drive());
+        world.bed.settle(SECOND);
+        assert_eq!(world.volume().newest().unwrap().0, "w2".into());
+
+        world.bed.set_state("w1", NodeState::Ready);
+        world.set_availability("w1", Availability::Active);
+        assert!(failover::returned(&world.bed.view()).is_empty(), "its data is not set aside");
+        world.bed.broken.clear();
+        world.bed.settle(120 * SECOND);
+        assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
+        assert!(world.volume().failovers.is_empty());
+        assert_eq!(world.state().holder, "w1".into());
+    }
+}
+
+#[test]
+fn an_empty_volume_does_not_start_where_a_failover_has_restored_the_copy() {
+    let mut world = World::new(&[("data", 1)]);
+    let id = world.volume().id;
+    world.copy();
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Empty).unwrap());
+    world.bed.settle(SECOND);
+    assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:1");
+}
+
+#[test]
+fn a_user_can_end_the_wait_for_the_leases_of_a_node_whose_data_was_given_up() {
+    let mut world = World::new(&[("data", 1)]);
+    let (old, id) = (world.task("w1"), world.volume().id);
+    assert_eq!(world.renew(&old), GRANTED);
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Empty).unwrap());
+    world.bed.passes();
+    let new = world.task("w2");
+    world.drive();
+    assert_eq!(world.renew(&new), None);
+    assert!(world.state().error.contains("--node w2 --force data"), "{}", world.state().error);
+    world.bed.change(|draft| {
+        assert!(absence::request(draft, &id, &new.node, FailoverRequest::Immediately).unwrap().is_some());
+    });
+    world.drive();
+    assert_eq!((world.renew(&old), world.renew(&new)), (Some(Lease::Refused), GRANTED));
+}
