@@ -121,6 +121,25 @@ fn new_credentials_are_encrypted_on_managers_alone() {
 }
 
 #[test]
+fn excluding_releases_without_autolock_does_not_lock_the_manager() {
+    let (_dir, store, own, data_key) = manager();
+    let is_plain = || !is_encrypted(&std::fs::read(store.dir.join(CREDENTIALS)).unwrap());
+    assert!(is_plain());
+    for _ in 0..2 {
+        store.exclude_releases_without_autolock().unwrap();
+        assert!(!is_plain());
+        let store = restarted(&store);
+        assert!(!store.is_locked().unwrap());
+        assert_eq!(serial(&store), own.identity().unwrap().serial);
+        assert_eq!(store.data_key().unwrap(), data_key);
+    }
+    store.save_credentials(&credentials(&root(), "m1", Role::Worker)).unwrap();
+    store.remove_data_key().unwrap();
+    store.exclude_releases_without_autolock().unwrap();
+    assert!(is_plain(), "a worker can run any release");
+}
+
+#[test]
 fn a_damaged_file_is_named() {
     let (_dir, store, _, _) = manager();
     store.use_unlock_key(&new_key(1)).unwrap();
