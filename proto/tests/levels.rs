@@ -12,6 +12,7 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 use swarm_proto::level::released_clients::{complete_cluster, complete_service, hide_schedule, show_ports};
 use swarm_proto::level::{self, CURRENT, Kind, RELEASES, Row, TABLE};
 use swarm_proto::v1;
+use swarm_proto::v1::restart_policy::Condition;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::port_source;
 use swarm_types::service::ServiceSpec;
@@ -201,6 +202,31 @@ fn a_client_that_knows_a_setting_removes_it() {
         let mut sent = v1::ServiceSpec { sender_level, ..plain.clone() };
         complete_service(&stored, &mut sent).unwrap();
         assert_eq!(sent.pre_deploy, None);
+    }
+}
+
+#[test]
+fn a_client_without_schedules_cannot_make_a_scheduled_job_retry_forever() {
+    let with_restart = |spec: &v1::ServiceSpec, condition: Condition, max_attempts: u64| {
+        let mut spec = spec.clone();
+        let policy = v1::RestartPolicy { condition: condition.into(), max_attempts, ..Default::default() };
+        spec.task.as_mut().unwrap().restart = Some(policy);
+        spec
+    };
+    let plain = with_restart(&v1::ServiceSpec::from(&testing::service("job").build()), Condition::None, 0);
+    let scheduled = v1::ServiceSpec { schedule: Some(v1::JobSchedule::default()), ..plain.clone() };
+    let releases = releases();
+    for (level, release) in releases.iter().enumerate().skip(1) {
+        let update = |stored: &v1::ServiceSpec, condition: Condition, max_attempts: u64| {
+            let sent = with_restart(stored, condition, max_attempts).encode_to_vec();
+            let mut sent = v1::ServiceSpec::decode(&through(release, "ServiceSpec", &sent)[..]).unwrap();
+            complete_service(stored, &mut sent)
+        };
+        let refusal = update(&scheduled, Condition::OnFailure, 0).err();
+        assert_eq!(refusal.is_some_and(|why| why.contains("indefinitely")), level < 3, "{level}");
+        assert_eq!(update(&scheduled, Condition::None, 0), Ok(()));
+        assert_eq!(update(&scheduled, Condition::OnFailure, 2), Ok(()));
+        assert_eq!(update(&plain, Condition::OnFailure, 0), Ok(()));
     }
 }
 

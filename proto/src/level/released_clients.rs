@@ -7,6 +7,10 @@ use swarm_types::port_source::{self, PortSources};
 use super::schema::{self, Type};
 use super::{CURRENT, Row, Stored, needed, release, wire};
 use crate::v1;
+use crate::v1::restart_policy::Condition;
+
+/// Level of the first release with scheduled jobs.
+const SCHEDULE_LEVEL: u32 = 3;
 
 /// Completes the spec in an update of a service with the stored settings that its sender cannot know.
 ///
@@ -26,10 +30,29 @@ pub fn complete_service(stored: &v1::ServiceSpec, sent: &mut v1::ServiceSpec) ->
             return Err(refusal(row, 2));
         }
     }
+    if level < SCHEDULE_LEVEL && starts_endless_retries(stored, sent) {
+        return Err(format!(
+            "the update would retry failed runs of a scheduled job indefinitely, and this client does not know \
+             schedules: upgrade swarmctl to {} or later, or set the restart condition to none",
+            release(SCHEDULE_LEVEL)
+        ));
+    }
     if level < port_source::LEVEL {
         mark_ports(stored, sent);
     }
     complete(stored, sent, level)
+}
+
+/// True if an update gives a scheduled job without retries the default policy of other jobs. A client that ignores `x-schedule`
+/// sends that for the unchanged file.
+fn starts_endless_retries(stored: &v1::ServiceSpec, sent: &v1::ServiceSpec) -> bool {
+    let restart =
+        |spec: &v1::ServiceSpec| spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default();
+    let (before, after) = (restart(stored), restart(sent));
+    stored.schedule.is_some()
+        && before.condition() == Condition::None
+        && after.condition() != Condition::None
+        && after.max_attempts == 0
 }
 
 /// Completes the settings in an update of the cluster with the stored ones that their sender cannot know.
