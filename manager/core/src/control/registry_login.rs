@@ -5,6 +5,8 @@
 //! Never:   mounts one into a container, unless a service requests it.
 //! Start:   [`put`], [`find`].
 
+use std::collections::BTreeSet;
+
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::hash::fnv;
 use swarm_types::image_name::ImageName;
@@ -38,7 +40,7 @@ impl std::fmt::Debug for Login {
 
 /// Stores the login for the repository of an image, replacing an earlier one. Repositories without their own use that of the
 /// registry, which is the first one stored: only a new password of its user replaces it, or a login without an image, as older
-/// clients send it.
+/// clients send it. Such a login is also the new password of its user in all repositories of the registry.
 ///
 /// # Errors
 /// Fails if the user name is empty or contains a colon, or the secret is denied.
@@ -60,10 +62,25 @@ pub fn put(
     if own.is_none() || !is_of_other_user {
         store(draft, (LABEL, registry), registry, login, ctx)?;
     }
-    let Some(own) = own else { return Ok(()) };
+    let Some(own) = own else {
+        for repository in repositories_of_user(draft, registry, &login.username) {
+            store(draft, (REPOSITORY_LABEL, &repository), &repository, login, ctx)?;
+        }
+        return Ok(());
+    };
     // `a/b` and `a-b` need different names.
     let name = format!("{own}-{:08x}", fnv(own.as_bytes()) >> 32);
     store(draft, (REPOSITORY_LABEL, &own), &name, login, ctx)
+}
+
+/// Returns the repositories of a registry whose own login has this user name.
+fn repositories_of_user(view: &View, registry: &str, username: &str) -> BTreeSet<String> {
+    view.data()
+        .filter_map(|data| data.spec.annotations.labels.get(REPOSITORY_LABEL))
+        .filter(|scope| scope.split('/').next() == Some(registry))
+        .filter(|scope| read(view, REPOSITORY_LABEL, scope).is_some_and(|known| known.username == username))
+        .cloned()
+        .collect()
 }
 
 fn store(
@@ -184,6 +201,27 @@ mod tests {
         let found = |path: &str| find(&draft, &format!("reg.lab/{path}")).unwrap().password;
         assert_eq!(["older", "shop/web:9", "shop-web", "blog:1"].map(found), ["0", "1", "2", "4"]);
         assert_eq!(repository("index.docker.io/library/nginx:1"), repository("nginx"));
+    }
+
+    #[test]
+    fn an_older_client_changes_the_password_of_its_user_in_all_repositories() {
+        let mut draft = Draft::new(View::default(), Timestamp(1000));
+        let (now, mut ids) = (draft.now(), IdSource::new(Seed(1)));
+        let logins = [
+            ("reg.lab", "reg.lab/shop:1", "ci", "expired"),
+            ("reg.lab", "reg.lab/blog:1", "blog", "own"),
+            ("other.lab", "other.lab/shop:1", "ci", "elsewhere"),
+            ("reg.lab", "", "ci", "new"),
+        ];
+        for (registry, image, user, password) in logins {
+            let login = Login { username: user.into(), password: password.into() };
+            put(&mut draft, registry, image, &login, &mut Context { now, ids: &mut ids }).unwrap();
+        }
+        let found = |image: &str| find(&draft, image).unwrap().password;
+        assert_eq!(
+            ["reg.lab/shop", "reg.lab/blog", "other.lab/shop"].map(found),
+            ["new", "own", "elsewhere"]
+        );
     }
 
     #[test]
