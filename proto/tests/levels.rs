@@ -17,6 +17,7 @@ use swarm_types::cluster::ClusterSpec;
 use swarm_types::port_source;
 use swarm_types::service::ServiceSpec;
 use swarm_types::testing;
+use swarm_types::user_namespace::Userns;
 
 /// Returns the stored fields of each level.
 fn releases() -> Vec<Vec<Field>> {
@@ -191,6 +192,21 @@ fn updates_by_releases_keep_every_setting_or_are_refused() {
     let cluster = ClusterSpec { user_namespaces: None, ..ClusterSpec::default() };
     let cluster = v1::ClusterSpec { published_ports: "open".into(), ..(&cluster).into() };
     assert_eq!(update_by_releases(&cluster, complete_cluster), BTreeSet::new());
+}
+
+#[test]
+fn every_release_scales_a_service_that_requires_a_user_namespace() {
+    let spec = |replicas| {
+        let service = testing::service("web").replicas(replicas);
+        service.with(|_, task| task.container.privileges.userns = Userns::Required).build()
+    };
+    let (stored, scaled) = (v1::ServiceSpec::from(&spec(1)), v1::ServiceSpec::from(&spec(2)));
+    for release in &releases() {
+        let mut sent =
+            v1::ServiceSpec::decode(&through(release, "ServiceSpec", &scaled.encode_to_vec())[..]).unwrap();
+        complete_service(&stored, &mut sent).unwrap();
+        assert_eq!(ServiceSpec::try_from(sent), Ok(spec(2)));
+    }
 }
 
 #[test]

@@ -45,6 +45,8 @@ struct Fake {
     settings: Mutex<Vec<v1::UpdateClusterRequest>>,
     /// Received commands of dry runs, which it refuses.
     tried: Mutex<Vec<v1::DryRunCommand>>,
+    /// Feature level of the only node; `None`: it does not list nodes.
+    level: Option<u32>,
 }
 
 impl Fake {
@@ -154,6 +156,16 @@ macro_rules! fake {
                     Err(_) => Ok(Response::new(v1::UpdateClusterResponse::default())),
                 }
             }
+            async fn list_nodes(
+                &self,
+                _: Request<v1::ListNodesRequest>,
+            ) -> Result<Response<v1::ListNodesResponse>, Status> {
+                let mut node = testing::manager("m1");
+                node.description.container_level = self.level.ok_or_else(|| Status::unimplemented(""))?;
+                node.description.engine_version = "0.1.0".into();
+                let nodes = vec![v1::NodeEntry { node: Some((&node).into()), ..v1::NodeEntry::default() }];
+                Ok(Response::new(v1::ListNodesResponse { nodes }))
+            }
             async fn get_node(
                 &self,
                 request: Request<v1::GetNodeRequest>,
@@ -238,7 +250,6 @@ fake! {
     run_service RunServiceRequest RunServiceResponse,
     change_alerts ChangeAlertsRequest ChangeAlertsResponse,
     test_alerts TestAlertsRequest TestAlertsResponse,
-    list_nodes ListNodesRequest ListNodesResponse,
     remove_node RemoveNodeRequest RemoveNodeResponse,
     preview_node_leave PreviewNodeLeaveRequest PreviewNodeLeaveResponse,
     list_services ListServicesRequest ListServicesResponse,
@@ -368,6 +379,17 @@ async fn managers_are_demoted_one_after_the_other_though_the_first_was_asked() {
     let (outcomes, fake) = run_all(Fake::default(), &["node demote m1 m2 m3"]).await;
     assert!(outcomes[0].is_ok(), "{:?}", outcomes[0]);
     assert_eq!(*fake.demoted.lock().unwrap(), ["m1", "m2", "m3"]);
+}
+
+#[tokio::test]
+async fn a_revocation_that_the_first_release_would_ignore_is_refused() {
+    for (level, is_sent) in [(0, false), (1, true)] {
+        let fake = Fake { level: Some(level), ..Fake::default() };
+        let (outcomes, fake) = run_all(fake, &["admin-cert --revoke eve"]).await;
+        let refusal = outcomes[0].as_ref().err().map(ToString::to_string);
+        assert_eq!(refusal.is_some_and(|why| why.contains("m1 runs 80a0fc7")), !is_sent, "{outcomes:?}");
+        assert_eq!(fake.settings.lock().unwrap().len(), usize::from(is_sent));
+    }
 }
 
 #[tokio::test]

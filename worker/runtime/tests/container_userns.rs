@@ -19,7 +19,7 @@ use swarm_types::user_namespace::Userns;
 use swarm_worker_agent::executor::build::Build;
 use swarm_worker_agent::executor::image::Commit;
 use swarm_worker_agent::executor::{Executor, LogOptions};
-use swarm_worker_runtime::container::config::{IdRange, Mount, UserNamespace};
+use swarm_worker_runtime::container::config::{IdRange, Mount, Network, UserNamespace};
 use swarm_worker_runtime::container::{ContainerConfig, StartError};
 use swarm_worker_runtime::executor::RuntimeExecutor;
 use swarm_worker_shim::enter::ExecConfig;
@@ -390,6 +390,26 @@ async fn only_a_container_with_net_admin_uses_the_tun_device() {
         });
         assert_eq!(run(&executor, &task).await, expected, "{id}");
         executor.remove(task.id).await.expect("remove");
+    }
+}
+
+#[tokio::test]
+async fn a_prepared_container_that_lost_its_user_namespace_is_discarded() {
+    let place = Place::default();
+    let joined = ContainerConfig { network: Network::Namespace(place.path("gone")), ..place.shell("true") };
+    // The last one gets its user namespace only when it starts.
+    for (id, config) in
+        [("lost", mapped(joined.clone())), ("host", joined), ("own", mapped(place.shell("true")))]
+    {
+        place.containers.create(id, config).await.expect("create");
+    }
+    let found = place.containers.recover().await.expect("recover");
+    let mut ids: Vec<&str> = found.iter().map(|found| found.id.as_str()).collect();
+    ids.sort_unstable();
+    assert_eq!(ids, ["host", "own"]);
+    place.containers.create("lost", mapped(place.shell("true"))).await.expect("create it again");
+    for id in ["lost", "host", "own"] {
+        place.containers.remove(id).await.expect("remove");
     }
 }
 
