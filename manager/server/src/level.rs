@@ -46,7 +46,9 @@ pub(crate) fn check_changes(draft: &Draft, needed: u32) -> Result<(), Denied> {
 pub(crate) fn hide_from_releases(mut object: Object) -> Object {
     if let Object::Service(service) = &mut object {
         let used = level::added(None, &v1::ServiceSpec::from(&service.spec));
-        if used.iter().any(|row| row.kind == Kind::Setting && row.level >= LAST_UNREPORTED) {
+        let is_newer = used.iter().any(|row| row.kind == Kind::Setting && row.level >= LAST_UNREPORTED);
+        // Releases restore only the spec, and the confinement to a stack is not in it.
+        if is_newer || service.is_stack_scoped {
             Arc::make_mut(service).spec.annotations.name += swarm_backup::NEWER_SERVICE_SUFFIX;
         }
     }

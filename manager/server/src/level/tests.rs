@@ -142,9 +142,9 @@ fn the_level_rises_with_the_last_manager_and_outlasts_the_setting() {
 
 #[test]
 fn releases_cannot_read_a_backup_with_settings_that_one_of_them_lacks() {
-    for (service, is_readable) in
-        [(Service { id: "s".into(), ..Service::default() }, true), (with_cpu_shares(), false)]
-    {
+    let plain = Service { id: "s".into(), ..Service::default() };
+    let confined = Service { is_stack_scoped: true, ..plain.clone() };
+    for (service, is_readable) in [(plain, true), (with_cpu_shares(), false), (confined, false)] {
         let mut draft = Draft::new(View::default(), Timestamp(1));
         draft.put_service(service);
         let (mut bytes, (state, mut machine)) = (Vec::new(), ClusterState::new());
