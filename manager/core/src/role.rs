@@ -117,9 +117,9 @@ pub fn set_role(draft: &mut Draft, id: &NodeId, role: Role) -> bool {
     draft.put_node(node)
 }
 
-/// Lets a worker that waits for its promotion stay a worker. True if that changed it.
-pub fn cancel_promotion(draft: &mut Draft, id: &NodeId) -> bool {
-    let Some(node) = draft.node(id).filter(|node| node.role == Role::Worker) else { return false };
+/// Demotes a manager, or cancels a promotion. [`next_step`] still guards the quorum. True if that changed the node.
+pub fn demote(draft: &mut Draft, id: &NodeId) -> bool {
+    let Some(node) = draft.node(id) else { return false };
     let mut node = Node::clone(node);
     node.spec.role = Role::Worker;
     draft.put_node(node)

@@ -21,8 +21,8 @@ pub(crate) enum Step {
     Role(RoleStep),
     /// The membership recorded at a node differs from that in the Raft group and must be updated.
     Note(NodeId, ManagerMembership),
-    /// The node is below the feature level of the cluster, and stays a worker.
-    CancelPromotion(NodeId),
+    /// The node is below the feature level of the cluster, and cannot be a manager.
+    Demote(NodeId),
 }
 
 /// Returns the members of the Raft group in the form that core needs.
@@ -67,8 +67,8 @@ pub(crate) fn next(shared: &Shared, view: &View, all_here: bool) -> Option<Step>
             return Some(Step::Note(member.node_id, noted));
         }
     }
-    if let Some(node) = crate::level::refused_promotion(view, shared.state.level()) {
-        return Some(Step::CancelPromotion(node));
+    if let Some(node) = crate::level::to_demote(view, shared.state.level(), &shared.node) {
+        return Some(Step::Demote(node));
     }
     let view = crate::level::without_early_promotions(view, shared.state.level());
     role::next_step(&view, &members(shared), all_here).map(Step::Role)
@@ -94,9 +94,9 @@ async fn try_perform(shared: &Shared, step: &Step) -> Result<(), tonic::Status> 
             shared.write(|draft, _| Ok(role::set_membership(draft, node, membership.clone()))).await?;
             Ok(())
         }
-        Step::CancelPromotion(node) => {
-            shared.write(|draft, _| Ok(role::cancel_promotion(draft, node))).await?;
-            tracing::info!(node.id = %node, "promotion canceled: the node is below the feature level of the cluster");
+        Step::Demote(node) => {
+            shared.write(|draft, _| Ok(role::demote(draft, node))).await?;
+            tracing::info!(node.id = %node, "node demoted: it is below the feature level of the cluster");
             Ok(())
         }
         Step::Role(RoleStep::SetRole(node, role)) => {

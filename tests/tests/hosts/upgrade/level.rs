@@ -69,6 +69,11 @@ fn a_downgraded_manager_refuses_a_certificate_with_a_role() {
             );
             file(&hosts, &format!("{role}.pem"), &text);
         }
+        // The leader would demote it as soon as it registers, so it cannot call the other managers, and logs that.
+        let deny =
+            "nft 'table inet own { chain o { type filter hook output priority 0; tcp dport 2377 drop; }; }'";
+        assert_eq!(hosts.sh("m3", deny).code, 0);
+        hosts.expect_log(&["m3: "]);
         install(&programs.old(), &programs.of("m3"));
         hosts.cluster.start("m3").unwrap();
         let info = |role: &str| {
