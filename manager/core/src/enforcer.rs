@@ -32,7 +32,7 @@ use crate::orchestrator::new_task::{Start, put_beside, replace, set_desired};
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::rules::{Unfit, unfit};
+use crate::rules::{Unfit, has_closed_port, unfit};
 use crate::store::View;
 use crate::store::{Event, Object};
 use crate::succession::takes_place;
@@ -71,9 +71,9 @@ impl ControlLoop for Enforcer {
             self.notice_reliever(task);
         }
         match event {
-            // The task was lost with its node, or its agent has reported on it again.
+            // The task was lost with its node, or its agent has reported on it again, or a closed port.
             Event::Updated { old: Object::Task(old), new: Object::Task(new) }
-                if is_lost(old) != is_lost(new) =>
+                if is_lost(old) != is_lost(new) || has_closed_port(old) != has_closed_port(new) =>
             {
                 self.dirty_tasks.entry(new.node).or_default().insert(new.id);
             }
@@ -334,6 +334,7 @@ pub(crate) fn leave(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, wh
                 Unfit::ShuttingDown
                 | Unfit::Drained
                 | Unfit::Constraints
+                | Unfit::ClosedPort
                 | Unfit::Resources
                 | Unfit::VolumeMoves
                 | Unfit::NoLease

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::policy::{RestartCondition, RestartPolicy};
+use swarm_types::port_source;
 use swarm_types::task::{Attempt, Task};
 use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
@@ -32,6 +33,8 @@ pub enum Unfit {
     Drained,
     /// The node does not satisfy the task's constraints (any more).
     Constraints,
+    /// The node has been upgraded from a release that could not open a restricted port of the task.
+    ClosedPort,
     /// The node has less than its tasks reserve.
     Resources,
     /// The data of a volume of the task is being moved to another node.
@@ -53,6 +56,7 @@ impl fmt::Display for Unfit {
             Unfit::ShuttingDown => SHUTTING_DOWN,
             Unfit::Drained => "node is drained",
             Unfit::Constraints => "assigned node no longer meets constraints",
+            Unfit::ClosedPort => "an older swarmd could not open its port",
             Unfit::Resources => "assigned node no longer has the reserved resources",
             Unfit::VolumeMoves => "its volume is being moved, saved or restored",
             Unfit::NoLease => "its volume now has a standby copy, so it needs a lease",
@@ -73,7 +77,7 @@ impl Unfit {
             Unfit::NoLease | Unfit::Restored => Reason::NeedsLease,
             Unfit::ShuttingDown => Reason::NodeShutDown,
             Unfit::Drained => Reason::NodeDrained,
-            Unfit::Constraints | Unfit::Resources => Reason::NodeUnfit,
+            Unfit::Constraints | Unfit::ClosedPort | Unfit::Resources => Reason::NodeUnfit,
             Unfit::VolumeMoves => Reason::VolumeMoves,
         }
     }
@@ -91,9 +95,19 @@ pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
         Some(Unfit::Drained)
     } else if !task.spec.placement.constraints.iter().all(|c| c.matches(node)) {
         Some(Unfit::Constraints)
+    } else if node.description.container_level >= port_source::LEVEL && has_closed_port(task) {
+        Some(Unfit::ClosedPort)
     } else {
         None
     }
+}
+
+/// True if a release without port sources has stored a restricted port of the task as port 0. An upgrade of the node does not
+/// open it, so the task needs a replacement, if its restart policy allows one.
+pub(crate) fn has_closed_port(task: &Task) -> bool {
+    task.spec.host_ports.iter().any(|port| port.is_restricted)
+        && task.spec.restart.condition != RestartCondition::None
+        && task.status.container.iter().flat_map(|container| &container.ports).any(|port| port.target == 0)
 }
 
 /// Consequence of the end of a task.
@@ -166,7 +180,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use swarm_types::task::TaskSpec;
+    use swarm_types::endpoint::Port;
+    use swarm_types::task::{ContainerStatus, TaskSpec};
 
     /// Restart decisions for the tasks of one slot that end at these times (in seconds), each replacing the one before.
     fn attempts(policy: RestartPolicy, ends: &[u64]) -> Vec<Decision> {
@@ -193,6 +208,25 @@ mod tests {
             Decision::At(_, attempt) => Some(attempt.count),
         };
         attempts(policy, ends).into_iter().map(count).collect()
+    }
+
+    #[test]
+    fn a_port_that_an_old_node_has_closed_is_reopened_after_its_upgrade() {
+        let port = Port { target: 80, published: 8100, is_restricted: true, ..Port::default() };
+        let why = |reported: Port, level: u32, condition: RestartCondition| {
+            let restart = RestartPolicy { condition, ..RestartPolicy::default() };
+            let spec = Arc::new(TaskSpec { host_ports: vec![port], restart, ..TaskSpec::default() });
+            let mut task = Task { spec, ..Task::default() };
+            task.status.container =
+                Some(ContainerStatus { ports: vec![reported], ..ContainerStatus::default() });
+            let mut node = swarm_types::testing::node("w1");
+            node.description.container_level = level;
+            unfit(&task, Some(&node))
+        };
+        assert_eq!(why(Port::default(), 3, RestartCondition::Any), Some(Unfit::ClosedPort));
+        assert_eq!(why(Port::default(), 2, RestartCondition::Any), None, "not upgraded yet");
+        assert_eq!(why(Port::default(), 3, RestartCondition::None), None, "it would not be replaced");
+        assert_eq!(why(port, 3, RestartCondition::Any), None);
     }
 
     #[test]

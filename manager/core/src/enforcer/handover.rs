@@ -95,6 +95,7 @@ pub(super) fn next_step(view: &View, task: &Task, why: Option<Unfit>, now: Times
             | Unfit::ShuttingDown
             | Unfit::Left
             | Unfit::Removed
+            | Unfit::ClosedPort
             | Unfit::Resources
             | Unfit::VolumeMoves
             | Unfit::NoLease
