@@ -40,6 +40,8 @@ use crate::viewer_socket;
 
 /// Runs the daemon until SIGTERM or SIGINT.
 pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
+    // Before the executor opens its stores, which deletes entries that it does not know.
+    StateDir::check_level(&args.state_dir)?;
     if rustls::crypto::ring::default_provider().install_default().is_err() {
         tracing::debug!("a TLS provider is already installed");
     }
@@ -185,4 +187,28 @@ async fn wait_for_signal() -> anyhow::Result<()> {
         _ = interrupt.recv() => {}
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn nothing_is_opened_in_a_directory_of_a_newer_level() {
+        let (state, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let level = swarm_proto::level::CURRENT + 1;
+        std::fs::write(state.path().join("node.json"), format!(r#"{{"requires_newer_swarmd": {level}}}"#))
+            .unwrap();
+        let args = Args::parse_from([
+            "swarmd".to_owned(),
+            format!("--state-dir={}", state.path().display()),
+            format!("--run-dir={}", other.path().display()),
+            format!("--socket={}", other.path().join("s.sock").display()),
+        ]);
+        let error = main(&args).unwrap_err().to_string();
+        assert!(error.contains("written by a newer swarmd"), "{error}");
+        assert_eq!(std::fs::read_dir(state.path()).unwrap().count(), 1);
+    }
 }

@@ -108,8 +108,8 @@ pub(crate) enum StateDirError {
 }
 
 impl StateDir {
-    /// Opens the folder and locks it for this process; the returned file holds the lock.
-    pub(crate) fn open(dir: &Path) -> Result<(StateDir, File), StateDirError> {
+    /// Fails if the directory needs a newer version. Changes nothing in it.
+    pub(crate) fn check_level(dir: &Path) -> Result<(), StateDirError> {
         // Read loosely, because a newer record may have other keys. `load` reports one that is damaged.
         let record = fs::read(dir.join("node.json")).unwrap_or_default();
         let record: serde_json::Value = serde_json::from_slice(&record).unwrap_or_default();
@@ -118,6 +118,12 @@ impl StateDir {
         {
             return Err(StateDirError::TooNew(dir.to_owned(), level));
         }
+        Ok(())
+    }
+
+    /// Opens the folder and locks it for this process; the returned file holds the lock.
+    pub(crate) fn open(dir: &Path) -> Result<(StateDir, File), StateDirError> {
+        Self::check_level(dir)?;
         let make = |d: &Path| fs::DirBuilder::new().recursive(true).mode(0o700).create(d);
         make(dir).map_err(|e| StateDirError::Folder(dir.to_owned(), e))?;
         let path = dir.join("lock");
