@@ -62,7 +62,13 @@ pub fn added<M: Stored>(before: Option<&M>, after: &M) -> Vec<&'static Row> {
 
 /// Returns the level of a node; `None` until it has registered.
 pub fn of_node(node: &Node) -> Option<u32> {
-    (!node.description.engine_version.is_empty()).then_some(node.description.container_level)
+    let version = node.description.engine_version.as_str();
+    let level = match node.description.container_level {
+        // An 80a0fc7 leader drops the level that a node reports.
+        0 => (0..).zip(RELEASES).find(|(_, name)| *name == version).map_or(0, |(level, _)| level),
+        level => level,
+    };
+    (!version.is_empty()).then_some(level)
 }
 
 /// Returns the manager with the lowest level, and that level.

@@ -210,6 +210,15 @@ fn every_release_scales_a_service_that_requires_a_user_namespace() {
 }
 
 #[test]
+fn a_node_whose_level_the_first_release_has_dropped_has_that_of_its_version() {
+    for (version, expected) in [("", None), ("0.1.0", Some(0)), ("0.2.0", Some(3)), ("0.3.0", Some(4))] {
+        let mut node = testing::manager("m1");
+        (node.description.container_level, node.description.engine_version) = (0, version.into());
+        assert_eq!(level::of_node(&node), expected, "{version}");
+    }
+}
+
+#[test]
 fn a_client_that_knows_a_setting_removes_it() {
     let mut stored = v1::ServiceSpec::from(&testing::service("web").build());
     let plain = stored.clone();
