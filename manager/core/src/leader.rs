@@ -275,8 +275,12 @@ impl Leader {
     fn session(&mut self, view: &View, node: NodeId, input: SessionInput, effects: &mut Vec<Effect>) {
         match input {
             SessionInput::Registered { session, description, addr } => {
+                let level = (!description.engine_version.is_empty()).then_some(description.container_level);
                 let with = Registration { session, description: *description, addr };
                 if self.sessions.register(view, node, with, self.now) {
+                    if let Some(level) = level {
+                        self.assignments.set_level(node, level);
+                    }
                     effects.push(send_networks(self.networks.register(view, node, session)));
                     let kept_back = |task: &TaskId| self.networks.is_kept_back(task);
                     let (delivery, kept) = self.assignments.register(view, node, session, kept_back);

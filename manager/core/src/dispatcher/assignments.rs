@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
-use swarm_types::container::{Mount, MountKind};
+use swarm_types::container::{CONTAINER_LEVEL, Mount, MountKind};
 use swarm_types::data::{DataObject, DataReference};
 use swarm_types::id::{DataId, NodeId, SessionId, TaskId};
 use swarm_types::task::Task;
@@ -99,6 +99,8 @@ pub struct Assignments {
     streams: BTreeMap<NodeId, Stream>,
     /// Nodes whose stream has changes to be sent.
     touched: BTreeSet<NodeId>,
+    /// Feature levels of the sessions. The stored description of a node can be older than its session.
+    levels: BTreeMap<NodeId, u32>,
 }
 
 /// True if the task belongs to the set of the node in `task.node`.
@@ -108,6 +110,11 @@ pub fn is_assigned(task: &Task) -> bool {
 }
 
 impl Assignments {
+    /// Records the feature level of the session that begins next.
+    pub fn set_level(&mut self, node: NodeId, level: u32) {
+        self.levels.insert(node, level);
+    }
+
     /// Begins a session: returns the complete set, which has number 1. Tasks that are kept back are sent as still
     /// running; they are also returned, for [`Assignments::update`] when they are released.
     pub fn register(
@@ -118,15 +125,16 @@ impl Assignments {
         kept_back: impl Fn(&TaskId) -> bool,
     ) -> (Delivery, Vec<Arc<Task>>) {
         let (mut changes, mut kept) = (Vec::new(), Vec::new());
+        let level = self.levels.get(&node).copied();
         let mut stream = Stream { session, sent: 1, ..Stream::default() };
         for task in view.tasks_on_node(&node).filter(|task| is_assigned(task)) {
             stream.need(task);
             if kept_back(&task.id) {
                 kept.push(task.clone());
                 let running = Task { desired_state: TaskState::Running, ..Task::clone(task) };
-                changes.push(AssignmentChange::Update(with_generations(view, Arc::new(running))));
+                changes.push(AssignmentChange::Update(as_sent(view, level, Arc::new(running))));
             } else {
-                changes.push(AssignmentChange::Update(with_generations(view, task.clone())));
+                changes.push(AssignmentChange::Update(as_sent(view, level, task.clone())));
             }
         }
         let (put_data, remove_data) = stream.take_data(view);
@@ -140,6 +148,7 @@ impl Assignments {
     pub fn ended(&mut self, node: &NodeId, session: SessionId) {
         if self.streams.get(node).is_some_and(|stream| stream.session == session) {
             self.streams.remove(node);
+            self.levels.remove(node);
         }
     }
 
@@ -207,8 +216,9 @@ impl Assignments {
 
     fn flush_node(&mut self, view: &View, node: NodeId) -> Option<Delivery> {
         let stream = self.streams.get_mut(&node)?;
+        let level = self.levels.get(&node).copied();
         let completed = |change| match change {
-            AssignmentChange::Update(task) => AssignmentChange::Update(with_generations(view, task)),
+            AssignmentChange::Update(task) => AssignmentChange::Update(as_sent(view, level, task)),
             AssignmentChange::Remove(id) => AssignmentChange::Remove(id),
         };
         let changes: Vec<_> = std::mem::take(&mut stream.changes).into_values().map(completed).collect();
@@ -221,6 +231,16 @@ impl Assignments {
         let message = AssignmentsMessage { kind, results_in: stream.sent, changes, put_data, remove_data };
         Some(Delivery { node, session: stream.session, message })
     }
+}
+
+/// Returns a task as its node gets it. A node that was downgraded after the task was scheduled would ignore its newer settings,
+/// such as a required user namespace. It is to end the task instead of starting it, and the restart policy replaces it.
+fn as_sent(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc<Task> {
+    let may_start = task.desired_state <= TaskState::Running && task.status.state < TaskState::Running;
+    if may_start && level.is_some_and(|level| level < CONTAINER_LEVEL && level < task.spec.level()) {
+        Arc::make_mut(&mut task).desired_state = TaskState::Shutdown;
+    }
+    with_generations(view, task)
 }
 
 /// Adds the generations of its volumes to a task: they show a node which data should have been removed while it was
@@ -256,10 +276,31 @@ fn concerns_agent(old: &Task, new: &Task) -> bool {
 mod tests {
     use swarm_types::container::VolumeMount;
     use swarm_types::time::Timestamp;
+    use swarm_types::user_namespace::Userns;
     use swarm_types::volume::Volume;
 
     use super::*;
     use crate::store::Draft;
+
+    #[test]
+    fn a_downgraded_node_does_not_start_a_task_that_it_does_not_support() {
+        for (level, state, desired) in [
+            (3, TaskState::Assigned, TaskState::Shutdown),
+            (3, TaskState::Running, TaskState::Running),
+            (CONTAINER_LEVEL, TaskState::Assigned, TaskState::Running),
+        ] {
+            let mut task = Task { id: "t".into(), node: "n".into(), ..Task::default() };
+            (task.status.state, task.desired_state) = (state, TaskState::Running);
+            Arc::make_mut(&mut task.spec).container.privileges.userns = Userns::Required;
+            let mut draft = Draft::new(View::default(), Timestamp(1));
+            draft.put_task(task);
+            let mut assignments = Assignments::default();
+            assignments.set_level("n".into(), level);
+            let (all, _) = assignments.register(&draft, "n".into(), "s".into(), |_| false);
+            let [AssignmentChange::Update(sent)] = &all.message.changes[..] else { panic!("{all:?}") };
+            assert_eq!(sent.desired_state, desired, "{state:?} at level {level}");
+        }
+    }
 
     #[test]
     fn assignments_have_the_generation_of_each_volume() {
