@@ -98,17 +98,22 @@ async fn create(
     saved: &v1::Service,
 ) -> Result<Vec<String>, tonic::Status> {
     let create = v1::CreateServiceRequest { spec: Some(spec) };
-    let safeguards =
-        v1::ServiceSafeguards { stack_scoped: saved.stack_scoped, login_routes: saved.login_routes.clone() };
-    if safeguards == v1::ServiceSafeguards::default() {
+    let Some(safeguards) = safeguards(saved) else {
         return Ok(client.control().create_service(create).await?.into_inner().warnings);
-    }
+    };
     let request = v1::ApplyRequest {
         changes: vec![v1::ClusterChange { change: Some(v1::cluster_change::Change::CreateService(create)) }],
         safeguards: [(name.to_owned(), safeguards)].into(),
         dry_run: false,
     };
     Ok(client.control().apply(request).await?.into_inner().warnings)
+}
+
+/// Returns the restrictions of a service that are not in its spec, if it has any.
+fn safeguards(saved: &v1::Service) -> Option<v1::ServiceSafeguards> {
+    let safeguards =
+        v1::ServiceSafeguards { stack_scoped: saved.stack_scoped, login_routes: saved.login_routes.clone() };
+    (safeguards != v1::ServiceSafeguards::default()).then_some(safeguards)
 }
 
 async fn data(args: &Args, kind: &str, contents: &Contents, client: &Client) -> Outcome {
@@ -260,5 +265,16 @@ mod tests {
         assert!(contents.service("db").is_none() && contents.network("front").is_some());
         assert!(contents.data(DataKind::Secret, "password").is_some());
         assert!(contents.data(DataKind::Config, "password").is_none());
+    }
+
+    #[test]
+    fn a_service_is_restored_with_its_safeguards() {
+        let plain = Service { id: "s".into(), spec: testing::service("web").build(), ..Service::default() };
+        let restored = |service: Service| safeguards(contents(service).service("web").unwrap());
+        assert_eq!(restored(plain.clone()), None);
+        assert!(restored(Service { is_stack_scoped: true, ..plain.clone() }).unwrap().stack_scoped);
+        let route = swarm_types::service::LoginRoute { service: "auth".into(), path: "/auth".into() };
+        let site = Service { login_routes: [("home.test/auth".to_owned(), route)].into(), ..plain };
+        assert_eq!(restored(site).unwrap().login_routes["home.test/auth"].service, "auth");
     }
 }

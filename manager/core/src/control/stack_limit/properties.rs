@@ -17,6 +17,7 @@ use swarm_types::user_namespace::Userns;
 use super::*;
 use crate::certificate;
 use crate::context::Context;
+use crate::control::apply::{self, NamedNetworks, Safeguards};
 use crate::control::label_domain::middleware;
 use crate::control::{data, service};
 use crate::store::Store;
@@ -387,5 +388,53 @@ fn the_user_can_undo_a_paused_update_but_not_a_finished_one_without_a_user_names
         let web = world.store.view().service_by_name("shop_web").unwrap().clone();
         world.run(true, |draft, _| service::rollback(draft, &web.id, web.meta.version)).unwrap();
         assert_eq!(world.userns("shop_web"), Some(expected), "{state:?}");
+    }
+}
+
+#[test]
+fn a_restored_service_keeps_its_safeguards() {
+    let mut world = World::new();
+    let (home, auth): (Setting, Setting) =
+        (|spec, _| domain(spec, "shop.test"), |spec, _| domain(spec, "shop.test/auth"));
+    let site: Setting = |spec, _| domain(spec, "cart.test,forward-auth=https://shop.test/auth/verify");
+    for (name, setting) in [("home", home), ("auth", auth), ("web", site)] {
+        world.deploy(false, spec("shop", name, [setting])).unwrap();
+    }
+    world.deploy(true, spec("shop", "web", [site, OWN[3], OWN[5]])).unwrap();
+    let saved = world.store.view().service_by_name("shop_web").unwrap().clone();
+    for name in ["shop_auth", "shop_web"] {
+        world.remove(false, name).unwrap();
+    }
+    let safeguards =
+        Safeguards { is_stack_scoped: saved.is_stack_scoped, login_routes: saved.login_routes.clone() };
+    let named = NamedNetworks { spec: saved.spec.clone(), networks: Vec::new(), safeguards };
+    let commands = [apply::Command::CreateService(named)];
+    world.run(false, |draft, ctx| apply::apply(draft, &commands, ctx).map(drop)).unwrap();
+    let view = world.store.view();
+    let web = view.service_by_name("shop_web").unwrap();
+    assert!(web.is_stack_scoped);
+    assert_eq!(world.userns("shop_web"), Some(Userns::Required));
+    assert!(middleware::served(&view)[&web.id].is_empty(), "shop_home must not decide on logins");
+}
+
+#[test]
+fn an_error_shows_no_password_of_a_volume_and_no_options_to_the_user() {
+    let mut world = World::new();
+    let mut create = |is_limited: bool, options: &[(&str, &str)]| {
+        let spec = swarm_types::volume::VolumeSpec {
+            annotations: Annotations { name: "office_files".into(), ..Annotations::default() },
+            options: options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+            ..Default::default()
+        };
+        world.run(is_limited, |draft, _| crate::control::volume::create(draft, spec).map(drop))
+    };
+    create(false, &[("type", "cifs"), ("device", "//192.0.2.1/files"), ("o", "user=ann,pass=MARK")]).unwrap();
+    for (is_limited, expected) in [(true, [true, false, false]), (false, [true, true, false])] {
+        let error = create(is_limited, &[]).unwrap_err();
+        assert_eq!(
+            ["already exists", "192.0.2.1", "MARK"].map(|word| error.contains(word)),
+            expected,
+            "{error}"
+        );
     }
 }
