@@ -6,6 +6,7 @@
 //! Start:   [`widened`], [`warnings`].
 
 mod gate;
+mod login;
 mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use swarm_types::service::Service;
 use crate::control::label_domain::middleware;
 use crate::store::{Draft, Event, Object, View};
 use gate::Gate;
+pub(crate) use login::lost_logins;
 pub(crate) use rollback::keep_restrictions;
 
 /// A port or domain that admits clients whom it has refused before.
@@ -107,7 +109,14 @@ pub fn warnings(before: &View, after: &View) -> Vec<String> {
 
 /// Returns the warnings about the changes of a command: sites that close, and ports and domains that admit more clients.
 pub fn all_warnings(draft: &Draft) -> Vec<String> {
-    [middleware::closing(draft.base(), draft), warnings(draft.base(), draft)].concat()
+    let lost = lost_logins(draft.base(), draft).into_iter().map(|(service, domain, login)| {
+        format!(
+            "domain {domain} of service {} now rejects all clients: its authentication service {login} was \
+             removed, or has no domain or published port",
+            service.spec.annotations.name
+        )
+    });
+    [middleware::closing(draft.base(), draft), lost.collect(), warnings(draft.base(), draft)].concat()
 }
 
 /// Returns [`widened`] for a transaction with these events. `view` is the state after it.

@@ -309,3 +309,14 @@ fn a_way_around_a_restricted_path_is_named() {
         assert_eq!(warnings, expected.collect::<Vec<_>>(), "{added:?}");
     }
 }
+
+#[test]
+fn a_site_that_loses_the_service_in_its_login_url_is_named() {
+    let mut world = world();
+    deploy(&mut world, spec("sso", &["sso.test"], None));
+    deploy(&mut world, spec("wiki", &["wiki.test,forward-auth=http://sso/"], None));
+    assert_eq!(deploy(&mut world, spec("sso", &[], Some(""))), NONE);
+    assert_eq!(places(&deploy(&mut world, spec("sso", &[], None))), ["domain wiki.test"]);
+    deploy(&mut world, spec("sso", &["sso.test"], None));
+    assert_eq!(places(&remove(&mut world, "sso")), ["domain wiki.test"]);
+}

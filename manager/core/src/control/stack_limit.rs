@@ -127,7 +127,8 @@ pub fn pull_refusal(view: &View, rights: &Rights, image: &str) -> Option<String>
 /// The reason for the user, if one of them is outside of the stacks.
 pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
     draft.changes().iter().try_for_each(|change| changed(draft, rights, change.key()))?;
-    domain_rule::certificates(draft, rights)
+    domain_rule::certificates(draft, rights)?;
+    domain_rule::sites(draft, rights)
 }
 
 fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {

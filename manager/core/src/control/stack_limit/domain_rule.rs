@@ -3,7 +3,7 @@
 //! Reads:   the domains, ports and labels of services.
 //! Writes:  nothing.
 //! Never:   refuses a domain that the service has already.
-//! Start:   [`name`], [`port`], [`certificates`].
+//! Start:   [`name`], [`port`], [`certificates`], [`sites`].
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ use swarm_types::domain::middleware::MIDDLEWARES;
 use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::endpoint::Port;
 use swarm_types::rights::Rights;
-use swarm_types::service::ServiceSpec;
+use swarm_types::service::{Service, ServiceSpec};
 
 use super::super::label_domain;
-use crate::certificate;
 use crate::store::{Draft, View};
+use crate::{access, certificate};
 
 /// Returns a name in a new domain, router or certificate that another stack has. A path below it would get that stack's requests
 /// and cookies, and a router without effect would get the name as soon as that stack is redeployed.
@@ -109,6 +109,28 @@ pub(super) fn certificates(draft: &Draft, rights: &Rights) -> Result<(), String>
         }
     }
     Ok(())
+}
+
+/// Checks that the sites of other stacks keep their rules and their authentication services. Their specs do not show that: they
+/// only name those.
+pub(super) fn sites(draft: &Draft, rights: &Rights) -> Result<(), String> {
+    let is_foreign = |service: &Service| !rights.owns(&service.spec.annotations.labels);
+    let lost = access::lost_logins(draft.base(), draft).into_iter();
+    let mut affected: Vec<Domain> =
+        lost.filter(|(service, ..)| is_foreign(service)).map(|(_, domain, _)| domain).collect();
+    let after = label_domain::middleware::served(draft);
+    for (id, mut domains) in label_domain::middleware::served(draft.base()) {
+        if draft.service(&id).is_some_and(|service| is_foreign(service)) {
+            domains.retain(|domain| after.get(&id).is_none_or(|now| !now.contains(domain)));
+            affected.append(&mut domains);
+        }
+    }
+    affected.first().map_or(Ok(()), |domain| {
+        Err(format!(
+            "the command would change the authentication service or a middleware of {domain}, which another \
+             stack serves: ask an admin"
+        ))
+    })
 }
 
 /// True if two specs have the same middlewares and aliases, to which the labels of other services may refer.

@@ -337,7 +337,7 @@ fn the_user_may_take_back_the_name_of_their_login_service() {
     world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
     let site: Setting = |spec, _| domain(spec, "next.test,forward-auth=https://shop.test/verify");
     world.deploy(false, spec("office", "next", [site])).unwrap();
-    world.deploy(true, spec("shop", "web", [])).unwrap();
+    world.deploy(false, spec("shop", "web", [])).unwrap();
     assert!(world.deploy(true, spec("shop", "other", [OWN[0]])).is_err());
     assert_eq!(world.deploy(true, spec("shop", "web", [OWN[0]])), Ok(()));
 }
@@ -436,5 +436,25 @@ fn an_error_shows_no_password_of_a_volume_and_no_options_to_the_user() {
             expected,
             "{error}"
         );
+    }
+}
+
+#[test]
+fn the_user_cannot_remove_the_authentication_service_of_another_stack() {
+    let sites: [Setting; 2] = [
+        |spec, _| domain(spec, "next.test,forward-auth=http://shop_web/verify"),
+        |spec, _| domain(spec, "next.test,forward-auth=https://shop.test/verify"),
+    ];
+    for site in sites {
+        let mut world = World::new();
+        world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
+        world.deploy(false, spec("office", "next", [site])).unwrap();
+        assert_eq!(world.deploy(true, spec("shop", "web", [OWN[0], OWN[6]])), Ok(()));
+        for refused in [world.deploy(true, spec("shop", "web", [])), world.remove(true, "shop_web")] {
+            assert!(refused.unwrap_err().contains("next.test, which another stack serves"));
+        }
+        world.remove(false, "office_next").unwrap();
+        world.deploy(false, spec("shop", "next", [site])).unwrap();
+        assert_eq!(world.remove(true, "shop_web"), Ok(()), "only the user's own site depends on it");
     }
 }
