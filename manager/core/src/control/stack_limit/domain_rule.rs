@@ -138,10 +138,16 @@ pub(super) fn shares_the_same(a: &ServiceSpec, b: &ServiceSpec) -> bool {
     a.task.networks == b.task.networks && middlewares_of(a).eq(middlewares_of(b))
 }
 
-/// Returns a new port that the domains of another stack depend on. Admission leaves those of the nodes' proxy to any service that may be a
-/// Traefik, which the user decides by the name of its image.
+/// Returns a new port that another stack publishes, or that its domains depend on. Admission lets services share a host-mode port, and
+/// leaves those of the nodes' proxy to any service that may be a Traefik, which the user decides by the name of its image.
 pub(super) fn port(view: &View, rights: &Rights, old: Option<&ServiceSpec>, new: &[Port]) -> Option<String> {
     let before = old.map(|old| old.endpoint.ports.as_slice()).unwrap_or_default();
+    // A task that waits for a host-mode port gets it as soon as the other stack's task is replaced.
+    let collides = |ports: &[Port], theirs: &Port| ports.iter().any(|port| port.collides_with(theirs));
+    let mut taken = specs_of_others(view, rights).into_iter().flat_map(|spec| &spec.endpoint.ports);
+    if let Some(port) = taken.find(|theirs| collides(new, theirs) && !collides(before, theirs)) {
+        return Some(format!("port {}, which another stack publishes", port.published));
+    }
     // Any host name may resolve to a node.
     let logins = logins_of_others(view, rights);
     let mut added = new.iter().filter(|port| before.iter().all(|old| old.published != port.published));

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use swarm_types::acme::AcmeAccount;
 use swarm_types::cluster::Cluster;
 use swarm_types::data::DataSpec;
-use swarm_types::endpoint::Port;
+use swarm_types::endpoint::{Port, PublishMode};
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::network::AttachmentSpec;
 use swarm_types::task::TaskSpec;
@@ -42,6 +42,10 @@ fn domain(spec: &mut ServiceSpec, text: &str) {
     spec.domains.push(text.parse().unwrap());
 }
 
+fn host_port(spec: &mut ServiceSpec, published: u16) {
+    spec.endpoint.ports.push(Port { published, target: 81, mode: PublishMode::Host, ..Port::default() });
+}
+
 /// Settings of the user's service that concern no other stack, although some have the names that `office` uses.
 const OWN: [Setting; 7] = [
     |spec, _| domain(spec, "shop.test"),
@@ -53,7 +57,7 @@ const OWN: [Setting; 7] = [
     |_, task| task.container.image = "image:2".into(),
 ];
 /// Settings that would take something from `office`.
-const FOREIGN: [Setting; 6] = [
+const FOREIGN: [Setting; 7] = [
     |spec, _| router(spec, "blog.test", ""),
     |spec, _| router(spec, "wiki.test", "missing"),
     |spec, _| domain(spec, "blog.test/admin"),
@@ -63,6 +67,7 @@ const FOREIGN: [Setting; 6] = [
         router(spec, "blog.test", "missing");
         spec.certificates.insert("blog.test".into(), "shop_cert".into());
     },
+    |spec, _| host_port(spec, 7000),
 ];
 /// Services of `office`. The first one stays, so that its names are never free.
 const OFFICE: [(&str, Setting); 3] = [
@@ -71,6 +76,7 @@ const OFFICE: [(&str, Setting); 3] = [
         domain(spec, "blog.test");
         domain(spec, "mail.test,forward-auth=https://auth.test/verify");
         domain(spec, "chat.test,middleware=sso");
+        host_port(spec, 7000);
     }),
     ("labels", |spec, _| label(spec, LOGIN, "http://authelia:9091/")),
     ("authelia", |spec, task| {
@@ -457,4 +463,15 @@ fn the_user_cannot_remove_the_authentication_service_of_another_stack() {
         world.deploy(false, spec("shop", "next", [site])).unwrap();
         assert_eq!(world.remove(true, "shop_web"), Ok(()), "only the user's own site depends on it");
     }
+}
+
+#[test]
+fn only_an_admin_lets_two_stacks_share_a_host_mode_port() {
+    let mut world = World::new();
+    let free: Setting = |spec, _| host_port(spec, 7001);
+    assert_eq!(world.deploy(true, spec("shop", "web", [free])), Ok(()));
+    let refused = world.deploy(true, spec("shop", "web", [FOREIGN[6]])).unwrap_err();
+    assert!(refused.contains("port 7000, which another stack publishes"), "{refused}");
+    world.deploy(false, spec("shop", "web", [FOREIGN[6]])).unwrap();
+    assert_eq!(world.deploy(true, spec("shop", "web", [FOREIGN[6], OWN[6]])), Ok(()));
 }
