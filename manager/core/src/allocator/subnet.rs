@@ -183,13 +183,17 @@ fn from_pools_v4(view: &View, spec: &NetworkSpec) -> Result<IpNet, NoSubnet> {
     chosen.ok_or_else(|| exhausted(settings.subnet_size, pools()))
 }
 
-fn from_pools_v6(view: &View) -> Result<IpNet, NoSubnet> {
-    let settings = settings(view);
-    let mut pools: Vec<IpNet> =
-        settings.address_pools.iter().filter(|pool| pool.addr().is_ipv6()).copied().collect();
-    if pools.is_empty() {
+/// Returns the IPv4 and IPv6 pools from which subnets are chosen.
+pub(crate) fn address_pools(view: &View) -> Vec<IpNet> {
+    let mut pools = settings(view).address_pools;
+    if pools.iter().all(|pool| pool.addr().is_ipv4()) {
         pools.push(unique_local(view.cluster().map_or(ClusterId::default(), |c| c.id)));
     }
+    pools
+}
+
+fn from_pools_v6(view: &View) -> Result<IpNet, NoSubnet> {
+    let pools: Vec<IpNet> = address_pools(view).into_iter().filter(|pool| pool.addr().is_ipv6()).collect();
     let chosen = careful(|care| {
         let used = used(view, false, &[], care);
         pools.iter().find_map(|pool| free_block(&used, pool, V6_SIZE))

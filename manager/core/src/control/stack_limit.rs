@@ -150,7 +150,7 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
             is_own || old.zip(new).is_some_and(|(old, new)| only_gains_freed_domains(base, rights, old, new))
         }
         Key::Network(id) => match (base.network(&id), draft.network(&id)) {
-            (None, Some(new)) => return network(rights, new),
+            (None, Some(new)) => return network(draft, rights, new),
             // The removal of a service leaves a mark on its networks, also on the ingress network.
             (Some(old), Some(new)) if old.spec == new.spec => true,
             (old, new) => all(old, new, |network| rights.owns(&network.spec.annotations.labels)),
@@ -261,9 +261,9 @@ fn refuse(kind: &str, annotations: &Annotations, setting: Option<String>) -> Res
     setting.map_or(Ok(()), |setting| Err(format!("{kind} {} may not have {setting}", annotations.name)))
 }
 
-fn network(rights: &Rights, new: &Network) -> Result<(), String> {
+fn network(view: &View, rights: &Rights, new: &Network) -> Result<(), String> {
     named(rights, "network", &new.spec.annotations, true)?;
-    refuse("network", &new.spec.annotations, allow_list::network(rights, &new.spec))
+    refuse("network", &new.spec.annotations, allow_list::network(view, rights, &new.spec))
 }
 
 fn data(draft: &Draft, rights: &Rights, new: &DataObject) -> Result<(), String> {

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use swarm_types::container::{
     ContainerNetwork, ContainerSpec, LogDriver, Mount, MountKind, Privileges, VolumeMount,
 };
@@ -20,6 +21,7 @@ use swarm_types::pre_deploy::PreDeploy;
 use swarm_types::rights::Rights;
 use swarm_types::security_label::LabelOptions;
 use swarm_types::service::ServiceSpec;
+use swarm_types::site::overlap;
 use swarm_types::standalone_settings::StandaloneSettings;
 use swarm_types::task::TaskSpec;
 use swarm_types::user_namespace::{USERNS_LABEL, Userns};
@@ -28,6 +30,7 @@ use swarm_types::{port_source, standby};
 
 use super::super::{label_domain, registry_login};
 use super::{Kind, domain_rule, is_visible, owns_volume};
+use crate::allocator::subnet::address_pools;
 use crate::certificate;
 use crate::store::{Draft, View};
 
@@ -299,12 +302,12 @@ fn is_own_name(view: &View, rights: &Rights, name: &str) -> bool {
             && view.volumes().filter(may_be_meant).all(|other| owns_volume(rights, other)))
 }
 
-/// Returns a setting of a new network that the user may not have.
-pub(super) fn network(rights: &Rights, spec: &NetworkSpec) -> Option<String> {
+/// Returns a setting of a new network that the user may not have. `view` has the network.
+pub(super) fn network(view: &View, rights: &Rights, spec: &NetworkSpec) -> Option<String> {
     let NetworkSpec {
         annotations,
         driver,
-        subnets: _,
+        subnets,
         ipv6: _,
         internal: _,
         attachable: _,
@@ -320,7 +323,24 @@ pub(super) fn network(rights: &Rights, spec: &NetworkSpec) -> Option<String> {
         (*ingress, "--ingress"),
         (!options.is_empty() || !config_from.is_empty(), "driver options"),
     ];
-    first(settings).or_else(|| label(rights, None, &annotations.labels))
+    first(settings)
+        .or_else(|| label(rights, None, &annotations.labels))
+        .or_else(|| subnets.iter().find_map(|one| subnet(view, rights, &one.subnet)))
+}
+
+/// Limits the subnets that the user has chosen to a quarter of each address pool: a few large ones would leave none for other stacks.
+fn subnet(view: &View, rights: &Rights, new: &IpNet) -> Option<String> {
+    let size = |net: &IpNet| 2_u128.saturating_pow(u32::from(net.max_prefix_len() - net.prefix_len()));
+    let is_overused = |pool: &IpNet| {
+        let own = view.networks().filter(|network| rights.owns(&network.spec.annotations.labels));
+        let chosen = own.flat_map(|network| &network.spec.subnets).filter(|one| overlap(&one.subnet, pool));
+        chosen.map(|one| size(&one.subnet)).fold(0, u128::saturating_add) > size(pool) / 4
+    };
+    let pool = address_pools(view).into_iter().find(|pool| overlap(pool, new) && is_overused(pool))?;
+    Some(format!(
+        "the subnet {new}, because its stack would take more than a quarter of the address pool {pool}: omit \
+         the subnet, or choose one that is smaller or outside of the pool"
+    ))
 }
 
 /// Returns a setting of a secret or config that the user may not have.

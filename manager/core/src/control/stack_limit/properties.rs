@@ -8,7 +8,7 @@ use swarm_types::cluster::Cluster;
 use swarm_types::data::DataSpec;
 use swarm_types::endpoint::{Port, PublishMode};
 use swarm_types::id::{IdSource, Seed};
-use swarm_types::network::AttachmentSpec;
+use swarm_types::network::{AttachmentSpec, NetworkSpec, SubnetSpec};
 use swarm_types::task::TaskSpec;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
@@ -105,6 +105,7 @@ impl World {
         let mut cluster =
             Cluster { id: "c".into(), acme: Some(AcmeAccount::default()), ..Cluster::default() };
         cluster.spec.user_namespaces = Some(true);
+        cluster.spec.address_pools = vec!["10.0.0.0/8".parse().unwrap()];
         cluster.middlewares.0.insert(LOGIN.replace("login", "sso"), "http://authelia:9091/".into());
         let set_up = |draft: &mut Draft, _: &mut Context<'_>| {
             draft.put_cluster(cluster);
@@ -474,4 +475,36 @@ fn only_an_admin_lets_two_stacks_share_a_host_mode_port() {
     assert!(refused.contains("port 7000, which another stack publishes"), "{refused}");
     world.deploy(false, spec("shop", "web", [FOREIGN[6]])).unwrap();
     assert_eq!(world.deploy(true, spec("shop", "web", [FOREIGN[6], OWN[6]])), Ok(()));
+}
+
+#[test]
+fn the_subnets_of_the_user_take_at_most_a_quarter_of_the_pool() {
+    let mut world = World::new();
+    let cases = [
+        (true, "10.128.0.0/9", false),
+        (true, "10.64.0.0/11", true),
+        (true, "10.96.0.0/11", true),
+        (true, "10.5.0.0/16", false),
+        (true, "172.28.0.0/16", true),
+        (false, "10.5.0.0/16", true),
+    ];
+    for (number, (is_limited, net, is_allowed)) in cases.into_iter().enumerate() {
+        let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
+        let subnet = SubnetSpec {
+            subnet: net.parse().unwrap(),
+            gateway: None,
+            range: None,
+            reserved: BTreeMap::new(),
+        };
+        let spec = NetworkSpec {
+            annotations: Annotations { name: format!("shop_{number}"), labels },
+            subnets: vec![subnet],
+            ..NetworkSpec::default()
+        };
+        let result =
+            world.run(is_limited, |draft, ctx| crate::control::network::create(draft, spec, ctx).map(drop));
+        let refusal =
+            result.as_ref().err().map(|why| why.contains("a quarter of the address pool 10.0.0.0/8"));
+        assert_eq!(refusal, (!is_allowed).then_some(true), "{net}: {result:?}");
+    }
 }
