@@ -18,6 +18,7 @@ use swarm_types::port_source::PortSources;
 use swarm_types::service::Service;
 
 use crate::control::label_domain::middleware;
+use crate::control::pre_deploy::follow_labels;
 use crate::store::{Draft, Event, Object, View};
 use gate::Gate;
 pub(crate) use login::lost_logins;
@@ -156,6 +157,7 @@ fn as_requested(view: &View) -> View {
     for service in view.services().filter(|service| service.has_open_release()) {
         draft.put_service(Service { spec: service.newest_spec().clone(), ..Service::clone(service) });
     }
+    follow_labels(&mut draft);
     View::clone(&draft)
 }
 

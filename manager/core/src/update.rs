@@ -352,8 +352,11 @@ fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: Servic
     pre_deploy::note_rollback(&mut rolled, service.spec_version, ctx.now);
     let mut after = Draft::new(View::clone(plan), ctx.now);
     after.put_service(rolled.clone());
+    // The sites of other services may use the middlewares in its labels.
+    pre_deploy::follow_labels(&mut after);
     rolled.opened_by_rollback = crate::access::warnings(after.base(), &after);
     plan.put_service(rolled, Reason::RollbackStarted);
+    pre_deploy::follow_labels(plan.draft_mut());
 }
 
 #[cfg(test)]

@@ -220,9 +220,8 @@ fn a_rollback_keeps_the_restrictions_of_later_commands() {
     assert!(now.endpoint.ports[0].is_restricted);
 }
 
-#[test]
-fn an_automatic_rollback_names_what_it_opens() {
-    // Tasks with ports wait for an ingress network that has addresses.
+/// Returns a cluster in which tasks with ports run: they wait for an ingress network that has addresses.
+fn founded() -> Testbed {
     let mut world = Testbed::new(&[]);
     world.change(|draft| {
         let founding = cluster::Founding { cluster: "c".into(), node: "m".into(), ..Default::default() };
@@ -230,6 +229,12 @@ fn an_automatic_rollback_names_what_it_opens() {
         draft.delete_node(&"m".into());
     });
     world.node(testing::node("w1"));
+    world
+}
+
+#[test]
+fn an_automatic_rollback_names_what_it_opens() {
+    let mut world = founded();
     let host_port = |sources: &str, image: &str| {
         let mut spec = with_image(spec("db", &[], Some(sources)), image);
         spec.endpoint.ports[0].mode = swarm_types::endpoint::PublishMode::Host;
@@ -319,4 +324,51 @@ fn a_site_that_loses_the_service_in_its_login_url_is_named() {
     assert_eq!(places(&deploy(&mut world, spec("sso", &[], None))), ["domain wiki.test"]);
     deploy(&mut world, spec("sso", &["sso.test"], None));
     assert_eq!(places(&remove(&mut world, "sso")), ["domain wiki.test"]);
+}
+
+/// Returns a service whose labels define the middleware `office`.
+fn with_allow_list(sources: &str, image: &str) -> ServiceSpec {
+    let mut spec = with_image(spec("guard", &[], None), image);
+    let key = "traefik.http.middlewares.office.ipallowlist.sourcerange";
+    spec.annotations.labels.insert(key.into(), sources.into());
+    spec.update.failure_action = FailureAction::Rollback;
+    spec
+}
+
+/// Returns a service whose site has the middleware `office`.
+fn guarded_site() -> ServiceSpec {
+    let mut spec = spec("web", &[], None);
+    for (option, value) in [("rule", "Host(`app.test`)"), ("middlewares", "office")] {
+        spec.annotations.labels.insert(format!("traefik.http.routers.web.{option}"), value.into());
+    }
+    spec
+}
+
+#[test]
+fn an_automatic_rollback_of_a_middleware_applies_to_the_sites_of_other_services() {
+    let (wide, narrow) = ("10.0.0.0/8", "10.1.0.0/16");
+    for (good, bad, warned) in [(narrow, wide, &[][..]), (wide, narrow, &["domain app.test"][..])] {
+        let mut world = founded();
+        let sources = |world: &Testbed| stored(world, "web").spec.domains[0].rules.sources[0].to_string();
+        deploy(&mut world, with_allow_list(good, "good"));
+        deploy(&mut world, guarded_site());
+        world.settle(Duration::from_secs(10));
+        world.broken.push("bad".into());
+        deploy(&mut world, with_allow_list(bad, "bad"));
+        assert_eq!(sources(&world), bad);
+        world.settle(Duration::from_secs(60));
+        assert_eq!(sources(&world), good);
+        assert_eq!(places(stored(&world, "guard").rollback_warnings()), warned);
+    }
+}
+
+#[test]
+fn a_pending_release_names_the_sites_that_its_middleware_opens() {
+    let mut world = world();
+    deploy(&mut world, with_allow_list("10.1.0.0/16", "one"));
+    deploy(&mut world, guarded_site());
+    let mut next = with_allow_list("10.0.0.0/8", "two");
+    next.pre_deploy = Some(Box::new(swarm_types::pre_deploy::PreDeploy::new(vec!["migrate".into()])));
+    assert_eq!(deploy(&mut world, next), ["domain app.test of service web now also admits 10.0.0.0/8"]);
+    assert!(stored(&world, "guard").has_open_release());
 }

@@ -192,7 +192,7 @@ pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, D
     Ok(service)
 }
 
-/// Updates the domains of other services, which may depend on the labels of a released one.
+/// Updates the domains of other services, which may depend on the labels of one that is released or rolled back.
 pub(crate) fn follow_labels(draft: &mut Draft) {
     label_domain::follow(draft);
 }
