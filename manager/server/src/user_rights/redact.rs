@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
+use swarm_manager_core::control::label_domain;
 use swarm_proto::v1;
 use swarm_types::domain::Domain;
 use swarm_types::meta::stack_of_removal_record;
@@ -139,6 +140,15 @@ fn pairs(all: &mut BTreeMap<String, String>, shown: fn(&str, &str) -> String) {
     all.iter_mut().for_each(|(key, value)| *value = shown(key, value));
 }
 
+/// Redacts a text with one `KEY=VALUE` on each line.
+fn label_lines(text: &str) -> String {
+    let shown = |line: &str| match line.split_once('=') {
+        Some((key, value)) => format!("{key}={}", redact::label(key, value)),
+        None => line.to_owned(),
+    };
+    text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
+}
+
 fn volumes<'a>(all: impl IntoIterator<Item = &'a mut v1::Volume>) {
     for spec in all.into_iter().flat_map(|volume| &mut volume.spec) {
         pairs(&mut spec.options, redact::volume_option);
@@ -172,9 +182,12 @@ impl Redactor {
         }
     }
 
-    /// The record of a stack's removed services has their specs.
+    /// Managers write configs with the settings of removed services: the labels of a Traefik, and the specs that a stack has pruned.
     fn data<'a>(self, all: impl IntoIterator<Item = &'a mut v1::DataObject>) {
         for spec in all.into_iter().flat_map(|object| &mut object.spec) {
+            if spec.annotations.as_ref().is_some_and(|one| one.labels.contains_key(label_domain::LABEL)) {
+                spec.content = label_lines(&String::from_utf8_lossy(&spec.content)).into_bytes().into();
+            }
             if spec
                 .annotations
                 .as_ref()
@@ -282,5 +295,21 @@ mod tests {
             let seen = ["viewer", "operator,no-exec", "operator"].map(sees);
             assert_eq!(seen, [[true, false], [true, false], [true, true]], "{rpc}");
         }
+    }
+
+    #[test]
+    fn the_middlewares_of_a_removed_traefik_are_redacted() {
+        let content = "# Settings\ntraefik.http.middlewares.a.basicauth.users=ann:{SHA}MARK=\n\
+                       traefik.http.middlewares.b.headers.customrequestheaders.x-api=MARK\n";
+        let labels = [(label_domain::LABEL.to_owned(), "proxy".to_owned())].into();
+        let spec = v1::DataSpec {
+            annotations: Some(v1::Annotations { name: "traefik.proxy".into(), labels }),
+            content: content.as_bytes().to_vec().into(),
+            template: false,
+        };
+        let mut config = v1::DataObject { spec: Some(spec), ..Default::default() };
+        Redactor { keeps_labels: true }.data([&mut config]);
+        let expected = content.replace(":{SHA}MARK=", "").replace("MARK", redact::HIDDEN);
+        assert_eq!(String::from_utf8_lossy(&config.spec.unwrap().content), expected);
     }
 }

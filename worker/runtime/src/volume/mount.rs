@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use nix::mount::{MntFlags, umount2};
 use swarm_sys::lock;
+use swarm_types::redact;
 use swarm_worker_shim::mount::ARGUMENT;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -48,7 +49,7 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         let option = |key: &str| options.get(key).map(String::as_str).unwrap_or_default();
         let device = if option("device").is_empty() { option("type") } else { option("device") };
-        let fail = |why: String| VolumeError::Mount { name: name.to_owned(), device: device.to_owned(), why };
+        let fail = |why: String| failure(name, device, why);
         let mut command = Command::new(&self.program);
         command
             .arg(ARGUMENT)
@@ -76,6 +77,11 @@ impl Volumes {
     }
 }
 
+/// Returns the error of a mount. Viewers read it in the status of the task, and the device may contain a password.
+fn failure(name: &str, device: &str, why: String) -> VolumeError {
+    VolumeError::Mount { name: name.to_owned(), device: redact::volume_option("device", device), why }
+}
+
 /// True if a file system is mounted at `path`: its device differs from the parent's, or it is listed as a mount point.
 pub(super) fn is_mounted(path: &Path) -> io::Result<bool> {
     let parent = path.parent().unwrap_or(path);
@@ -93,4 +99,16 @@ pub(super) fn unmount(path: &Path) -> io::Result<()> {
         umount2(path, MntFlags::MNT_DETACH)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_shows_no_password() {
+        let text = |device: &str| failure("files", device, "timed out".into()).to_string();
+        assert_eq!(text("//192.0.2.1/a"), "mount volume files (//192.0.2.1/a): timed out");
+        assert_eq!(text("//ann:MARK@192.0.2.1/a"), "mount volume files ((hidden)): timed out");
+    }
 }

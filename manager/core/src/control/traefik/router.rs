@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use swarm_types::domain::rule::Rules;
 use swarm_types::domain::{Domain, MOST};
 use swarm_types::meta::Labels;
+use swarm_types::redact;
 use swarm_types::service::ServiceSpec;
 
 use super::guard::{self, Guard, Protector};
@@ -257,7 +258,12 @@ fn places(rule: Label<'_>, protector: &Protector, read: &mut Read) -> Option<Vec
         }
         Err(reason) => {
             let anywhere = Place { host: "*".into(), ..Place::default() };
-            note(std::slice::from_ref(&anywhere), &format!("rule {}: {reason}", rule.value), read);
+            // Viewers read this note, and the reason may quote the rule.
+            let text = match redact::label(rule.key, rule.value) == rule.value {
+                true => format!("rule {}: {reason}", rule.value),
+                false => format!("the rule in label {} is invalid or not supported", rule.key),
+            };
+            note(std::slice::from_ref(&anywhere), &text, read);
             let guard = protector.at(anywhere, 0);
             read.guards.extend(guard.map(|guard| Guard { priority: usize::MAX, ..guard }));
             read.remark(rule.key, &reason);

@@ -416,3 +416,11 @@ fn hostile_rules_end_at_a_limit() {
     ));
     assert_eq!(read, [""; 0]);
 }
+
+#[test]
+fn the_reason_for_an_invalid_rule_shows_no_header() {
+    let rule = "traefik.http.routers.a.rule=Host(`a.example`) Header(`X-Key`, `MARK`)";
+    let read = read_with(&labels(rule), &Shared::default());
+    let reasons: Vec<&str> = read.closed.iter().map(|closed| closed.reason.as_str()).collect();
+    assert_eq!(reasons, ["the rule in label traefik.http.routers.a.rule is invalid or not supported"]);
+}
