@@ -278,7 +278,12 @@ fn data(draft: &Draft, rights: &Rights, new: &DataObject) -> Result<(), String> 
             base.data_object(&new.id).is_none() && old.is_none_or(|old| old.content != new.spec.content);
         let is_pruned =
             |change: &Change| matches!(change.key(), Key::Service(id) if draft.service(&id).is_none());
-        let is_labeled = stack_of_removal_record(&annotations.name, &annotations.labels).is_some();
+        // Managers choose it only if the config has the label at that moment, and a later change of the request could add it.
+        let is_labeled = draft.changes().iter().all(|change| {
+            let Change::PutData(put) = change else { return true };
+            put.id != new.id
+                || stack_of_removal_record(&annotations.name, &put.spec.annotations.labels).is_some()
+        });
         if !is_labeled || is_written && !draft.changes().iter().any(is_pruned) {
             return Err(format!("config {} is written only by `stack deploy --prune`", annotations.name));
         }

@@ -260,3 +260,21 @@ fn services_are_confined_once_all_managers_can_store_that() {
         assert_eq!(draft.service(&"shop".into()).unwrap().spec.task.container.privileges.userns, userns);
     }
 }
+
+#[test]
+fn the_record_of_pruned_services_has_its_label_from_the_start() {
+    let record = |labels| {
+        let annotations = Annotations { name: removal_record("shop"), labels };
+        let spec = DataSpec { annotations, ..DataSpec::default() };
+        DataObject { id: "record".into(), kind: DataKind::Config, spec, ..DataObject::default() }
+    };
+    let labeled = of("shop", "").labels;
+    for (first, is_allowed) in [(labeled.clone(), true), (swarm_types::meta::Labels::new(), false)] {
+        let refusal = verdict(Some(web("shop", |_| {})), |draft| {
+            draft.put_data(record(first));
+            draft.put_data(record(labeled.clone()));
+            draft.delete_service(&"shop".into())
+        });
+        assert_eq!(refusal.is_empty(), is_allowed, "{refusal}");
+    }
+}
