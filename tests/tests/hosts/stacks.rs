@@ -72,7 +72,26 @@ fn stack_is_deployed_changed_and_removed() {
     hosts.refused("m1", "stack ps shop", "nothing found in stack: shop");
     deploy(SHOP, "--detach");
     hosts.ok("m1", "stack rm shop");
+    a_prune_after_a_pre_deploy_step_warns(&hosts);
     hosts.end();
+}
+
+/// The removal of `admin` lets `web` answer at its restricted path.
+fn a_prune_after_a_pre_deploy_step_warns(hosts: &Hosts) {
+    let file = hosts.scratch().join("site.yaml");
+    let web = "services:\n  web:\n    image: demo:1\n    x-domains: [app.example]\n    \
+               deploy: {update_config: {monitor: 100ms}}\n";
+    let admin = "  admin: {image: 'demo:1', x-domains: ['app.example/admin,from=10.0.0.0/8']}\n";
+    std::fs::write(&file, format!("{web}{admin}")).unwrap();
+    hosts.ok("m1", &format!("stack deploy -d -c {} site", file.display()));
+    hosts.until_running("m1", "site_web", 1);
+    let step = "    environment: [RELEASE=2]\n    x-pre_deploy: {command: 'true'}\n";
+    std::fs::write(&file, format!("{web}{step}")).unwrap();
+    for flag in ["--dry-run", "--quiet"] {
+        let result = hosts.ctl("m1", &format!("stack deploy --prune {flag} -c {} site", file.display()));
+        let warning = "domain app.example/admin of service site_web now admits all addresses";
+        assert!(result.code == 0 && result.err.contains(warning), "{flag}: {result}");
+    }
 }
 
 #[test]

@@ -37,7 +37,8 @@ pub(super) async fn remove(client: &Client, prepared: &Prepared, wait: &WaitFlag
     }
     let steps: Vec<&Step> = prepared.plan.steps.iter().filter(|step| is_removal(step)).collect();
     let changes = steps.iter().map(|step| change::wire(step)).chain(prepared.record.clone()).collect();
-    change::apply(client, changes, false).await?;
+    let answer = change::apply(client, changes, false).await?;
+    output::warnings(if wait.quiet { &answer.access_warnings } else { &answer.warnings });
     if !wait.quiet {
         for step in steps {
             let (verb, what) = change::words(step);

@@ -120,6 +120,9 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
             dry_run::append(client, vec![dry_run::apply(changes())], &args.format).await?;
         }
         if defers {
+            let mut opened = super::diff::access_warnings(plan, client).await;
+            opened.retain(|warning| !answer.access_warnings.contains(warning));
+            output::warnings(&opened);
             output::note("Note: the removals follow the pre-deploy steps, and their tasks are not shown");
         }
         return Ok(Vec::new());

@@ -51,7 +51,7 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
 
 /// Returns the ports and domains that would admit more clients. Only the managers can compute that: there are none for a viewer,
 /// and for a deploy that they would refuse.
-async fn access_warnings(plan: &Plan, client: &Client) -> Vec<String> {
+pub(super) async fn access_warnings(plan: &Plan, client: &Client) -> Vec<String> {
     // A deploy removes networks later, when their tasks have stopped.
     let steps = plan.steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
     let changes: Vec<_> = steps.map(change::wire).collect();
