@@ -93,18 +93,23 @@ fn address((key, value): &(String, &str)) -> Option<Result<Url, &'static str>> {
     key.contains(".forwardauth.address").then(|| text.parse())
 }
 
-/// Checks that no site of another stack gets a certificate from the user's secrets, as one with a path on the same name would.
+/// Checks that no site of another stack loses its certificate or gets one from the user's secrets, as one with a path on the same
+/// name would.
 pub(super) fn certificates(draft: &Draft, rights: &Rights) -> Result<(), String> {
-    let before = certificate::stored(draft.base());
-    for (name, secret) in certificate::stored(draft) {
-        let is_new = before.get(name).is_none_or(|old| old.id != secret.id);
-        let others = draft.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
-        if is_new
-            && rights.owns(&secret.spec.annotations.labels)
-            && others.flat_map(|other| &other.spec.domains).any(|domain| domain.name == name)
+    let is_foreign = |view: &View, name: &str| {
+        let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+        others.flat_map(|other| &other.spec.domains).any(|domain| domain.name == name)
+    };
+    let (before, after) = (certificate::stored(draft.base()), certificate::stored(draft));
+    for name in before.keys().chain(after.keys()).copied() {
+        let (old, new) = (before.get(name), after.get(name));
+        let is_own = new.is_some_and(|secret| rights.owns(&secret.spec.annotations.labels));
+        // A stack that gets a name which the user gives up has had no certificate for it.
+        if old.map(|secret| secret.id) != new.map(|secret| secret.id)
+            && (is_foreign(draft.base(), name) || is_own && is_foreign(draft, name))
         {
             return Err(format!(
-                "the command would change the certificate of {name}, which another stack serves"
+                "the command would change the certificate of {name}, which another stack serves: ask an admin"
             ));
         }
     }

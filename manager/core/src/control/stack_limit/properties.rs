@@ -305,7 +305,7 @@ fn certificates_that_earlier_releases_have_accepted_have_no_effect() {
 }
 
 #[test]
-fn a_shared_name_gets_no_certificate_of_the_user() {
+fn the_user_cannot_change_or_remove_the_certificate_of_a_shared_name() {
     let mut world = World::new();
     let certificate: Setting =
         |spec, _| drop(spec.certificates.insert("blog.test".into(), "shop_cert".into()));
@@ -314,13 +314,18 @@ fn a_shared_name_gets_no_certificate_of_the_user() {
     let (content, labels) = (Some(b"new".to_vec().into()), secret.spec.annotations.labels.clone());
     let refused =
         world.run(true, |draft, ctx| data::update(draft, &secret.id, content, labels, ctx).map(drop));
-    assert!(refused.unwrap_err().contains("the certificate of blog.test"));
+    let without = world.deploy(true, spec("shop", "web", [FOREIGN[2]]));
+    for refused in [refused, without, world.remove(true, "shop_web")] {
+        assert!(refused.unwrap_err().contains("the certificate of blog.test"));
+    }
 }
 
 #[test]
 fn the_user_may_give_up_a_name_that_another_stack_waits_for() {
     let mut world = World::new();
-    world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
+    let certificate: Setting =
+        |spec, _| drop(spec.certificates.insert("shop.test".into(), "shop_cert".into()));
+    world.deploy(true, spec("shop", "web", [OWN[0], certificate])).unwrap();
     let waiting: Setting = |spec, _| router(spec, "shop.test", "");
     world.deploy(false, spec("office", "next", [waiting])).unwrap();
     assert_eq!(world.remove(true, "shop_web"), Ok(()));
