@@ -56,7 +56,7 @@ pub const RIGHTS: &[(&str, Right, InStacks)] = &[
     ("/swarm.v1.Control/CreateService", Operate, Created),
     ("/swarm.v1.Control/CreateNetwork", Operate, Created),
     ("/swarm.v1.Control/CreateData", Operate, Created),
-    ("/swarm.v1.Control/CreateVolume", Operate, Created),
+    ("/swarm.v1.Control/CreateVolume", Operate, Named),
     ("/swarm.v1.Control/Apply", Operate, Named),
     ("/swarm.v1.Control/UpdateService", Operate, Named),
     ("/swarm.v1.Control/RunService", Operate, Named),

@@ -145,6 +145,15 @@ async fn a_stack_is_the_limit_also_through_a_follower() {
         let refused = control.create_service(request).await.unwrap_err();
         assert!(refused.code() == Code::PermissionDenied && refused.message().contains(why), "{refused}");
     }
+    let volume = |name: &str| {
+        let annotations = Some(v1::Annotations { name: name.into(), ..Default::default() });
+        v1::CreateVolumeRequest { spec: Some(v1::VolumeSpec { annotations, ..Default::default() }) }
+    };
+    cluster.any().control().create_volume(volume("blog_data")).await.unwrap();
+    assert_eq!(control.create_volume(volume("blog_data")).await.unwrap_err().code(), Code::PermissionDenied);
+    for _ in 0..2 {
+        control.create_volume(volume("shop_data")).await.unwrap();
+    }
     let remove = v1::RemoveServiceRequest { reference: "blog_web".into() };
     assert_eq!(control.remove_service(remove).await.unwrap_err().code(), Code::NotFound);
     let history = |name: &str| v1::GetServiceHistoryRequest { reference: name.into() };

@@ -24,6 +24,7 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
         "Control/GetTask" => scope.find(Kind::Task, &read::<v1::GetTaskRequest>(first)?.reference),
         "Control/GetNetwork" => scope.find(Kind::Network, &read::<v1::GetNetworkRequest>(first)?.reference),
         "Control/GetVolume" => scope.find(Kind::Volume, &read::<v1::GetVolumeRequest>(first)?.reference),
+        "Control/CreateVolume" => scope.new_volume(read(first)?),
         "Control/RemoveVolume" => {
             scope.find(Kind::Volume, &read::<v1::RemoveVolumeRequest>(first)?.reference)
         }
@@ -150,6 +151,18 @@ impl Scope {
     fn find(&self, kind: Kind, reference: &str) -> Result<(), Status> {
         let is_visible = stack_limit::is_visible(&self.view(), &self.rights, kind, reference);
         if is_visible.map_err(|e| denied(&e))? { Ok(()) } else { Err(missing(kind, reference)) }
+    }
+
+    /// The creation of an equal volume succeeds without a change, which would confirm the options of another stack's.
+    fn new_volume(&self, request: v1::CreateVolumeRequest) -> Result<(), Status> {
+        let name = request.spec.and_then(|spec| spec.annotations).unwrap_or_default().name;
+        if stack_limit::is_visible(&self.view(), &self.rights, Kind::Volume, &name).unwrap_or(true) {
+            return Ok(());
+        }
+        Err(beyond(
+            &self.rights,
+            &format!("volume {name} may not be created: the name is used outside of your stacks"),
+        ))
     }
 
     fn find_data(&self, kind: i32, reference: &str) -> Result<(), Status> {
