@@ -180,7 +180,7 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
         address(label).is_some_and(|one| one.ok().is_none_or(|one| one.port == url.port))
     };
     let is_chosen = !is_from_label || middlewares(view, rights, true).iter().any(is_its_label);
-    (is_chosen && !is_own).then(|| format!("the authentication service {url}, which is not in its stack"))
+    (is_chosen && !is_own).then(|| format!("the authentication service {url}, whose host is not the name of a service in its stack: use http://SERVICE:PORT"))
 }
 
 /// The rules of a middleware are copied into the spec, which the user can read.

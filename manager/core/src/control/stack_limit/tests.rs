@@ -206,10 +206,10 @@ fn a_domain_has_no_login_service_outside_of_the_stack() {
     let put = |service: Service| verdict(None, |draft| draft.put_service(service));
     assert_eq!(put(site("http://shop_login:9091/", false)), "");
     for url in ["http://192.0.2.1:9091/", "http://blog_web:9091/", "https://login.example/"] {
-        assert!(put(site(url, false)).contains("is not in its stack"), "{url}");
+        assert!(put(site(url, false)).contains("a service in its stack"), "{url}");
         assert_eq!(put(site(url, true)), "", "{url} is in no label of the stack");
         let labelled = with_middleware(site(url, true), "forwardAuth.address", &format!("'{url}'"));
-        assert!(put(labelled).contains("is not in its stack"), "{url}");
+        assert!(put(labelled).contains("a service in its stack"), "{url}");
     }
     let of_admin = site("http://blog_web:9091/", false);
     let mut updated = of_admin.clone();
