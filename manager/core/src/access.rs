@@ -180,6 +180,36 @@ fn leads_to(domain: &Domain, port: &Port) -> bool {
         && [0, port.target].contains(&domain.port)
 }
 
+/// Tests of whether two container ports are the same, from the most certain to the least. A domain's 0 stands for the port that the
+/// image exposes, or else 80.
+const SAME_PORT: [fn(u16, u16) -> bool; 3] =
+    [|a, b| a == b, |a, b| a.min(b) == 0 && a.max(b) == 80, |a, b| a.min(b) == 0];
+
+/// Compares an entry with the domains, or else the published ports, that have led to its container port.
+fn compare_by_target<T>(
+    old: &Table<'_>,
+    now: &Entry<'_, T>,
+    target: u16,
+    place: impl FnOnce() -> String,
+) -> Option<Widened> {
+    let id = now.service.id;
+    for is_same in SAME_PORT {
+        let domains =
+            old.all_domains().filter(|one| one.service.id == id && one.place.rules.redirect.is_empty());
+        let domains: Vec<_> = domains.filter(|one| is_same(one.place.port, target)).collect();
+        if !domains.is_empty() {
+            return compare(domains, now, place);
+        }
+        let ports =
+            old.ports.iter().filter(|one| one.service.id == id && one.place.protocol == Protocol::Tcp);
+        let ports: Vec<_> = ports.filter(|one| is_same(one.place.target, target)).collect();
+        if !ports.is_empty() {
+            return compare(ports, now, place);
+        }
+    }
+    None
+}
+
 fn ports(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
     let restricted: Vec<_> = old.ports.iter().filter(|entry| entry.gate.is_restricted()).collect();
     let with_checks = old.restricted_services();
@@ -199,9 +229,7 @@ fn ports(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
             return compare(old.ports.iter().filter(is_same_target), now, name);
         }
         // The first port for tasks that had only restricted domains.
-        let to_tasks =
-            |old: &&Entry<'_, Domain>| old.service.id == now.service.id && leads_to(&old.place, port);
-        compare(old.all_domains().filter(to_tasks), now, name)
+        (port.protocol == Protocol::Tcp).then(|| compare_by_target(old, now, port.target, name))?
     };
     new.ports.iter().filter_map(one).collect()
 }
@@ -212,33 +240,22 @@ fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
     let one = |Domain { name, path, .. }: &Domain| {
         let now = new.route(name, path).filter(|now| now.place.rules.redirect.is_empty())?;
         let place = || format!("domain {name}{path}");
-        let is_same_service = |old: &&Entry<'_, Domain>| old.service.id == now.service.id;
         let before = old.route(name, path).filter(|old| old.place.rules.redirect.is_empty());
         // Also if another service has answered there: both may run the same application.
         let at_same_url = compare(before, now, place);
-        if at_same_url.is_some()
-            || before.is_some_and(|old| is_same_service(&old) || old.place.clashes(&now.place))
-        {
+        let has_same_target =
+            before.is_some_and(|old| old.service.id == now.service.id && old.place.port == now.place.port);
+        if at_same_url.is_some() || has_same_target {
             return at_same_url;
         }
-        // Another name for tasks that had only restricted ones.
+        // Another name for a container port that had only restricted domains or ports.
         restricted.get(&now.service.id)?;
-        let to_tasks: Vec<_> = old
-            .all_domains()
-            .filter(is_same_service)
-            .filter(|old| old.place.rules.redirect.is_empty())
-            .collect();
-        if !to_tasks.is_empty() {
-            return compare(to_tasks, now, place);
-        }
-        // The first name for tasks that had only restricted ports.
-        let ports = old.ports.iter().filter(|old| old.service.id == now.service.id);
-        compare(ports.filter(|old| leads_to(&now.place, &old.place)), now, place)
+        compare_by_target(old, now, now.place.port, place)
     };
     old.all_domains().chain(new.all_domains()).filter_map(|entry| one(&entry.place)).collect()
 }
 
-/// Returns the new domains and ports that lead around a restricted path of a site whose other paths are open.
+/// Returns the new or changed domains and the new ports that lead around a restricted path of a site whose other paths are open.
 fn bypasses(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
     let mut found = Vec::new();
     for guarded in old.all_domains().filter(|one| one.gate.is_restricted() && !one.place.path.is_empty()) {
@@ -250,16 +267,23 @@ fn bypasses(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
         }
         let is_new = |now: &&Entry<'_, Domain>| {
             let is_same = |one: &Entry<'_, Domain>| {
+                let (a, b) = (&one.place.rules, &now.place.rules);
                 one.service.id == id
                     && one.place.clashes(&now.place)
-                    && one.place.rules.strip_paths == now.place.rules.strip_paths
+                    && one.place.port == now.place.port
+                    && (&a.strip_paths, &a.add_path, &a.redirect)
+                        == (&b.strip_paths, &b.add_path, &b.redirect)
             };
-            now.service.id == id && now.place.rules.redirect.is_empty() && !old.all_domains().any(is_same)
+            now.service.id == id
+                && now.place.rules.redirect.is_empty()
+                && SAME_PORT.iter().any(|is_same_port| is_same_port(now.place.port, guarded.place.port))
+                && !old.all_domains().any(is_same)
         };
         for now in new.all_domains().filter(is_new) {
-            let prefix = now.place.rules.strip_paths.first().map_or("", String::as_str);
-            let (host, path) = (&now.place.name, format!("{prefix}{path}"));
-            if host == name && prefix.is_empty() {
+            let host = &now.place.name;
+            let Some(path) = request_path(&now.place, &format!("{}{path}", rules.add_path)) else { continue };
+            // `domains` compares the URLs that the restricted domain has covered.
+            if host == name && guarded.place.covers(&path) {
                 continue;
             }
             let route = new.route(host, &path).filter(|route| route.place.clashes(&now.place));
@@ -275,6 +299,18 @@ fn bypasses(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
         }
     }
     found
+}
+
+/// Returns the path that clients request at a domain so that its tasks get `target`, or a path below it.
+fn request_path(domain: &Domain, target: &str) -> Option<String> {
+    let (prefix, added) =
+        (domain.rules.strip_paths.first().map_or("", String::as_str), &domain.rules.add_path);
+    let start = format!("{added}{}/", domain.path.strip_prefix(prefix).unwrap_or(domain.path.as_str()));
+    if start.starts_with(&format!("{target}/")) {
+        return Some(domain.path.clone());
+    }
+    let rest = target.strip_prefix(added.as_str()).filter(|rest| rest.starts_with('/'))?;
+    Some(format!("{prefix}{rest}"))
 }
 
 fn port_name(port: &Port) -> String {

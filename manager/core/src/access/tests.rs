@@ -297,7 +297,10 @@ fn a_port_that_leaves_the_loopback_address_is_named() {
 #[test]
 fn a_way_around_a_restricted_path_is_named() {
     let site = ["a.test", "a.test/admin,from=10.0.0.0/8"];
-    let cases: [(&[&str], _, &[&str]); 5] = [
+    let cases: [(&[&str], _, &[&str]); 8] = [
+        (&["b.test/admin/users"], None, &["domain b.test/admin/users"]),
+        (&["b.test,add-path=/admin"], None, &["domain b.test"]),
+        (&["b.test,add-path=/pub"], None, &[]),
         (&["b.test"], None, &["domain b.test/admin"]),
         (&["a.test/x,strip-path"], None, &["domain a.test/x/admin"]),
         (&[], Some(""), &["path /admin at port 5432/tcp"]),
@@ -371,4 +374,36 @@ fn a_pending_release_names_the_sites_that_its_middleware_opens() {
     next.pre_deploy = Some(Box::new(swarm_types::pre_deploy::PreDeploy::new(vec!["migrate".into()])));
     assert_eq!(deploy(&mut world, next), ["domain app.test of service web now also admits 10.0.0.0/8"]);
     assert!(stored(&world, "guard").has_open_release());
+}
+
+#[test]
+fn domains_are_compared_by_their_container_port_and_their_path_rules() {
+    let (private, path) = ("adm.test:80,from=10.0.0.0/8", "a.test/admin:80,from=10.0.0.0/8");
+    let cases: [(&[&str], &[&str], &[&str]); 8] = [
+        (&["a.test:81", private], &["a.test:81", private, "b.test:80"], &["domain b.test"]),
+        (&["a.test:81", private], &["a.test:81", private, "b.test"], &["domain b.test"]),
+        (&["a.test", private], &["a.test", "b.test:80"], &["domain b.test"]),
+        (&["a.test:81", private], &["a.test:80", private], &["domain a.test"]),
+        (&["a.test:81", private], &["a.test:81", private, "b.test:81"], &[]),
+        (&["a.test:80", path], &["a.test:80", path, "b.test:81"], &[]),
+        (
+            &["a.test:80", path, "b.test,redirect=a.test"],
+            &["a.test:80", path, "b.test"],
+            &["domain b.test/admin"],
+        ),
+        (
+            &["a.test:80", path, "b.test,add-path=/pub"],
+            &["a.test:80", path, "b.test"],
+            &["domain b.test/admin"],
+        ),
+    ];
+    for (old, new, expected) in cases {
+        let mut world = world();
+        deploy(&mut world, spec("web", old, None));
+        assert_eq!(places(&deploy(&mut world, spec("web", new, None))), expected, "{old:?} to {new:?}");
+    }
+    let mut world = world();
+    deploy(&mut world, spec("web", &["a.test:81"], Some("10.0.0.0/8")));
+    let warnings = deploy(&mut world, spec("web", &["a.test:81", "b.test:80"], Some("10.0.0.0/8")));
+    assert_eq!(places(&warnings), ["domain b.test"]);
 }
