@@ -354,7 +354,7 @@ fn services(stack: &StackSpec, cluster: &Cluster, revision: u64, plan: &mut Plan
 }
 
 /// Returns the removals of the stack's objects that are no longer in the files. Networks come last, because services
-/// use them.
+/// use them. External objects stay even if they have the stack's label, which a user who is limited to it must give them.
 fn outdated(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
     let mut steps = Vec::new();
     for old in cluster.services_of(&stack.name) {
@@ -365,13 +365,22 @@ fn outdated(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
     }
     for old in cluster.data.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
         let name = &old.spec.annotations.name;
-        if !stack.data.iter().any(|(kind, new)| *kind == old.kind && new.annotations.name == *name) {
+        let is_external = stack.external.iter().any(|external| {
+            matches!(external, External::Data(kind, declared) if *kind == old.kind && declared.eq_ignore_ascii_case(name))
+        });
+        if !is_external
+            && !stack.data.iter().any(|(kind, new)| *kind == old.kind && new.annotations.name == *name)
+        {
             steps.push(Step::RemoveData(old.kind, name.clone()));
         }
     }
     for old in cluster.networks.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
         let name = &old.spec.annotations.name;
-        if !stack.networks.iter().any(|new| new.annotations.name == *name) {
+        let is_external = [name.clone(), old.id.to_string()].into_iter().any(|reference| {
+            stack.unused_networks.contains(&reference)
+                || stack.external.contains(&External::Network(reference))
+        });
+        if !is_external && !stack.networks.iter().any(|new| new.annotations.name == *name) {
             steps.push(Step::RemoveNetwork(name.clone()));
         }
     }

@@ -52,6 +52,8 @@ pub struct StackSpec {
     pub services: Vec<StackService>,
     /// Objects that must already exist in the cluster.
     pub external: BTreeSet<External>,
+    /// Names of the external networks that no service uses. They need not exist.
+    pub unused_networks: BTreeSet<String>,
 }
 
 /// A service of a stack.

@@ -42,7 +42,12 @@ impl Scope<'_> {
                 || all.clone().any(|service| service.networks.contains_key(&name));
             context.below("networks", |context| {
                 context.below(&name, |context| match (is_used, network.external) {
-                    (false, _) => {
+                    (false, is_external) => {
+                        if is_external {
+                            stack
+                                .unused_networks
+                                .insert(network.name.clone().unwrap_or_else(|| name.clone()));
+                        }
                         context.minor_warning(network.at, "no service uses it, so it is not created")
                     }
                     (true, true) if of_node(&name, network).is_some() => {}

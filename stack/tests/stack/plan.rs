@@ -418,3 +418,26 @@ fn what_a_deploy_removes_is_kept_until_the_next_change() {
     undone.spec.annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
     assert_eq!(removed::to_restore(&undone), None);
 }
+
+#[test]
+fn a_prune_keeps_external_objects_that_have_the_label_of_the_stack() {
+    let (mut cluster, first) = (Cluster::default(), shop(SHOP));
+    deploy(&mut cluster, &first);
+    let name = &first.name;
+    let removals = |services: &str, is_declared: bool| {
+        let declared = format!(
+            "networks: {{n: {{external: true, name: {name}_front}}}}\nsecrets: {{s: {{external: true, name: {name}_key}}}}\n"
+        );
+        let text = format!("services: {services}\n{}", if is_declared { declared.as_str() } else { "" });
+        let steps = plan(&shop(&text), &cluster, true).unwrap().steps;
+        let is_removal = |step: &&Step| match step {
+            Step::RemoveData(kind, _) => *kind == DataKind::Secret,
+            Step::RemoveNetwork(network) => network.ends_with("_front"),
+            _ => false,
+        };
+        steps.iter().filter(is_removal).count()
+    };
+    assert_eq!(removals("{db: {image: db:1}}", false), 2);
+    assert_eq!(removals("{db: {image: db:1}}", true), 0);
+    assert_eq!(removals("{db: {image: db:1, networks: [n], secrets: [s]}}", true), 0);
+}
