@@ -3,6 +3,7 @@
 use swarm_types::container::{Follow, MountKind};
 use swarm_types::standby::{FAILOVER_AFTER, FAILOVER_LABEL, lease_for};
 use swarm_types::volume::{Volume, VolumeSpec};
+use swarm_types::volume_backup::{BackupMethod, BackupPolicy};
 
 use super::fields::{self, Difference};
 use super::{Cluster, Step};
@@ -13,7 +14,14 @@ use crate::specs::StackSpec;
 pub(super) fn update(old: &VolumeSpec, new: &VolumeSpec) -> Option<Step> {
     let mut spec = old.clone();
     let mut differences = Vec::new();
-    if let Some(backup) = new.backup.as_ref().filter(|backup| old.backup.as_ref() != Some(*backup)) {
+    // `volume create --backup` leaves the method to the labels of containers, and files without those have `Freeze`.
+    let is_set = |backup: &BackupPolicy| {
+        let labelled = BackupPolicy { method: BackupMethod::Labelled, ..backup.clone() };
+        old.backup
+            .as_ref()
+            .is_some_and(|old| old == backup || backup.method == BackupMethod::Freeze && *old == labelled)
+    };
+    if let Some(backup) = new.backup.as_ref().filter(|backup| !is_set(backup)) {
         differences = fields::backup(old.backup.as_ref(), backup);
         spec.backup = Some(backup.clone());
     }

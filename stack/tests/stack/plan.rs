@@ -441,3 +441,19 @@ fn a_prune_keeps_external_objects_that_have_the_label_of_the_stack() {
     assert_eq!(removals("{db: {image: db:1}}", true), 0);
     assert_eq!(removals("{db: {image: db:1, networks: [n], secrets: [s]}}", true), 0);
 }
+
+#[test]
+fn a_volume_that_was_created_with_the_same_backup_schedule_needs_no_change() {
+    let stack =
+        shop("services: {db: {image: db:1, volumes: [data:/data]}}\nvolumes: {data: {x-backup: daily}}\n");
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &stack);
+    let policy = cluster.volumes[0].spec.backup.as_mut().unwrap();
+    policy.method = swarm_types::volume_backup::BackupMethod::Labelled;
+    let has_update = |cluster: &Cluster| {
+        plan(&stack, cluster, true).unwrap().steps.iter().any(|step| matches!(step, Step::UpdateVolume(..)))
+    };
+    assert!(!has_update(&cluster));
+    cluster.volumes[0].spec.backup.as_mut().unwrap().schedule = None;
+    assert!(has_update(&cluster));
+}

@@ -164,7 +164,13 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         }
         Key::Volume(id) => match (base.volume(&id), draft.volume(&id)) {
             (None, Some(new)) => return volume(rights, new),
-            (Some(old), Some(new)) => owns_volume(rights, old) && old.spec == new.spec,
+            (Some(old), Some(new)) if owns_volume(rights, old) && old.spec != new.spec => {
+                return Err(format!(
+                    "the backup, snapshot and standby settings of volume {} may not be changed: ask an admin",
+                    old.spec.annotations.name
+                ));
+            }
+            (Some(old), Some(_)) => owns_volume(rights, old),
             (old, None) => old.is_none_or(|old| owns_volume(rights, old)),
         },
     };
