@@ -220,9 +220,8 @@ fn a_rollback_keeps_the_restrictions_of_later_commands() {
     assert!(now.endpoint.ports[0].is_restricted);
 }
 
-#[test]
-fn an_automatic_rollback_names_what_it_opens() {
-    // Tasks with ports wait for an ingress network that has addresses.
+/// Returns a cluster in which tasks with ports run: they wait for an ingress network that has addresses.
+fn founded() -> Testbed {
     let mut world = Testbed::new(&[]);
     world.change(|draft| {
         let founding = cluster::Founding { cluster: "c".into(), node: "m".into(), ..Default::default() };
@@ -230,6 +229,12 @@ fn an_automatic_rollback_names_what_it_opens() {
         draft.delete_node(&"m".into());
     });
     world.node(testing::node("w1"));
+    world
+}
+
+#[test]
+fn an_automatic_rollback_names_what_it_opens() {
+    let mut world = founded();
     let host_port = |sources: &str, image: &str| {
         let mut spec = with_image(spec("db", &[], Some(sources)), image);
         spec.endpoint.ports[0].mode = swarm_types::endpoint::PublishMode::Host;
@@ -292,7 +297,10 @@ fn a_port_that_leaves_the_loopback_address_is_named() {
 #[test]
 fn a_way_around_a_restricted_path_is_named() {
     let site = ["a.test", "a.test/admin,from=10.0.0.0/8"];
-    let cases: [(&[&str], _, &[&str]); 5] = [
+    let cases: [(&[&str], _, &[&str]); 8] = [
+        (&["b.test/admin/users"], None, &["domain b.test/admin/users"]),
+        (&["b.test,add-path=/admin"], None, &["domain b.test"]),
+        (&["b.test,add-path=/pub"], None, &[]),
         (&["b.test"], None, &["domain b.test/admin"]),
         (&["a.test/x,strip-path"], None, &["domain a.test/x/admin"]),
         (&[], Some(""), &["path /admin at port 5432/tcp"]),
@@ -308,4 +316,94 @@ fn a_way_around_a_restricted_path_is_named() {
             .map(|place| format!("{place} of service web now admits all addresses instead of 10.0.0.0/8"));
         assert_eq!(warnings, expected.collect::<Vec<_>>(), "{added:?}");
     }
+}
+
+#[test]
+fn a_site_that_loses_the_service_in_its_login_url_is_named() {
+    let mut world = world();
+    deploy(&mut world, spec("sso", &["sso.test"], None));
+    deploy(&mut world, spec("wiki", &["wiki.test,forward-auth=http://sso/"], None));
+    assert_eq!(deploy(&mut world, spec("sso", &[], Some(""))), NONE);
+    assert_eq!(places(&deploy(&mut world, spec("sso", &[], None))), ["domain wiki.test"]);
+    deploy(&mut world, spec("sso", &["sso.test"], None));
+    assert_eq!(places(&remove(&mut world, "sso")), ["domain wiki.test"]);
+}
+
+/// Returns a service whose labels define the middleware `office`.
+fn with_allow_list(sources: &str, image: &str) -> ServiceSpec {
+    let mut spec = with_image(spec("guard", &[], None), image);
+    let key = "traefik.http.middlewares.office.ipallowlist.sourcerange";
+    spec.annotations.labels.insert(key.into(), sources.into());
+    spec.update.failure_action = FailureAction::Rollback;
+    spec
+}
+
+/// Returns a service whose site has the middleware `office`.
+fn guarded_site() -> ServiceSpec {
+    let mut spec = spec("web", &[], None);
+    for (option, value) in [("rule", "Host(`app.test`)"), ("middlewares", "office")] {
+        spec.annotations.labels.insert(format!("traefik.http.routers.web.{option}"), value.into());
+    }
+    spec
+}
+
+#[test]
+fn an_automatic_rollback_of_a_middleware_applies_to_the_sites_of_other_services() {
+    let (wide, narrow) = ("10.0.0.0/8", "10.1.0.0/16");
+    for (good, bad, warned) in [(narrow, wide, &[][..]), (wide, narrow, &["domain app.test"][..])] {
+        let mut world = founded();
+        let sources = |world: &Testbed| stored(world, "web").spec.domains[0].rules.sources[0].to_string();
+        deploy(&mut world, with_allow_list(good, "good"));
+        deploy(&mut world, guarded_site());
+        world.settle(Duration::from_secs(10));
+        world.broken.push("bad".into());
+        deploy(&mut world, with_allow_list(bad, "bad"));
+        assert_eq!(sources(&world), bad);
+        world.settle(Duration::from_secs(60));
+        assert_eq!(sources(&world), good);
+        assert_eq!(places(stored(&world, "guard").rollback_warnings()), warned);
+    }
+}
+
+#[test]
+fn a_pending_release_names_the_sites_that_its_middleware_opens() {
+    let mut world = world();
+    deploy(&mut world, with_allow_list("10.1.0.0/16", "one"));
+    deploy(&mut world, guarded_site());
+    let mut next = with_allow_list("10.0.0.0/8", "two");
+    next.pre_deploy = Some(Box::new(swarm_types::pre_deploy::PreDeploy::new(vec!["migrate".into()])));
+    assert_eq!(deploy(&mut world, next), ["domain app.test of service web now also admits 10.0.0.0/8"]);
+    assert!(stored(&world, "guard").has_open_release());
+}
+
+#[test]
+fn domains_are_compared_by_their_container_port_and_their_path_rules() {
+    let (private, path) = ("adm.test:80,from=10.0.0.0/8", "a.test/admin:80,from=10.0.0.0/8");
+    let cases: [(&[&str], &[&str], &[&str]); 8] = [
+        (&["a.test:81", private], &["a.test:81", private, "b.test:80"], &["domain b.test"]),
+        (&["a.test:81", private], &["a.test:81", private, "b.test"], &["domain b.test"]),
+        (&["a.test", private], &["a.test", "b.test:80"], &["domain b.test"]),
+        (&["a.test:81", private], &["a.test:80", private], &["domain a.test"]),
+        (&["a.test:81", private], &["a.test:81", private, "b.test:81"], &[]),
+        (&["a.test:80", path], &["a.test:80", path, "b.test:81"], &[]),
+        (
+            &["a.test:80", path, "b.test,redirect=a.test"],
+            &["a.test:80", path, "b.test"],
+            &["domain b.test/admin"],
+        ),
+        (
+            &["a.test:80", path, "b.test,add-path=/pub"],
+            &["a.test:80", path, "b.test"],
+            &["domain b.test/admin"],
+        ),
+    ];
+    for (old, new, expected) in cases {
+        let mut world = world();
+        deploy(&mut world, spec("web", old, None));
+        assert_eq!(places(&deploy(&mut world, spec("web", new, None))), expected, "{old:?} to {new:?}");
+    }
+    let mut world = world();
+    deploy(&mut world, spec("web", &["a.test:81"], Some("10.0.0.0/8")));
+    let warnings = deploy(&mut world, spec("web", &["a.test:81", "b.test:80"], Some("10.0.0.0/8")));
+    assert_eq!(places(&warnings), ["domain b.test"]);
 }

@@ -127,7 +127,8 @@ pub fn pull_refusal(view: &View, rights: &Rights, image: &str) -> Option<String>
 /// The reason for the user, if one of them is outside of the stacks.
 pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
     draft.changes().iter().try_for_each(|change| changed(draft, rights, change.key()))?;
-    domain_rule::certificates(draft, rights)
+    domain_rule::certificates(draft, rights)?;
+    domain_rule::sites(draft, rights)
 }
 
 fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
@@ -149,7 +150,7 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
             is_own || old.zip(new).is_some_and(|(old, new)| only_gains_freed_domains(base, rights, old, new))
         }
         Key::Network(id) => match (base.network(&id), draft.network(&id)) {
-            (None, Some(new)) => return network(rights, new),
+            (None, Some(new)) => return network(draft, rights, new),
             // The removal of a service leaves a mark on its networks, also on the ingress network.
             (Some(old), Some(new)) if old.spec == new.spec => true,
             (old, new) => all(old, new, |network| rights.owns(&network.spec.annotations.labels)),
@@ -163,7 +164,13 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         }
         Key::Volume(id) => match (base.volume(&id), draft.volume(&id)) {
             (None, Some(new)) => return volume(rights, new),
-            (Some(old), Some(new)) => owns_volume(rights, old) && old.spec == new.spec,
+            (Some(old), Some(new)) if owns_volume(rights, old) && old.spec != new.spec => {
+                return Err(format!(
+                    "the backup, snapshot and standby settings of volume {} may not be changed: ask an admin",
+                    old.spec.annotations.name
+                ));
+            }
+            (Some(old), Some(_)) => owns_volume(rights, old),
             (old, None) => old.is_none_or(|old| owns_volume(rights, old)),
         },
     };
@@ -260,9 +267,9 @@ fn refuse(kind: &str, annotations: &Annotations, setting: Option<String>) -> Res
     setting.map_or(Ok(()), |setting| Err(format!("{kind} {} may not have {setting}", annotations.name)))
 }
 
-fn network(rights: &Rights, new: &Network) -> Result<(), String> {
+fn network(view: &View, rights: &Rights, new: &Network) -> Result<(), String> {
     named(rights, "network", &new.spec.annotations, true)?;
-    refuse("network", &new.spec.annotations, allow_list::network(rights, &new.spec))
+    refuse("network", &new.spec.annotations, allow_list::network(view, rights, &new.spec))
 }
 
 fn data(draft: &Draft, rights: &Rights, new: &DataObject) -> Result<(), String> {
@@ -277,7 +284,12 @@ fn data(draft: &Draft, rights: &Rights, new: &DataObject) -> Result<(), String> 
             base.data_object(&new.id).is_none() && old.is_none_or(|old| old.content != new.spec.content);
         let is_pruned =
             |change: &Change| matches!(change.key(), Key::Service(id) if draft.service(&id).is_none());
-        let is_labeled = stack_of_removal_record(&annotations.name, &annotations.labels).is_some();
+        // Managers choose it only if the config has the label at that moment, and a later change of the request could add it.
+        let is_labeled = draft.changes().iter().all(|change| {
+            let Change::PutData(put) = change else { return true };
+            put.id != new.id
+                || stack_of_removal_record(&annotations.name, &put.spec.annotations.labels).is_some()
+        });
         if !is_labeled || is_written && !draft.changes().iter().any(is_pruned) {
             return Err(format!("config {} is written only by `stack deploy --prune`", annotations.name));
         }

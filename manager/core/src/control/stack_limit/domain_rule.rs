@@ -3,7 +3,7 @@
 //! Reads:   the domains, ports and labels of services.
 //! Writes:  nothing.
 //! Never:   refuses a domain that the service has already.
-//! Start:   [`name`], [`port`], [`certificates`].
+//! Start:   [`name`], [`port`], [`certificates`], [`sites`].
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ use swarm_types::domain::middleware::MIDDLEWARES;
 use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::endpoint::Port;
 use swarm_types::rights::Rights;
-use swarm_types::service::ServiceSpec;
+use swarm_types::service::{Service, ServiceSpec};
 
 use super::super::label_domain;
-use crate::certificate;
 use crate::store::{Draft, View};
+use crate::{access, certificate};
 
 /// Returns a name in a new domain, router or certificate that another stack has. A path below it would get that stack's requests
 /// and cookies, and a router without effect would get the name as soon as that stack is redeployed.
@@ -93,22 +93,49 @@ fn address((key, value): &(String, &str)) -> Option<Result<Url, &'static str>> {
     key.contains(".forwardauth.address").then(|| text.parse())
 }
 
-/// Checks that no site of another stack gets a certificate from the user's secrets, as one with a path on the same name would.
+/// Checks that no site of another stack loses its certificate or gets one from the user's secrets, as one with a path on the same
+/// name would.
 pub(super) fn certificates(draft: &Draft, rights: &Rights) -> Result<(), String> {
-    let before = certificate::stored(draft.base());
-    for (name, secret) in certificate::stored(draft) {
-        let is_new = before.get(name).is_none_or(|old| old.id != secret.id);
-        let others = draft.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
-        if is_new
-            && rights.owns(&secret.spec.annotations.labels)
-            && others.flat_map(|other| &other.spec.domains).any(|domain| domain.name == name)
+    let is_foreign = |view: &View, name: &str| {
+        let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+        others.flat_map(|other| &other.spec.domains).any(|domain| domain.name == name)
+    };
+    let (before, after) = (certificate::stored(draft.base()), certificate::stored(draft));
+    for name in before.keys().chain(after.keys()).copied() {
+        let (old, new) = (before.get(name), after.get(name));
+        let is_own = new.is_some_and(|secret| rights.owns(&secret.spec.annotations.labels));
+        // A stack that gets a name which the user gives up has had no certificate for it.
+        if old.map(|secret| secret.id) != new.map(|secret| secret.id)
+            && (is_foreign(draft.base(), name) || is_own && is_foreign(draft, name))
         {
             return Err(format!(
-                "the command would change the certificate of {name}, which another stack serves"
+                "the command would change the certificate of {name}, which another stack serves: ask an admin"
             ));
         }
     }
     Ok(())
+}
+
+/// Checks that the sites of other stacks keep their rules and their authentication services. Their specs do not show that: they
+/// only name those.
+pub(super) fn sites(draft: &Draft, rights: &Rights) -> Result<(), String> {
+    let is_foreign = |service: &Service| !rights.owns(&service.spec.annotations.labels);
+    let lost = access::lost_logins(draft.base(), draft).into_iter();
+    let mut affected: Vec<Domain> =
+        lost.filter(|(service, ..)| is_foreign(service)).map(|(_, domain, _)| domain).collect();
+    let after = label_domain::middleware::served(draft);
+    for (id, mut domains) in label_domain::middleware::served(draft.base()) {
+        if draft.service(&id).is_some_and(|service| is_foreign(service)) {
+            domains.retain(|domain| after.get(&id).is_none_or(|now| !now.contains(domain)));
+            affected.append(&mut domains);
+        }
+    }
+    affected.first().map_or(Ok(()), |domain| {
+        Err(format!(
+            "the command would change the authentication service or a middleware of {domain}, which another \
+             stack serves: ask an admin"
+        ))
+    })
 }
 
 /// True if two specs have the same middlewares and aliases, to which the labels of other services may refer.
@@ -116,10 +143,16 @@ pub(super) fn shares_the_same(a: &ServiceSpec, b: &ServiceSpec) -> bool {
     a.task.networks == b.task.networks && middlewares_of(a).eq(middlewares_of(b))
 }
 
-/// Returns a new port that the domains of another stack depend on. Admission leaves those of the nodes' proxy to any service that may be a
-/// Traefik, which the user decides by the name of its image.
+/// Returns a new port that another stack publishes, or that its domains depend on. Admission lets services share a host-mode port, and
+/// leaves those of the nodes' proxy to any service that may be a Traefik, which the user decides by the name of its image.
 pub(super) fn port(view: &View, rights: &Rights, old: Option<&ServiceSpec>, new: &[Port]) -> Option<String> {
     let before = old.map(|old| old.endpoint.ports.as_slice()).unwrap_or_default();
+    // A task that waits for a host-mode port gets it as soon as the other stack's task is replaced.
+    let collides = |ports: &[Port], theirs: &Port| ports.iter().any(|port| port.collides_with(theirs));
+    let mut taken = specs_of_others(view, rights).into_iter().flat_map(|spec| &spec.endpoint.ports);
+    if let Some(port) = taken.find(|theirs| collides(new, theirs) && !collides(before, theirs)) {
+        return Some(format!("port {}, which another stack publishes", port.published));
+    }
     // Any host name may resolve to a node.
     let logins = logins_of_others(view, rights);
     let mut added = new.iter().filter(|port| before.iter().all(|old| old.published != port.published));
@@ -147,7 +180,7 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
         address(label).is_some_and(|one| one.ok().is_none_or(|one| one.port == url.port))
     };
     let is_chosen = !is_from_label || middlewares(view, rights, true).iter().any(is_its_label);
-    (is_chosen && !is_own).then(|| format!("the authentication service {url}, which is not in its stack"))
+    (is_chosen && !is_own).then(|| format!("the authentication service {url}, whose host is not the name of a service in its stack: use http://SERVICE:PORT"))
 }
 
 /// The rules of a middleware are copied into the spec, which the user can read.

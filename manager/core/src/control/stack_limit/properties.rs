@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use swarm_types::acme::AcmeAccount;
 use swarm_types::cluster::Cluster;
 use swarm_types::data::DataSpec;
-use swarm_types::endpoint::Port;
+use swarm_types::endpoint::{Port, PublishMode};
 use swarm_types::id::{IdSource, Seed};
-use swarm_types::network::AttachmentSpec;
+use swarm_types::network::{AttachmentSpec, NetworkSpec, SubnetSpec};
 use swarm_types::task::TaskSpec;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
@@ -17,6 +17,7 @@ use swarm_types::user_namespace::Userns;
 use super::*;
 use crate::certificate;
 use crate::context::Context;
+use crate::control::apply::{self, NamedNetworks, Safeguards};
 use crate::control::label_domain::middleware;
 use crate::control::{data, service};
 use crate::store::Store;
@@ -41,6 +42,10 @@ fn domain(spec: &mut ServiceSpec, text: &str) {
     spec.domains.push(text.parse().unwrap());
 }
 
+fn host_port(spec: &mut ServiceSpec, published: u16) {
+    spec.endpoint.ports.push(Port { published, target: 81, mode: PublishMode::Host, ..Port::default() });
+}
+
 /// Settings of the user's service that concern no other stack, although some have the names that `office` uses.
 const OWN: [Setting; 7] = [
     |spec, _| domain(spec, "shop.test"),
@@ -52,7 +57,7 @@ const OWN: [Setting; 7] = [
     |_, task| task.container.image = "image:2".into(),
 ];
 /// Settings that would take something from `office`.
-const FOREIGN: [Setting; 6] = [
+const FOREIGN: [Setting; 7] = [
     |spec, _| router(spec, "blog.test", ""),
     |spec, _| router(spec, "wiki.test", "missing"),
     |spec, _| domain(spec, "blog.test/admin"),
@@ -62,6 +67,7 @@ const FOREIGN: [Setting; 6] = [
         router(spec, "blog.test", "missing");
         spec.certificates.insert("blog.test".into(), "shop_cert".into());
     },
+    |spec, _| host_port(spec, 7000),
 ];
 /// Services of `office`. The first one stays, so that its names are never free.
 const OFFICE: [(&str, Setting); 3] = [
@@ -70,6 +76,7 @@ const OFFICE: [(&str, Setting); 3] = [
         domain(spec, "blog.test");
         domain(spec, "mail.test,forward-auth=https://auth.test/verify");
         domain(spec, "chat.test,middleware=sso");
+        host_port(spec, 7000);
     }),
     ("labels", |spec, _| label(spec, LOGIN, "http://authelia:9091/")),
     ("authelia", |spec, task| {
@@ -98,6 +105,7 @@ impl World {
         let mut cluster =
             Cluster { id: "c".into(), acme: Some(AcmeAccount::default()), ..Cluster::default() };
         cluster.spec.user_namespaces = Some(true);
+        cluster.spec.address_pools = vec!["10.0.0.0/8".parse().unwrap()];
         cluster.middlewares.0.insert(LOGIN.replace("login", "sso"), "http://authelia:9091/".into());
         let set_up = |draft: &mut Draft, _: &mut Context<'_>| {
             draft.put_cluster(cluster);
@@ -297,7 +305,7 @@ fn certificates_that_earlier_releases_have_accepted_have_no_effect() {
 }
 
 #[test]
-fn a_shared_name_gets_no_certificate_of_the_user() {
+fn the_user_cannot_change_or_remove_the_certificate_of_a_shared_name() {
     let mut world = World::new();
     let certificate: Setting =
         |spec, _| drop(spec.certificates.insert("blog.test".into(), "shop_cert".into()));
@@ -306,13 +314,18 @@ fn a_shared_name_gets_no_certificate_of_the_user() {
     let (content, labels) = (Some(b"new".to_vec().into()), secret.spec.annotations.labels.clone());
     let refused =
         world.run(true, |draft, ctx| data::update(draft, &secret.id, content, labels, ctx).map(drop));
-    assert!(refused.unwrap_err().contains("the certificate of blog.test"));
+    let without = world.deploy(true, spec("shop", "web", [FOREIGN[2]]));
+    for refused in [refused, without, world.remove(true, "shop_web")] {
+        assert!(refused.unwrap_err().contains("the certificate of blog.test"));
+    }
 }
 
 #[test]
 fn the_user_may_give_up_a_name_that_another_stack_waits_for() {
     let mut world = World::new();
-    world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
+    let certificate: Setting =
+        |spec, _| drop(spec.certificates.insert("shop.test".into(), "shop_cert".into()));
+    world.deploy(true, spec("shop", "web", [OWN[0], certificate])).unwrap();
     let waiting: Setting = |spec, _| router(spec, "shop.test", "");
     world.deploy(false, spec("office", "next", [waiting])).unwrap();
     assert_eq!(world.remove(true, "shop_web"), Ok(()));
@@ -336,7 +349,7 @@ fn the_user_may_take_back_the_name_of_their_login_service() {
     world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
     let site: Setting = |spec, _| domain(spec, "next.test,forward-auth=https://shop.test/verify");
     world.deploy(false, spec("office", "next", [site])).unwrap();
-    world.deploy(true, spec("shop", "web", [])).unwrap();
+    world.deploy(false, spec("shop", "web", [])).unwrap();
     assert!(world.deploy(true, spec("shop", "other", [OWN[0]])).is_err());
     assert_eq!(world.deploy(true, spec("shop", "web", [OWN[0]])), Ok(()));
 }
@@ -387,5 +400,116 @@ fn the_user_can_undo_a_paused_update_but_not_a_finished_one_without_a_user_names
         let web = world.store.view().service_by_name("shop_web").unwrap().clone();
         world.run(true, |draft, _| service::rollback(draft, &web.id, web.meta.version)).unwrap();
         assert_eq!(world.userns("shop_web"), Some(expected), "{state:?}");
+    }
+}
+
+#[test]
+fn a_restored_service_keeps_its_safeguards() {
+    let mut world = World::new();
+    let (home, auth): (Setting, Setting) =
+        (|spec, _| domain(spec, "shop.test"), |spec, _| domain(spec, "shop.test/auth"));
+    let site: Setting = |spec, _| domain(spec, "cart.test,forward-auth=https://shop.test/auth/verify");
+    for (name, setting) in [("home", home), ("auth", auth), ("web", site)] {
+        world.deploy(false, spec("shop", name, [setting])).unwrap();
+    }
+    world.deploy(true, spec("shop", "web", [site, OWN[3], OWN[5]])).unwrap();
+    let saved = world.store.view().service_by_name("shop_web").unwrap().clone();
+    for name in ["shop_auth", "shop_web"] {
+        world.remove(false, name).unwrap();
+    }
+    let safeguards =
+        Safeguards { is_stack_scoped: saved.is_stack_scoped, login_routes: saved.login_routes.clone() };
+    let named = NamedNetworks { spec: saved.spec.clone(), networks: Vec::new(), safeguards };
+    let commands = [apply::Command::CreateService(named)];
+    world.run(false, |draft, ctx| apply::apply(draft, &commands, ctx).map(drop)).unwrap();
+    let view = world.store.view();
+    let web = view.service_by_name("shop_web").unwrap();
+    assert!(web.is_stack_scoped);
+    assert_eq!(world.userns("shop_web"), Some(Userns::Required));
+    assert!(middleware::served(&view)[&web.id].is_empty(), "shop_home must not decide on logins");
+}
+
+#[test]
+fn an_error_shows_no_password_of_a_volume_and_no_options_to_the_user() {
+    let mut world = World::new();
+    let mut create = |is_limited: bool, options: &[(&str, &str)]| {
+        let spec = swarm_types::volume::VolumeSpec {
+            annotations: Annotations { name: "office_files".into(), ..Annotations::default() },
+            options: options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+            ..Default::default()
+        };
+        world.run(is_limited, |draft, _| crate::control::volume::create(draft, spec).map(drop))
+    };
+    create(false, &[("type", "cifs"), ("device", "//192.0.2.1/files"), ("o", "user=ann,pass=MARK")]).unwrap();
+    for (is_limited, expected) in [(true, [true, false, false]), (false, [true, true, false])] {
+        let error = create(is_limited, &[]).unwrap_err();
+        assert_eq!(
+            ["already exists", "192.0.2.1", "MARK"].map(|word| error.contains(word)),
+            expected,
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn the_user_cannot_remove_the_authentication_service_of_another_stack() {
+    let sites: [Setting; 2] = [
+        |spec, _| domain(spec, "next.test,forward-auth=http://shop_web/verify"),
+        |spec, _| domain(spec, "next.test,forward-auth=https://shop.test/verify"),
+    ];
+    for site in sites {
+        let mut world = World::new();
+        world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
+        world.deploy(false, spec("office", "next", [site])).unwrap();
+        assert_eq!(world.deploy(true, spec("shop", "web", [OWN[0], OWN[6]])), Ok(()));
+        for refused in [world.deploy(true, spec("shop", "web", [])), world.remove(true, "shop_web")] {
+            assert!(refused.unwrap_err().contains("next.test, which another stack serves"));
+        }
+        world.remove(false, "office_next").unwrap();
+        world.deploy(false, spec("shop", "next", [site])).unwrap();
+        assert_eq!(world.remove(true, "shop_web"), Ok(()), "only the user's own site depends on it");
+    }
+}
+
+#[test]
+fn only_an_admin_lets_two_stacks_share_a_host_mode_port() {
+    let mut world = World::new();
+    let free: Setting = |spec, _| host_port(spec, 7001);
+    assert_eq!(world.deploy(true, spec("shop", "web", [free])), Ok(()));
+    let refused = world.deploy(true, spec("shop", "web", [FOREIGN[6]])).unwrap_err();
+    assert!(refused.contains("port 7000, which another stack publishes"), "{refused}");
+    world.deploy(false, spec("shop", "web", [FOREIGN[6]])).unwrap();
+    assert_eq!(world.deploy(true, spec("shop", "web", [FOREIGN[6], OWN[6]])), Ok(()));
+}
+
+#[test]
+fn the_subnets_of_the_user_take_at_most_a_quarter_of_the_pool() {
+    let mut world = World::new();
+    let cases = [
+        (true, "10.128.0.0/9", false),
+        (true, "10.64.0.0/11", true),
+        (true, "10.96.0.0/11", true),
+        (true, "10.5.0.0/16", false),
+        (true, "172.28.0.0/16", true),
+        (false, "10.5.0.0/16", true),
+    ];
+    for (number, (is_limited, net, is_allowed)) in cases.into_iter().enumerate() {
+        let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
+        let subnet = SubnetSpec {
+            subnet: net.parse().unwrap(),
+            gateway: None,
+            range: None,
+            reserved: BTreeMap::new(),
+        };
+        let spec = NetworkSpec {
+            annotations: Annotations { name: format!("shop_{number}"), labels },
+            subnets: vec![subnet],
+            ..NetworkSpec::default()
+        };
+        let result =
+            world.run(is_limited, |draft, ctx| crate::control::network::create(draft, spec, ctx).map(drop));
+        let refusal =
+            result.as_ref().err().map(|why| why.contains("a quarter of the address pool 10.0.0.0/8"));
+        assert_eq!(refusal, (!is_allowed).then_some(true), "{net}: {result:?}");
     }
 }

@@ -206,10 +206,10 @@ fn a_domain_has_no_login_service_outside_of_the_stack() {
     let put = |service: Service| verdict(None, |draft| draft.put_service(service));
     assert_eq!(put(site("http://shop_login:9091/", false)), "");
     for url in ["http://192.0.2.1:9091/", "http://blog_web:9091/", "https://login.example/"] {
-        assert!(put(site(url, false)).contains("is not in its stack"), "{url}");
+        assert!(put(site(url, false)).contains("a service in its stack"), "{url}");
         assert_eq!(put(site(url, true)), "", "{url} is in no label of the stack");
         let labelled = with_middleware(site(url, true), "forwardAuth.address", &format!("'{url}'"));
-        assert!(put(labelled).contains("is not in its stack"), "{url}");
+        assert!(put(labelled).contains("a service in its stack"), "{url}");
     }
     let of_admin = site("http://blog_web:9091/", false);
     let mut updated = of_admin.clone();
@@ -258,5 +258,23 @@ fn services_are_confined_once_all_managers_can_store_that() {
         draft.put_service(web("shop", |_| {}));
         mark(&mut draft);
         assert_eq!(draft.service(&"shop".into()).unwrap().spec.task.container.privileges.userns, userns);
+    }
+}
+
+#[test]
+fn the_record_of_pruned_services_has_its_label_from_the_start() {
+    let record = |labels| {
+        let annotations = Annotations { name: removal_record("shop"), labels };
+        let spec = DataSpec { annotations, ..DataSpec::default() };
+        DataObject { id: "record".into(), kind: DataKind::Config, spec, ..DataObject::default() }
+    };
+    let labeled = of("shop", "").labels;
+    for (first, is_allowed) in [(labeled.clone(), true), (swarm_types::meta::Labels::new(), false)] {
+        let refusal = verdict(Some(web("shop", |_| {})), |draft| {
+            draft.put_data(record(first));
+            draft.put_data(record(labeled.clone()));
+            draft.delete_service(&"shop".into())
+        });
+        assert_eq!(refusal.is_empty(), is_allowed, "{refusal}");
     }
 }
