@@ -2,6 +2,7 @@
 //! Each term starts with a new value made from the store.
 
 mod line;
+mod supervision;
 
 pub(crate) use line::LeaderLine;
 
@@ -36,6 +37,10 @@ use crate::{removed_volumes, roles, volume_move};
 const BATCH: usize = 256;
 /// Pause before a manager that lost track of its last proposal leads again.
 const AGAIN: Duration = Duration::from_millis(500);
+/// Time for the alert and the handover after the driver has panicked. A manager that still leads then starts it again.
+const AFTER_PANIC: Duration = Duration::from_secs(5);
+/// Pause before another loop that has panicked is started again.
+const RETRY_PANICKED: Duration = Duration::from_secs(60);
 
 /// Runs the leader's control loops whenever this manager is elected, until `stop`.
 pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
@@ -55,7 +60,12 @@ pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
             if again {
                 tokio::time::sleep(AGAIN).await;
             }
-            lead(&shared, elected, again).await;
+            if !supervision::survives(&shared.leader, "dispatcher", Box::pin(lead(&shared, elected, again)))
+                .await
+            {
+                let handover = status.wait_for(|s| !s.is_leader());
+                let _has_ended = tokio::time::timeout(AFTER_PANIC, handover).await.is_ok();
+            }
         };
         tokio::select! {
             () = stop.cancelled() => {}
@@ -103,8 +113,8 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     let mut probes = JoinSet::new();
     probes.spawn(crate::stack_data::resume(shared.clone()));
     probes.spawn(volume_move::resume(shared.clone(), shared.now()));
-    probes.spawn(crate::standby_copy::run(shared.clone()));
-    probes.spawn(crate::images::outdated::remove(shared.clone()));
+    probes.spawn(supervised(shared.clone(), "standby copies", crate::standby_copy::run));
+    probes.spawn(supervised(shared.clone(), "outdated images", crate::images::outdated::remove));
     probes.spawn(record_own_address(shared.clone()));
     let driver = Driver {
         shared: shared.clone(),
@@ -120,14 +130,23 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
         own: None,
         parked: BTreeSet::new(),
     };
-    let mut ending = shared.raft.watch();
+    let (mut ending, line) = (shared.raft.watch(), &shared.leader);
     tokio::select! {
         _ = ending.wait_for(over) => tracing::info!("this manager is no longer the leader"),
         () = driver.run(inputs, events) => {}
-        () = crate::domain_certificates::run(shared) => {}
-        () = crate::volume_backup::run(shared) => {}
-        () = Box::pin(crate::failover::run(shared.clone())) => {}
+        () = supervision::retry(line, "certificates", RETRY_PANICKED, || crate::domain_certificates::run(shared)) => {}
+        () = supervision::retry(line, "volume backups", RETRY_PANICKED, || crate::volume_backup::run(shared)) => {}
+        () = supervised(shared.clone(), "failover", crate::failover::run) => {}
     }
+}
+
+/// Runs a loop of the leader, and starts it again if it panics.
+async fn supervised<F: Future<Output = ()>>(
+    shared: Arc<Shared>,
+    name: &'static str,
+    start: fn(Arc<Shared>) -> F,
+) {
+    supervision::retry(&shared.leader, name, RETRY_PANICKED, || start(shared.clone())).await;
 }
 
 /// Updates the leader's address in the Raft group if its host has got another one. Followers do that with `JoinGroup`.

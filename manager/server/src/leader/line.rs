@@ -1,6 +1,6 @@
 //! Channel to the leader's driver.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -18,8 +18,10 @@ pub(crate) struct LeaderLine {
     inputs: Mutex<Option<mpsc::UnboundedSender<Input>>>,
     /// The term in which this manager leads, while its driver runs.
     leading: watch::Sender<Option<u64>>,
-    /// Names of the control loops that have panicked.
+    /// Names of the core's control loops that have panicked.
     failed_loops: Mutex<Vec<String>>,
+    /// Names of the leader's other loops that have panicked.
+    panicked: Mutex<BTreeSet<&'static str>>,
 }
 
 impl Default for LeaderLine {
@@ -29,6 +31,7 @@ impl Default for LeaderLine {
             inputs: Mutex::new(None),
             leading: watch::channel(None).0,
             failed_loops: Mutex::default(),
+            panicked: Mutex::default(),
         }
     }
 }
@@ -58,7 +61,18 @@ impl LeaderLine {
 
     /// Returns the names of the control loops that have panicked; none if all of them run.
     pub(crate) fn failed_loops(&self) -> Option<Vec<String>> {
-        Some(swarm_sys::lock(&self.failed_loops).clone()).filter(|names| !names.is_empty())
+        let mut names = swarm_sys::lock(&self.failed_loops).clone();
+        names.extend(swarm_sys::lock(&self.panicked).iter().map(|name| (*name).to_owned()));
+        Some(names).filter(|names| !names.is_empty())
+    }
+
+    pub(super) fn set_panicked(&self, name: &'static str, has_panicked: bool) {
+        let mut names = swarm_sys::lock(&self.panicked);
+        if has_panicked {
+            names.insert(name);
+        } else {
+            names.remove(name);
+        }
     }
 
     pub(super) fn set_failed_loops(&self, names: Vec<String>) {
@@ -100,6 +114,7 @@ impl LeaderLine {
     pub(super) fn close(&self) {
         self.leading.send_replace(None);
         self.set_failed_loops(Vec::new());
+        swarm_sys::lock(&self.panicked).clear();
         *self.inputs.lock().expect("no code panics while it holds the line") = None;
     }
 }
