@@ -369,7 +369,19 @@ async fn high_owners_in_layers_bind_mounts_and_variables_are_mapped() {
     assert_eq!(run(&executor, &with_home("many", "true", Userns::Private)).await, "0");
     // It has the range of `few`, with which it shares the mount.
     assert_eq!(run(&executor, &with_home("required", "true", Userns::Required)).await, root.to_string());
-    for id in ["few", "many", "required"] {
+
+    // Too many files for the search, which ends before it reaches the lower level.
+    for number in 0..4096 {
+        fs::write(place.path(&format!("home/file{number}")), "").expect("write");
+    }
+    let key = place.path("home/alice/private/below/key");
+    fs::write(&key, "secret\n").expect("write");
+    chown(&key, Some(1_900_000_000), Some(1_900_000_001)).expect("chown");
+    set_mode(&key, 0o600);
+    let script = "cd /home/alice/private/below; cat key; stat -c %u key; rm key";
+    let output = run(&executor, &with_home("large", script, Userns::Private)).await;
+    assert_eq!((output, key.exists()), (format!("secret\n1900000000\n{root}"), false));
+    for id in ["few", "many", "required", "large"] {
         executor.remove(id.into()).await.expect("remove");
     }
 }

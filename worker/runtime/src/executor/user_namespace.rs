@@ -70,10 +70,10 @@ impl RuntimeExecutor {
             return ruled_out(why);
         }
         let shared = others.into_iter().next().and_then(|(first, config)| Some((first, config.id_map()?)));
-        let (id, in_binds) = (task.id.as_str(), owners_in_binds(plan).await);
+        let (id, (in_binds, is_complete)) = (task.id.as_str(), owners_in_binds(plan).await);
         // A container that has had a user namespace keeps it, with the ids that fit.
         let may_fall_back = userns != Userns::Required && self.ranges.get(id).is_none();
-        if may_fall_back && in_binds.len() > IdMap::SPARE.len() {
+        if may_fall_back && is_complete && in_binds.len() > IdMap::SPARE.len() {
             return ruled_out(format!(
                 "its bind mounts have more than {} owners above 65535",
                 IdMap::SPARE.len()
@@ -89,8 +89,9 @@ impl RuntimeExecutor {
             }
             None => match self.ranges.take(id, &Groups::of(task, &plan.mounts)).map_err(failed)? {
                 Some(range) => {
-                    let ids =
-                        IdMap { range, extra: IdMap::extra_ids(needed.iter().copied().chain(in_layers)) };
+                    let all = needed.iter().copied().chain(in_layers);
+                    let extra = if is_complete { IdMap::extra_ids(all) } else { IdMap::wide_ids(all) };
+                    let ids = IdMap { range, extra };
                     (ids.clone(), network_in(move || create(&ids)))
                 }
                 None => return ruled_out("all ID ranges on this node are in use".into()),
@@ -140,14 +141,20 @@ impl RuntimeExecutor {
     }
 }
 
-/// Returns the owners in a container's bind mounts that have to be mapped one by one.
-async fn owners_in_binds(plan: &ContainerPlan) -> BTreeSet<u32> {
+/// Returns the owners in a container's bind mounts that have to be mapped one by one, and true if there are no others.
+async fn owners_in_binds(plan: &ContainerPlan) -> (BTreeSet<u32>, bool) {
     let binds = plan.mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Bind { .. }));
     let sources: Vec<PathBuf> = binds.map(|mount| PathBuf::from(&mount.source)).collect();
     if sources.is_empty() {
-        return BTreeSet::new();
+        return (BTreeSet::new(), true);
     }
-    let search = blocking(move || Ok(sources.iter().flat_map(|source| in_bind(source)).collect()));
+    let search = blocking(move || {
+        let (mut ids, mut is_complete) = (BTreeSet::new(), true);
+        for source in &sources {
+            is_complete &= in_bind(source, &mut ids);
+        }
+        Ok((ids, is_complete))
+    });
     tokio::time::timeout(SEARCH, search).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 

@@ -60,10 +60,11 @@ fn read(link: &Path) -> Option<(Vec<u32>, PathBuf)> {
     Some((ids.split(',').filter_map(|id| id.parse().ok()).collect(), layer.into()))
 }
 
-/// Returns the ids in the upper levels of a host's directory that are not in every [`IdMap`]. None are returned if its own
-/// owner is one of them, because the supervisor then starts the container without a user namespace.
-pub(crate) fn in_bind(source: &Path) -> BTreeSet<u32> {
-    let (mut ids, mut left) = (BTreeSet::new(), MOST_FILES);
+/// Adds the ids in a host's directory that are not in every [`IdMap`]. Returns false if it has too many files to find them all.
+///
+/// Nothing is added if its own owner is such an id, because the supervisor then starts the container without a user namespace.
+pub(crate) fn in_bind(source: &Path, ids: &mut BTreeSet<u32>) -> bool {
+    let mut left = MOST_FILES;
     let is_ordinary = |about: &Metadata| about.is_dir() && about.uid().max(about.gid()) < IdRange::SIZE;
     let top = fs::metadata(source).ok().filter(is_ordinary).map(|_| source.to_owned());
     let mut ahead = VecDeque::from_iter(top);
@@ -85,7 +86,7 @@ pub(crate) fn in_bind(source: &Path) -> BTreeSet<u32> {
             ahead.extend(about.is_dir().then(|| entry.path()));
         }
     }
-    ids
+    left > 0
 }
 
 #[cfg(test)]

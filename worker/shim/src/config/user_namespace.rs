@@ -68,7 +68,7 @@ impl IdRange {
 pub struct IdMap {
     /// Ids of the host.
     pub range: IdRange,
-    /// Ids of the container that are mapped one by one: a result of [`Self::extra_ids`].
+    /// Ids of the container that are mapped one by one: a result of [`Self::extra_ids`] or [`Self::wide_ids`].
     pub extra: Vec<u32>,
 }
 
@@ -82,9 +82,12 @@ impl IdMap {
     /// Ids that neither Debian nor systemd assigns. A map with more lines would not fit into the page that the kernel reads.
     pub const SPARE: Range<u32> = 60_578..60_578 + 128;
 
-    /// Ids from 65536 to 2^31 - 2 in a build, whose steps choose owners after the namespace was created. They are above all
-    /// ranges on the host, and the same for all builds: only users who may access all stacks can build.
+    /// Ids from 65536 to 2^31 - 2, where the owners are not known in advance: in builds and in large bind mounts. They are above
+    /// all ranges on the host, and the same in all maps: only users who may access all stacks can build or add a bind mount.
     const HIGH: [u32; 3] = [IdRange::SIZE, (1 << 31) + IdRange::SIZE, (1 << 31) - 1 - IdRange::SIZE];
+
+    /// Entry of [`Self::extra`] that stands for all ids of `HIGH`. It is not an id itself.
+    const ALL_HIGH: u32 = u32::MAX;
 
     /// Returns those of the `needed` ids that have to be mapped one by one. If there are too many, the first ones count.
     pub fn extra_ids(needed: impl IntoIterator<Item = u32>) -> Vec<u32> {
@@ -97,6 +100,14 @@ impl IdMap {
         if extra.iter().any(|id| *id >= IdRange::SIZE) { extra } else { Vec::new() }
     }
 
+    /// Like [`Self::extra_ids`], for a map that also has all ids up to 2^31 - 2.
+    pub fn wide_ids(needed: impl IntoIterator<Item = u32>) -> Vec<u32> {
+        let [first, _, count] = Self::HIGH;
+        let mut extra = Self::extra_ids(needed.into_iter().filter(|id| !(first..first + count).contains(id)));
+        extra.push(Self::ALL_HIGH);
+        extra
+    }
+
     /// False for the ids that every map has, and for the highest number, which is no id.
     pub fn may_be_extra(id: u32) -> bool {
         Self::SPARE.contains(&id) || (IdRange::SIZE..u32::MAX).contains(&id)
@@ -105,12 +116,19 @@ impl IdMap {
     /// Returns the first id in the container, the first one on the host, and the length of each mapped run of ids.
     fn runs(&self) -> Vec<[u32; 3]> {
         let (root, Range { start, end }) = (self.range.root(), Self::SPARE);
-        if self.extra.is_empty() {
-            let is_of_build = Some(self.range) >= IdRange::nth(IdRange::FIRST_OF_BUILDS);
-            return [[0, root, IdRange::SIZE]].into_iter().chain(is_of_build.then_some(Self::HIGH)).collect();
-        }
-        let extra = self.extra.iter().zip(Self::SPARE).map(|(id, place)| [*id, root + place, 1]);
-        [[0, root, start], [end, root + end, IdRange::SIZE - end]].into_iter().chain(extra).collect()
+        let is_of_build = Some(self.range) >= IdRange::nth(IdRange::FIRST_OF_BUILDS);
+        let (single, is_wide) = match self.extra.split_last() {
+            Some((&Self::ALL_HIGH, single)) => (single, true),
+            Some(_) => (self.extra.as_slice(), false),
+            None => (self.extra.as_slice(), is_of_build),
+        };
+        let mut runs = match single.is_empty() {
+            true => vec![[0, root, IdRange::SIZE]],
+            false => vec![[0, root, start], [end, root + end, IdRange::SIZE - end]],
+        };
+        runs.extend(single.iter().zip(Self::SPARE).map(|(id, place)| [*id, root + place, 1]));
+        runs.extend(is_wide.then_some(Self::HIGH));
+        runs
     }
 
     /// Returns the content of `uid_map` and `gid_map`.
@@ -174,7 +192,21 @@ mod tests {
     }
 
     #[test]
-    fn only_builds_share_ids_and_none_of_them_is_in_a_range() {
+    fn a_wide_map_has_all_high_ids_and_the_needed_ones_above_them() {
+        let range = IdRange::nth(0).unwrap();
+        for needed in [vec![], vec![197_609], vec![197_609, u32::MAX - 1]] {
+            let map = IdMap { range, extra: IdMap::wide_ids(needed.clone()) };
+            for id in [0, 65_535, 65_536, 2_147_483_646].into_iter().chain(needed) {
+                assert_eq!(map.to_container(map.to_host(id).unwrap()), Some(id));
+                let has_id = |run: &&[u32; 3]| shift(id, run[0], run[1], run[2]).is_some();
+                assert_eq!(map.runs().iter().filter(has_id).count(), 1, "the kernel rejects overlaps");
+            }
+            assert_eq!((map.to_host(0), map.to_host(u32::MAX)), (Some(range.root()), None));
+        }
+    }
+
+    #[test]
+    fn builds_share_ids_and_none_of_them_is_in_a_range() {
         let first = IdRange::FIRST_OF_BUILDS;
         let [container, build] = [first - 1, first].map(|number| IdMap::from(IdRange::nth(number).unwrap()));
         for id in [65_536, 197_609, 2_147_483_646] {
