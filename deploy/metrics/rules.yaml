@@ -1,4 +1,4 @@
-# Alerts for Prometheus, with the metrics of swarmd alone. Tested by rules_test.yaml.
+# Prometheus alerting rules that need only swarmd's metrics. Tested by rules_test.yaml.
 groups:
   - name: swarm
     rules:
@@ -9,24 +9,24 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Service {{ $labels.service }} has fewer tasks than wanted: {{ $value }}"
+          summary: "Service {{ $labels.service }} is running fewer tasks than desired: {{ $value }}"
       - alert: NodeDown
         expr: swarm_manager_nodes{state="down"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "Nodes that are down: {{ $value }}"
+          summary: "Number of nodes down: {{ $value }}"
       - alert: NoLeader
         expr: absent(swarm_manager_leader == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No manager leads: services are not changed or repaired"
+          summary: "The cluster has no leader: services cannot be updated or rescheduled"
       - alert: OneLossEndsQuorum
         expr: swarm_managers_reachable <= floor(swarm_managers / 2) + 1 and swarm_managers >= 3
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Only {{ $value }} managers answer: the loss of one more ends the quorum"
+          summary: "Only {{ $value }} managers are reachable: one more failure loses quorum"
       - alert: TaskOutOfMemory
         expr: increase(container_oom_events_total[10m]) > 0
         labels: {severity: warning}
@@ -37,7 +37,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} does not get healthy"
+          summary: "{{ $labels.name }} is unhealthy"
       - alert: ServerErrors
         expr: >
           sum by (service) (rate(swarm_http_requests_total{code="5xx"}[5m]))
@@ -45,16 +45,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.service }} answers {{ $value | humanizePercentage }} of its requests with a status 5xx"
+          summary: "{{ $labels.service }} returns a 5xx status for {{ $value | humanizePercentage }} of requests"
       - alert: CertificateEnds
-        # Nodes renew theirs after 50 to 80 % of its life, so less than a sixth of it is never left.
+        # Nodes renew a certificate after 50 to 80% of its lifetime, so at least a sixth normally remains.
         expr: >
           swarm_certificate_not_after_seconds - time() < 14 * 86400
           unless swarm_certificate_not_after_seconds - time() >= swarm_certificate_life_seconds / 6
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }} and is not renewed"
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} and has not been renewed"
 
   - name: machine
     rules:
@@ -63,7 +63,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.mountpoint }} has {{ $value | humanizePercentage }} left"
+          summary: "{{ $labels.instance }}: {{ $labels.mountpoint }} has {{ $value | humanizePercentage }} free space"
       - alert: DiskFullSoon
         expr: >
           predict_linear(node_filesystem_avail_bytes[1h], 6 * 3600) < 0
@@ -71,22 +71,22 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.mountpoint }} is full within 6 hours at this rate"
+          summary: "{{ $labels.instance }}: {{ $labels.mountpoint }} will be full within 6 hours at the current rate"
       - alert: FewFilesLeft
         expr: node_filesystem_files_free / (node_filesystem_files > 0) < 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.mountpoint }} can hold few more files"
+          summary: "{{ $labels.instance }}: {{ $labels.mountpoint }} is running out of inodes"
       - alert: MemoryLow
         expr: node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes < 0.1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its memory left"
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its memory available"
       - alert: ClockWrong
         expr: abs(node_timex_offset_seconds) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the clock differs by {{ $value }} s from its time server"
+          summary: "{{ $labels.instance }}: the clock is {{ $value }} s off its time server"

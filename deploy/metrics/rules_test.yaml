@@ -36,7 +36,7 @@ tests:
         alertname: ServiceLacksTasks
         exp_alerts:
           - exp_labels: {service: web, severity: warning}
-            exp_annotations: {summary: "Service web has fewer tasks than wanted: 2"}
+            exp_annotations: {summary: "Service web is running fewer tasks than desired: 2"}
 
   - name: one of three managers is lost
     interval: 1m
@@ -48,9 +48,9 @@ tests:
         alertname: OneLossEndsQuorum
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "Only 2 managers answer: the loss of one more ends the quorum"}
+            exp_annotations: {summary: "Only 2 managers are reachable: one more failure loses quorum"}
 
-  - name: a tenth of the answers of one service are errors
+  - name: 10% of one service's responses are errors
     interval: 1m
     input_series:
       - {series: 'swarm_http_requests_total{service="web",code="2xx",instance="w1"}', values: '0+90x20'}
@@ -66,9 +66,9 @@ tests:
         alertname: ServerErrors
         exp_alerts:
           - exp_labels: {service: web, severity: warning}
-            exp_annotations: {summary: "web answers 10% of its requests with a status 5xx"}
+            exp_annotations: {summary: "web returns a 5xx status for 10% of requests"}
 
-  - name: a finished migration lacks no task
+  - name: a completed migration has no missing tasks
     interval: 1m
     input_series:
       - {series: 'swarm_service_replicas{service="migrate",state="wanted"}', values: '0x10'}
@@ -76,7 +76,7 @@ tests:
     alert_rule_test:
       - {eval_time: 9m, alertname: ServiceLacksTasks}
 
-  - name: a certificate is not renewed 14 days before its end, or a sixth of its life
+  - name: a certificate is not renewed 14 days, or a sixth of its lifetime, before it expires
     interval: 1m
     input_series:
       - {series: 'swarm_certificate_not_after_seconds{instance="w1",name="node"}', values: '1209600x30'}
@@ -90,4 +90,4 @@ tests:
         alertname: CertificateEnds
         exp_alerts:
           - exp_labels: {instance: w1, name: node, severity: critical}
-            exp_annotations: {summary: "The certificate of w1 ends in 13d 23h 40m 0s and is not renewed"}
+            exp_annotations: {summary: "The certificate of w1 expires in 13d 23h 40m 0s and has not been renewed"}
