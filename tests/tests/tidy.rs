@@ -138,7 +138,7 @@ const VAGUE_WORDS: &[&str] = &[
 /// Number of names with one of [`VAGUE_WORDS`] in the code of a crate, by folder; each use counts. A number may only
 /// fall. The cores and all other crates without a line have none.
 const VAGUE_NAMES: &[(&str, usize)] = &[
-    ("ctl", 298),
+    ("ctl", 295),
     ("deploy/dev", 18),
     ("gateway", 151),
     ("gateway/model", 28),
@@ -149,7 +149,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("proto", 24),
     ("stack", 11),
     ("sys", 20),
-    ("tests", 772),
+    ("tests", 769),
     ("types", 14),
     ("worker/agent", 67),
     ("worker/archive", 1),

@@ -159,10 +159,10 @@ fn a_port_that_is_taken_is_found_before_anything_changes(machines: &Machines) {
 }
 
 fn the_check_names_what_is_wrong(machines: &Machines) {
-    let said = machines.ctl("check --timeout 30s --format '{{.Check}} {{.Result}} {{.Remedy}}'");
-    assert_eq!(said.code, 1, "{said}");
-    let wrong: Vec<&str> = said.out.lines().filter(|line| line.contains(" wrong ")).collect();
-    assert_eq!(wrong, ["managers wrong swarmctl node promote w1"], "{said}");
+    let output = machines.ctl("check --timeout 30s --format '{{.Check}} {{.Result}} {{.Remedy}}'");
+    assert_eq!(output.code, 1, "{output}");
+    let wrong: Vec<&str> = output.out.lines().filter(|line| line.contains(" wrong ")).collect();
+    assert_eq!(wrong, ["managers wrong swarmctl node promote w1"], "{output}");
     machines.ok("node promote w1");
     until("all is right", || machines.ctl("check").code == 0);
 }

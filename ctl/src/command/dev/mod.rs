@@ -338,8 +338,8 @@ fn down(args: &ClusterArgs, places: &Places, out: &mut dyn Write) -> Result<(), 
     })?;
     forget_contexts(&name)?;
     written?;
-    let said = if was_there { "was removed" } else { "does not exist" };
-    writeln!(out, "cluster {name} {said}")?;
+    let outcome = if was_there { "was removed" } else { "does not exist" };
+    writeln!(out, "cluster {name} {outcome}")?;
     Ok(())
 }
 

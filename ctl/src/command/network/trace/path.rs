@@ -464,10 +464,12 @@ mod tests {
         service.id = "mistaken".into();
         let tasks = [task(1, "m1", TaskState::Running), task(2, "w1", TaskState::Running)];
         let text = way(&service, &tasks, 8080, None).unwrap().text();
-        let said =
+        let expected =
             "No response at web.2: the port leads to 80 of web.2, where nothing listens; it listens on 81.\n";
         assert!(
-            text.contains(said) && text.matches("No response").count() == 1 && !text.contains("Except on"),
+            text.contains(expected)
+                && text.matches("No response").count() == 1
+                && !text.contains("Except on"),
             "{text}"
         );
     }
