@@ -104,7 +104,11 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service) -> Option<Tim
         return None;
     }
     let mut runs = service.runs.as_deref().cloned().unwrap_or_default();
-    let next_lost = progress::stop_lost(plan, service, due::is_due(service, &runs, ctx.now), ctx.now);
+    let is_due = due::is_due(service, &runs, ctx.now);
+    let next_lost = progress::stop_lost(plan, service, is_due, ctx.now);
+    if is_due {
+        progress::stop_outdated(plan, service, &mut runs);
+    }
     // A run that has just ended does not make the next one skip.
     progress::end_runs(plan, service, &mut runs, ctx.now);
     let next_due = due::decide(plan, service, &mut runs, ctx.now);

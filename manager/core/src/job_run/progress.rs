@@ -3,7 +3,7 @@
 //! Reads:   a service, its runs and tasks, nodes.
 //! Writes:  the given runs; new tasks; desired SHUTDOWN of the tasks of a run that is stopped or lost.
 //! Never:   begins a run.
-//! Start:   [`create_tasks`], [`stop_runs`], [`stop_lost`], [`end_runs`].
+//! Start:   [`create_tasks`], [`stop_runs`], [`stop_lost`], [`stop_outdated`], [`end_runs`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -80,6 +80,31 @@ pub(super) fn stop_lost(
         set_desired(plan, &task, TaskState::Shutdown, Reason::RunStopped);
     }
     next.into_iter().min()
+}
+
+/// Gives up the runs that only wait for a node with an earlier spec, when the next one is due. They may never find one, for
+/// example after their node was lost, and the update that corrects this applies only to later runs.
+pub(super) fn stop_outdated(plan: &mut Plan, service: &Service, runs: &mut Runs) {
+    if overlap(service) == Overlap::Replace {
+        return;
+    }
+    let is_stuck = |task: &Arc<Task>| {
+        task.status.state < TaskState::Assigned && task.spec_version != service.spec_version
+    };
+    for run in runs.all.iter_mut().filter(|run| run.is_open() && run.result == RunResult::Running) {
+        let mut tasks = tasks_of(plan, service, run.due);
+        tasks.retain(|task| may_run(plan, task));
+        if tasks.is_empty() || !tasks.iter().all(is_stuck) {
+            continue;
+        }
+        (run.result, run.message) =
+            (RunResult::Failed, "no suitable node before the job was updated".to_owned());
+        // `stop_runs` stops the rest.
+        tasks.truncate(plan.room());
+        for task in tasks {
+            set_desired(plan, &task, TaskState::Shutdown, Reason::RunStopped);
+        }
+    }
 }
 
 /// Ends the runs whose tasks have all ended.

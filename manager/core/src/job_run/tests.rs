@@ -305,6 +305,20 @@ fn a_run_survives_a_short_absence_of_its_node() {
 }
 
 #[test]
+fn a_run_that_waits_for_a_lost_node_does_not_block_the_updated_job() {
+    let mut pinned = job(|_| {});
+    Arc::make_mut(&mut pinned.task).placement.constraints = vec![Constraint::parse("node.id==a").unwrap()];
+    let (mut world, id) = start(pinned);
+    world.set_state("a", NodeState::Down);
+    world.settle(2 * HOUR);
+    assert_eq!(results(&world, &id), [(1, Running)], "its node may return");
+    world.service(job(|_| {}));
+    world.settle(HOUR);
+    assert_eq!(results(&world, &id), [(1, Failed), (3, Running)]);
+    assert_eq!(world.spread(&id), "a:0 b:1");
+}
+
+#[test]
 fn a_run_keeps_its_spec() {
     let mut spec = ServiceSpec { mode: Mode::ReplicatedJob { completions: 3, concurrent: 1 }, ..job(|_| {}) };
     let (mut world, id) = start(spec.clone());
