@@ -107,6 +107,8 @@ fn a_node_that_missed_a_load_runs_the_new_image(h: &Hosts) {
     h.cluster.kill("w1").unwrap();
     h.until_node("m1", "w1", "Status", "Down");
     load("new");
+    let tagged = h.ctl("m1", "image tag app:1 app:live");
+    assert!(tagged.code == 0 && tagged.err.contains("nodes that are not ready: w1."), "{tagged}");
     h.cluster.start("w1").unwrap();
     until("the new image runs", || runs("new"));
     let before = h.until_running("m1", "app", 1)[0].id.clone();

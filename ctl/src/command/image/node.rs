@@ -74,6 +74,23 @@ pub(crate) async fn chosen(client: &Client, nodes: &Nodes) -> Outcome<Vec<Ready>
     wanted.iter().map(find).collect()
 }
 
+/// Returns the names of the nodes that [`chosen`] leaves out because they are not ready.
+pub(super) async fn skipped(client: &Client, nodes: &Nodes) -> Outcome<Vec<String>> {
+    if !nodes.nodes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let entries = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let mut names = Vec::new();
+    for node in entries.into_iter().filter_map(|entry| entry.node) {
+        let node = Node::try_from(node)?;
+        if node.status.state != NodeState::Ready {
+            names.push(node.display_name().to_owned());
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
 /// Returns the node for builds: always the same one while it is ready, because it has the base images and the cache of
 /// earlier builds.
 pub(super) async fn builder(client: &Client, nodes: &Nodes) -> Outcome<Option<Ready>> {

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use swarm_proto::v1::TagImageRequest;
 
-use super::node::{Nodes, chosen, is_missing};
+use super::node::{Nodes, chosen, is_missing, skipped};
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
 use crate::output;
@@ -22,6 +22,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let nodes = chosen(client, &args.nodes).await?;
+    let absent = skipped(client, &args.nodes).await?;
     let tags = nodes.iter().map(|node| {
         let request = TagImageRequest { image: args.image.clone(), name: args.name.clone() };
         async move { (node, client.node_api(&node.id).tag_image(request).await) }
@@ -36,6 +37,13 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
                 output::error(&format!("{}: {}", node.name, status.message()));
             }
         }
+    }
+    if has_any && !absent.is_empty() {
+        output::warnings(&[format!(
+            "{} may remain an older image on nodes that are not ready: {}. Repeat this command when they are back",
+            args.name,
+            absent.join(", ")
+        )]);
     }
     match (has_any, has_failed) {
         (_, true) => Err(Failure::Exit(1)),
