@@ -154,6 +154,7 @@ fn worker_refuses_manager_commands(h: &Hosts) {
     {
         h.refused("w1", line, "This node is not a swarm manager");
     }
+    h.refused("w1", "check", "If no manager responds, start swarmd on the managers");
     let names =
         |rows: Vec<serde_json::Value>| rows.iter().map(|row| row["Repository"].clone()).collect::<Vec<_>>();
     assert_eq!(names(h.rows("w1", "image ls")), names(h.rows("m1", "image ls --node w1")), "its own images");

@@ -56,6 +56,17 @@ fn read(entries: Vec<v1::NodeEntry>) -> Outcome<Entries> {
     entries.into_iter().map(node::entry).collect()
 }
 
+/// Explains why the connected node has no view of the cluster. Users run `check` on a worker when no manager responds.
+fn failure(status: tonic::Status) -> Failure {
+    if Refusal::of(&status) != Some(Refusal::NotAManager) {
+        return status.into();
+    }
+    Failure::Refused(format!(
+        "{} If no manager responds, start swarmd on the managers: `swarmctl info` on a worker lists their addresses.",
+        status.message()
+    ))
+}
+
 /// Returns the facts, and the findings of the checks that have none unless something is wrong. `limit`: time for nodes to respond.
 pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster, Vec<Finding>)> {
     // A manager has its own view of the cluster, also without a leader.
@@ -67,7 +78,7 @@ pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster
             "check the cluster: {LATE} from this manager: try another manager with --host"
         ))
     };
-    let (known, cluster) = timeout(limit.max(LONGEST / 4), first).await.map_err(late)??;
+    let (known, cluster) = timeout(limit.max(LONGEST / 4), first).await.map_err(late)?.map_err(failure)?;
     let (known, cluster) = (read(known)?, cluster.into_inner().cluster.unwrap_or_default());
     let is_key_unseen = backup::is_key_unseen(&cluster, &known);
     let end = Instant::now() + limit.min(LONGEST * 100);
