@@ -90,7 +90,10 @@ impl RuntimeExecutor {
             None => match self.ranges.take(id, &Groups::of(task, &plan.mounts)).map_err(failed)? {
                 Some(range) => {
                     let all = needed.iter().copied().chain(in_layers);
-                    let extra = if is_complete { IdMap::extra_ids(all) } else { IdMap::wide_ids(all) };
+                    let extra = match is_complete {
+                        true => self.ranges.place(id, range, IdMap::extra_ids(all)).map_err(failed)?,
+                        false => IdMap::wide_ids(all),
+                    };
                     let ids = IdMap { range, extra };
                     (ids.clone(), network_in(move || create(&ids)))
                 }

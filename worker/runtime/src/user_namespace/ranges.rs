@@ -2,7 +2,7 @@
 //!
 //! Each holder has a symbolic link to the first id of its range, which the next daemon reads. No file of a container has these
 //! ids on disk, so a range is free as soon as its last holder is removed. A further link, `HOLDER+HASH`, records each
-//! [`Group`] that the holder is in.
+//! [`Group`] that the holder is in, and `HOLDER+PLACE=ID` each id that it maps one by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,7 +13,7 @@ use std::sync::Mutex;
 
 use swarm_sys::file::remove_if_exists;
 use swarm_sys::lock;
-use swarm_worker_shim::config::IdRange;
+use swarm_worker_shim::config::{IdMap, IdRange};
 
 use super::group::{Group, Groups};
 
@@ -72,6 +72,31 @@ impl Ranges {
         Ok(Some(range))
     }
 
+    /// Returns [`IdMap::extra`] for a holder that needs the ids `extra`: first those of the range's other holders, in their places.
+    /// So an id of the host is the same user in all of them. If they do not all fit, the holder gets only its own.
+    pub(crate) fn place(&self, holder: &str, range: IdRange, extra: Vec<u32>) -> io::Result<Vec<u32>> {
+        if extra.is_empty() {
+            return Ok(extra);
+        }
+        let mut held = lock(&self.held);
+        let read = |name: &String| {
+            let (place, id) = name.split_once(IN_GROUP)?.1.split_once('=')?;
+            Some((place.parse::<usize>().ok()?, id.parse::<u32>().ok()?))
+        };
+        let names = held.iter().filter(|(_, other)| **other == range).map(|(name, _)| name);
+        let taken: BTreeMap<usize, u32> = names.filter_map(read).collect();
+        let all = IdMap::extra_ids(taken.into_values().chain(extra.iter().copied()));
+        if !extra.iter().all(|id| all.contains(id)) {
+            return Ok(extra);
+        }
+        for (place, id) in all.iter().enumerate() {
+            let name = format!("{holder}{IN_GROUP}{place}={id}");
+            self.write(&name, range)?;
+            held.insert(name, range);
+        }
+        Ok(all)
+    }
+
     /// Adds a holder to the range of another one.
     pub(crate) fn share(&self, holder: &str, range: IdRange) -> io::Result<()> {
         let mut held = lock(&self.held);
@@ -112,6 +137,24 @@ impl Ranges {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_high_id_has_one_place_in_all_containers_of_a_range() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Ranges::open(dir.path().to_owned(), 0..2);
+        let [shared, other] = [0, 1].map(|number| IdRange::nth(number).unwrap());
+        let place = |holder: &str, range, ids: &[u32]| open().place(holder, range, ids.to_vec()).unwrap();
+        assert_eq!(place("server", shared, &[100_000]), [100_000]);
+        assert_eq!(place("client", shared, &[200_000]), [100_000, 200_000]);
+        assert_eq!(place("foreign", other, &[200_000]), [200_000]);
+        assert!(place("plain", shared, &[]).is_empty());
+        let many = Vec::from_iter(300_000..300_128);
+        assert_eq!(place("crowded", shared, &many), many);
+        open().release("server").unwrap();
+        assert_eq!(place("next", shared, &[200_000, 100_000]), [100_000, 200_000]);
+        open().keep_only(&BTreeSet::new()).unwrap();
+        assert_eq!(place("alone", shared, &[200_000]), [200_000]);
+    }
 
     #[test]
     fn a_range_is_free_when_its_last_holder_is_gone_also_for_the_next_daemon() {
