@@ -591,6 +591,22 @@ fn a_node_with_a_failing_disk_is_an_alert_and_keeps_only_its_tasks() {
 }
 
 #[test]
+fn an_outage_whose_alert_was_not_delivered_is_reported_once_afterwards() {
+    let late =
+        "over: quorum-lost : the cluster had no leader for 54 s, and no alert was delivered at the time";
+    for (is_reported, expected) in [(false, vec![late]), (true, vec![])] {
+        let (mut trial, length) = (Trial::new(), Duration::from_secs(54));
+        // The second call is that of the next leader.
+        for _ in 0..2 {
+            trial.world.change(|draft| control::note_outage(draft, length, is_reported).unwrap());
+            trial.pass(PERIOD);
+        }
+        assert_eq!(trial.sent(), expected);
+        assert!(trial.world.view().cluster().unwrap().alerts.all.is_empty());
+    }
+}
+
+#[test]
 fn a_heartbeat_gets_no_alerts_and_its_address_is_secret() {
     let mut trial = Trial::new();
     let url = "https://status.example/api/push/hunter2".to_owned();

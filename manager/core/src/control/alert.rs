@@ -59,19 +59,29 @@ pub fn note(draft: &mut Draft, changes: &Changes) -> Result<(), Denied> {
     Ok(())
 }
 
-/// Stores an outage that has just ended, which makes it an event.
+/// Stores an outage that has just ended, which makes it an event. Unless a manager has sent its alert (`is_reported`), the
+/// receivers get a message now: they are often unreachable during the outage, for the same reason.
 ///
 /// # Errors
 /// Fails if there is no cluster.
-pub fn note_outage(draft: &mut Draft, length: Duration) -> Result<(), Denied> {
+pub fn note_outage(draft: &mut Draft, length: Duration, is_reported: bool) -> Result<(), Denied> {
     let (mut cluster, ended) = (cluster::get(draft)?, draft.now());
     // An earlier leader may have stored it before it stepped down.
-    if cluster.alerts.last_outage.is_none_or(|last| ended.since(last.ended) >= crate::alert::outage::SHORTEST)
+    if cluster.alerts.last_outage.is_some_and(|last| ended.since(last.ended) < crate::alert::outage::SHORTEST)
     {
-        cluster.alerts.last_outage = Some(Outage { began: ended.minus(length), ended });
-        draft.put_cluster(cluster);
+        return Ok(());
     }
-    Ok(())
+    cluster.alerts.last_outage = Some(Outage { began: ended.minus(length), ended });
+    draft.put_cluster(cluster);
+    if is_reported {
+        return Ok(());
+    }
+    let key = AlertKey { kind: AlertKind::QuorumLost, subject: String::new() };
+    let text = format!(
+        "the cluster had no leader for {} s, and no alert was delivered at the time",
+        length.as_secs()
+    );
+    note(draft, &Changes { begun: [(key.clone(), (String::new(), text))].into(), over: vec![key] })
 }
 
 /// A message that is to be sent.

@@ -118,18 +118,19 @@ impl Outages {
 pub(super) async fn follow(shared: &Shared) {
     let (outages, mut changes) = (&shared.outages, shared.raft.watch());
     // The first leader after an outage may lose its term before it has stored anything, so every manager keeps the length for a while.
-    let mut unstored: Option<(Duration, Instant)> = None;
+    let mut unstored: Option<(Duration, bool, Instant)> = None;
     loop {
         let has_leader = changes.borrow_and_update().leader.is_some();
+        let is_reported = outages.gap().is_some_and(|gap| gap.is_reported);
         let ended = lock(&outages.watch).observe(has_leader, outages.clock.now());
         if let Some(length) = ended {
             tracing::info!(outage_s = length.as_secs(), "this manager has a leader again");
-            unstored = Some((length, Instant::now() + STORE_WITHIN));
+            unstored = Some((length, is_reported, Instant::now() + STORE_WITHIN));
         }
-        unstored.take_if(|(_, until)| Instant::now() > *until);
-        if let Some((length, _)) = unstored.filter(|_| !shared.hands_over())
+        unstored.take_if(|(_, _, until)| Instant::now() > *until);
+        if let Some((length, is_reported, _)) = unstored.filter(|_| !shared.hands_over())
             && shared.barrier().await.is_ok()
-            && shared.write(|draft, _| alert::note_outage(draft, length)).await.is_ok()
+            && shared.write(|draft, _| alert::note_outage(draft, length, is_reported)).await.is_ok()
         {
             unstored = None;
         }
