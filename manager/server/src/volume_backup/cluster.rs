@@ -69,8 +69,11 @@ impl Copies {
             Err(e) => {
                 let why = e.message();
                 tracing::warn!(url, error = why, "cluster backup cannot be copied, will retry");
-                // Without a node that is ready, nothing is known of the place.
-                if !ready_nodes(shared).is_empty() {
+                // Without a node that is ready, nothing is known of the place. Nor is it while nodes connect to a new leader.
+                let ready = ready_nodes(shared);
+                let is_early =
+                    self.pause == FIRST_PAUSE && ready.iter().any(|node| shared.node_client(*node).is_err());
+                if !ready.is_empty() && !is_early {
                     let text = format!(
                         "the cluster backup is not in the backup target, {url}, and would be lost with the \
                          managers: {why}"
