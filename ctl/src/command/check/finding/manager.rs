@@ -52,9 +52,16 @@ pub(super) fn root_cause(cluster: &Cluster) -> Option<Finding> {
 
 fn no_leader(cluster: &Cluster) -> Finding {
     let (all, reachable, least) = quorum(cluster);
+    // A new address is stored only with a quorum.
+    let addrs: Vec<String> = all_managers(cluster)
+        .map(|(node, status)| format!("{} {}", node.display_name(), status.addr))
+        .collect();
+    let restore = format!("if a manager's address has changed, restore it ({})", addrs.join(", "));
     if reachable >= least {
         let why = format!("no leader responds, although {reachable} of {all} managers are reachable");
-        let remedy = "an election may be in progress: swarmctl check --timeout 30s; otherwise journalctl -u swarmd on the managers";
+        let remedy = format!(
+            "an election may be in progress: swarmctl check --timeout 30s; {restore}; otherwise journalctl -u swarmd on the managers"
+        );
         return wrong("managers", "", why, remedy);
     }
     let absent = all_managers(cluster).filter(|(_, status)| !status.leader && !status.reachable);
@@ -62,8 +69,8 @@ fn no_leader(cluster: &Cluster) -> Finding {
     let why =
         format!("no leader: {least} of {all} managers must run and reach each other; unreachable: {names}");
     let remedy = format!(
-        "start swarmd on {names}{}, and open TCP port 2377; only if they are permanently lost and powered off, run on a remaining \
-         manager: swarmctl init --force-new-cluster",
+        "start swarmd on {names}{}, and open TCP port 2377; {restore}; only if they are permanently lost and powered off, run \
+         on a remaining manager: swarmctl init --force-new-cluster",
         cluster.unlock()
     );
     wrong("managers", "", why, remedy)

@@ -376,6 +376,7 @@ fn each_line_is_true_in_every_outage() {
             let managers: Vec<&str> =
                 lost.iter().map(String::as_str).filter(|name| name.starts_with('m')).collect();
             assert!(lines[0].found.ends_with(&format!("unreachable: {}", managers.join(", "))), "{context}");
+            assert!(lines[0].remedy.contains("restore it (m1 m1:2377"), "{context}");
             assert!(lines[1..].iter().all(|line| line.result == Verdict::Unknown), "{context}");
         }
         for line in &lines {
