@@ -1,10 +1,13 @@
 //! Lets a user continue with a standby copy: requests a failover, or restores a copy that the store does not name. Keeps
 //! the copy if the user continues with other data.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use swarm_manager_core::control::standby::absence;
 use swarm_manager_core::control::standby::unrecorded::{self, Holdings};
 use swarm_manager_core::control::volume::{self, Choice};
+use swarm_manager_core::control::volume_move::may_be_unrecorded;
 use swarm_manager_core::control::volume_snapshot::{Located, check_node};
 use swarm_manager_core::control::{Denied, resolve};
 use swarm_manager_core::store::Draft;
@@ -23,6 +26,9 @@ use crate::shared::Shared;
 use crate::standby_copy::removal::confirm_holder;
 use crate::status::denied;
 use crate::volume_snapshot::{list_on, on_node, restore_on};
+
+/// Longest wait for a node to describe its data of a volume.
+const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
 
 /// Lets the tasks of a volume continue with the standby copy on a node, and returns a notice for the user. None, and no
 /// change: the node has no standby copy that could take the place of the data.
@@ -211,6 +217,37 @@ pub(crate) async fn offers(shared: &Shared, volume: &Volume) -> Vec<String> {
         }
     }
     offers
+}
+
+/// Returns a line for each node of a restored cluster with data that may be newer than the store shows, the newest first.
+pub(crate) async fn unrecorded_data(shared: &Shared, volume: &Volume) -> Vec<String> {
+    let (view, name) = (shared.state.view(), &volume.spec.annotations.name);
+    let newest = volume.newest().map(|(node, _)| node);
+    let is_unrecorded = |node: &NodeId| {
+        newest.is_some_and(|newest| newest != *node)
+            && may_be_unrecorded(&view, volume, node)
+            && check_node(&view, node).is_ok()
+    };
+    let nodes: Vec<NodeId> = view.nodes().map(|node| node.id).filter(is_unrecorded).collect();
+    let calls: Vec<_> = nodes
+        .iter()
+        .map(|node| tokio::time::timeout(LOOKUP_WITHIN, find_volume_on(shared, *node, name)))
+        .collect();
+    let answers = join_all(calls).await;
+    let mut found = Vec::new();
+    for (node, answer) in nodes.iter().zip(answers) {
+        if let Ok(Ok(Some(own))) = answer {
+            found.push((Timestamp(own.written_at_ms), view.node_name(node)));
+        }
+    }
+    found.sort();
+    let line = |(time, node): (Timestamp, String)| {
+        format!(
+            "node {node} has data of the volume that was last written at {time}, which may be newer than the restored \
+             cluster knows: continue with it with `swarmctl volume use --node {node} {name}`"
+        )
+    };
+    found.into_iter().rev().map(line).collect()
 }
 
 /// Returns the newest standby snapshot of a volume on each node that responds.

@@ -339,7 +339,7 @@ impl Move {
     async fn keep_other_data(&self) -> Result<(), Status> {
         let (view, to) = (self.shared.state.view(), self.moving.to);
         let is_other =
-            view.volume(&self.id).is_some_and(|one| volume_move::replaces_other_data(one, &self.moving));
+            view.volume(&self.id).is_some_and(|one| volume_move::replaces_other_data(&view, one, &to));
         if is_other && view.node(&to).is_some_and(|node| node.description.container_level >= LEVEL) {
             let request =
                 v1::SetOwnVolumeAsideRequest { name: self.name.clone(), at_ms: self.moving.began_at.0 };

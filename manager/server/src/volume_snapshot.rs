@@ -211,6 +211,7 @@ pub(crate) async fn list(
     shared.barrier().await?;
     let volume = resolve::volume(&shared.state.view(), &request.reference).map_err(|e| denied(&e))?.clone();
     let (snapshots, mut warnings) = listed(shared, &volume).await;
+    warnings.extend(Box::pin(crate::standby_choice::unrecorded_data(shared, &volume)).await);
     warnings.extend(Box::pin(crate::standby_choice::offers(shared, &volume)).await);
     Ok(v1::ListVolumeSnapshotsResponse { entries: entries(&shared.state.view(), &snapshots), warnings })
 }

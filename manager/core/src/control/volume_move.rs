@@ -112,9 +112,17 @@ pub fn base(volume: &Volume, moving: &VolumeMove) -> Option<SnapshotId> {
     standby.copy.map(|copy| copy.snapshot)
 }
 
-/// True if the destination has data from before the volume was started empty, which the moved data does not contain.
-pub fn replaces_other_data(volume: &Volume, moving: &VolumeMove) -> bool {
-    volume.copies.get(&moving.to).is_some_and(|copy| copy.started_at <= volume.emptied_at)
+/// True if the destination may have data that the moved data does not contain: from before the volume was started empty, or from
+/// before a restore of the cluster.
+pub fn replaces_other_data(view: &View, volume: &Volume, to: &NodeId) -> bool {
+    volume.copies.get(to).is_some_and(|copy| copy.started_at <= volume.emptied_at)
+        || (volume.newest().is_some_and(|(from, _)| from != *to) && may_be_unrecorded(view, volume, to))
+}
+
+/// True if a node may have written to the volume after the backup from which the cluster was restored, so that no record shows it.
+pub fn may_be_unrecorded(view: &View, volume: &Volume, node: &NodeId) -> bool {
+    let restored_at = view.cluster().map(|cluster| cluster.restored_at).unwrap_or_default();
+    !restored_at.is_zero() && volume.copies.get(node).is_none_or(|copy| copy.started_at < restored_at)
 }
 
 /// Fails if the node would drop the volume's settings, or has data that a move would destroy.

@@ -51,7 +51,7 @@ fn a_move_keeps_the_data_from_before_the_volume_was_emptied() {
     world.bed.settle(10 * SECOND);
     for (to, is_kept) in [("w1", true), ("w3", false)] {
         let moving = begin(&mut Draft::new(world.bed.view(), world.bed.now), &id, to.into()).unwrap();
-        assert_eq!(replaces_other_data(&world.volume(), &moving), is_kept, "{to}");
+        assert_eq!(replaces_other_data(&world.bed.view(), &world.volume(), &moving.to), is_kept, "{to}");
     }
 }
 
@@ -138,4 +138,17 @@ fn a_user_can_end_the_wait_for_the_leases_of_a_node_whose_data_was_given_up() {
     });
     world.drive();
     assert_eq!((world.renew(&old), world.renew(&new)), (Some(Lease::Refused), GRANTED));
+}
+
+#[test]
+fn a_move_in_a_restored_cluster_keeps_the_data_on_its_destination() {
+    let mut world = World::new(&[("data", 0)]);
+    let is_kept = |world: &World, to: &str| {
+        crate::control::volume_move::replaces_other_data(&world.bed.view(), &world.volume(), &to.into())
+    };
+    assert!(!is_kept(&world, "w3"));
+    world.bed.change(|draft| {
+        draft.put_cluster(Cluster { restored_at: draft.now(), ..Cluster::default() });
+    });
+    assert_eq!([is_kept(&world, "w3"), is_kept(&world, "w1")], [true, false]);
 }
