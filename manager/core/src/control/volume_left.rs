@@ -260,7 +260,13 @@ fn wait(after: &View, volume: &Volume, services: &[&Service]) -> Option<String> 
         // It is too late to move the data.
         return Some(format!("service {names} waits: {}", about(after, volume)?));
     }
-    let to = destination(after, name, &node).map_or_else(|| "NODE".into(), |to| after.node_name(&to));
+    // The volumes of a service must move to the same node, and one with a standby copy decides.
+    let is_used = |other: &&str| services.iter().any(|service| service.spec.uses_volume(&service.id, other));
+    let is_here = |other: &&Arc<Volume>| other.standby.as_ref().is_some_and(|standby| standby.holder == node);
+    let first =
+        after.volumes().filter(is_here).map(|other| other.spec.annotations.name.as_str()).find(is_used);
+    let to = destination(after, first.unwrap_or(name.as_str()), &node)
+        .map_or_else(|| "NODE".into(), |to| after.node_name(&to));
     let place = after.node_name(&node);
     Some(format!(
         "the data of volume {name} stays on {place}, and service {names} waits for it: move it with `swarmctl volume move \

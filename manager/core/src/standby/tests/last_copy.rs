@@ -152,3 +152,15 @@ fn a_move_in_a_restored_cluster_keeps_the_data_on_its_destination() {
     });
     assert_eq!([is_kept(&world, "w3"), is_kept(&world, "w1")], [true, false]);
 }
+
+#[test]
+fn a_drain_advises_the_same_node_for_all_volumes_of_a_service() {
+    use crate::control::volume_left::{Change, effects};
+
+    let mut world = World::new(&[("data", 1), ("logs", 0)]);
+    world.copy();
+    world.bed.service(service("other").build());
+    world.bed.settle(SECOND);
+    let text = effects(&world.bed.view(), &"w1".into(), Change::Drain, world.bed.now).concat();
+    assert!(text.contains("move data w2`") && text.contains("move logs w2`"), "{text}");
+}
