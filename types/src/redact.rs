@@ -28,6 +28,13 @@ fn is_url_with_secret(value: &str) -> bool {
     value.contains("://") && value.contains(['@', '?'])
 }
 
+/// True if a Traefik rule matches a header or a query parameter, whose value may be a token.
+fn has_secret_matcher(rule: &str) -> bool {
+    // The odd parts are values, such as host names.
+    let mut syntax = rule.split(['`', '"']).step_by(2).map(str::to_ascii_lowercase);
+    rule.contains("Header") || syntax.any(|part| part.contains("header") || part.contains("query"))
+}
+
 /// Returns the program of a command line, without its arguments.
 pub fn command(line: &str) -> &str {
     line.split_whitespace().next().unwrap_or_default()
@@ -54,7 +61,7 @@ pub fn label(key: &str, value: &str) -> String {
         Some((_, option)) => middleware_option(option, value),
         None if key.starts_with("traefik.")
             && (key.contains(".healthcheck.headers.")
-                || key.ends_with(".rule") && value.contains("Header")) =>
+                || key.ends_with(".rule") && has_secret_matcher(value)) =>
         {
             HIDDEN.to_owned()
         }
@@ -133,6 +140,8 @@ mod tests {
             ("traefik.http.middlewares.a.forwardauth.address", "http://sso:9091/", "http://sso:9091/"),
             ("traefik.http.routers.a.rule", "Host(`a.example`)", "Host(`a.example`)"),
             ("traefik.http.routers.a.rule", "Header(`X-Key`, `k`)", HIDDEN),
+            ("traefik.http.routers.a.rule", "Host(`a.example`) && Query(`token`, `k`)", HIDDEN),
+            ("traefik.http.routers.a.rule", "Host(`query.example`)", "Host(`query.example`)"),
             ("traefik.http.services.a.loadbalancer.healthcheck.headers.Authorization", "k", HIDDEN),
             ("caddy.basicauth.ann", "$2a$14$x", HIDDEN),
         ] {
