@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_identity::key_store::KeyStore;
 use swarm_identity::tls::TlsIdentity;
+use swarm_manager_server::own_address::is_reverted;
 use swarm_manager_server::{Manager, Peers, Settings, Start};
 use swarm_proto::{Traffic, v1};
 use swarm_types::id::ClusterId;
@@ -60,6 +61,10 @@ impl ManagerRole {
         }
         let addr = leader.filter(|a| *a != record.advertise_addr)?;
         if status.leader.is_some() || status.stopped {
+            return None;
+        }
+        // The request also stores the advertised address.
+        if status.me().is_some_and(|me| is_reverted(&me.address, &record.advertise_addr)) {
             return None;
         }
         let request = join_request(record, status.id);

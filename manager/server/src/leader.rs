@@ -151,8 +151,11 @@ async fn supervised<F: Future<Output = ()>>(
 
 /// Updates the leader's address in the Raft group if its host has got another one. Followers do that with `JoinGroup`.
 async fn record_own_address(shared: Arc<Shared>) {
-    while shared.raft.status().me().is_some_and(|me| me.address != shared.addr) {
-        if let Err(e) = shared.add_member(shared.node, shared.addr.clone(), 0).await {
+    let stored = || shared.raft.status().me().map(|me| me.address.clone());
+    while let Some(address) = stored().filter(|address| *address != shared.addr) {
+        if !crate::own_address::is_reverted(&address, &shared.addr)
+            && let Err(e) = shared.add_member(shared.node, shared.addr.clone(), 0).await
+        {
             tracing::info!(error = e.message(), "new address of this manager is not stored yet, will retry");
         }
         tokio::time::sleep(AGAIN).await;

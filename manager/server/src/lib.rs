@@ -42,6 +42,7 @@ pub mod manager;
 mod network_problems;
 mod node_calls;
 mod node_client;
+pub mod own_address;
 pub mod own_backups;
 pub mod peer;
 pub mod raft_api;

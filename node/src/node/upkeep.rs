@@ -83,6 +83,8 @@ impl Node {
         );
         address_change::set_moved(state);
         state.save(&moved)?;
+        // Records the interface with its new address, so that a change before the next check is noticed too.
+        let _next_change = address_change::detect(state, &moved);
         Ok(moved)
     }
 
