@@ -73,6 +73,8 @@ pub(crate) struct Driver {
     wake_at: Option<Timestamp>,
     leaving: bool,
     is_shutting_down: bool,
+    /// Value of `is_shutting_down` with which the current session registers.
+    registers_shutdown: bool,
     goodbye_by: Option<tokio::time::Instant>,
 }
 
@@ -107,6 +109,7 @@ impl Driver {
             wake_at: None,
             leaving: false,
             is_shutting_down: false,
+            registers_shutdown: false,
             goodbye_by: None,
         }
     }
@@ -219,6 +222,10 @@ impl Driver {
                     status.error = None;
                 });
                 self.handle(Input::Connected(session, term));
+                // The shutdown began while this session was being opened.
+                if self.is_shutting_down && !self.registers_shutdown {
+                    self.register_again();
+                }
             }
             Event::Cluster(view) => {
                 if let Err(e) =
@@ -391,6 +398,7 @@ impl Driver {
     fn connect(&mut self, after: Duration) {
         self.session_number += 1;
         self.orders = None;
+        self.registers_shutdown = self.is_shutting_down;
         if self.leaving {
             return;
         }

@@ -126,6 +126,16 @@ async fn a_task_runs_ends_and_is_forgotten() {
 }
 
 #[tokio::test]
+async fn a_shutdown_is_announced_although_it_begins_without_a_session() {
+    let world = World::new().await;
+    let node = world.node();
+    // The first session is opened before the agent looks at this.
+    node.handle.announce_shutdown();
+    let is_announced = |description: &v1::NodeDescription| description.is_shutting_down;
+    world.manager.until("the announcement", |s| s.descriptions.iter().any(is_announced).then_some(())).await;
+}
+
+#[tokio::test]
 async fn a_running_task_is_stopped_with_its_signal() {
     let world = World::new().await;
     let _node = world.node();
