@@ -68,7 +68,7 @@ pub(crate) fn run(
     let output =
         Output { stdout: &stdout, stderr: &stderr, terminal: terminal.as_ref(), stdin: stdin.as_ref() };
     let failure = match prepare(bundle, config, cgroup_entry, &orphaned, &output, turn, mapping) {
-        Ok((path, env)) => match config.init.then(pid1::split).transpose() {
+        Ok((path, env)) => match config.init.then(pid1::split_and_wait).transpose() {
             Ok(Some(Some(program))) => {
                 drop((stdout, stderr, orphaned, terminal, stdin, status)); // closing `status` reports the start
                 pid1::run(program)

@@ -8,12 +8,26 @@ use std::io;
 
 use crate::sys;
 
-/// Forks. The parent keeps its pid and continues in [`run`]; the child gets `None` and becomes the program.
+/// Signal from the init to its child. It has the lowest number, so the child consumes no other pending signal before it.
+const READY: i32 = libc::SIGHUP;
+
+/// Forks. The parent keeps its pid; the child gets `None` and becomes the program.
 pub(crate) fn split() -> io::Result<Option<i32>> {
     // Blocked before the fork, so that no signal is lost.
     sys::block_signals();
     let program = sys::split()?;
     if program.is_none() {
+        sys::reset_signals();
+    }
+    Ok(program)
+}
+
+/// Like [`split`], but the child waits until [`run`] has set the init up: the program may open `/proc/1/fd/1` immediately.
+pub(crate) fn split_and_wait() -> io::Result<Option<i32>> {
+    sys::block_signals();
+    let program = sys::split()?;
+    if program.is_none() {
+        while sys::next_signal() != READY {}
         sys::reset_signals();
     }
     Ok(program)
@@ -30,6 +44,7 @@ pub(crate) fn run(program: i32) -> ! {
     let _shown = sys::prctl(libc::PR_SET_DUMPABLE, 1);
     // Name of the process in the container's `ps`.
     let _named = nix::sys::prctl::set_name(c"init");
+    sys::signal(program, READY);
     loop {
         match sys::next_signal() {
             libc::SIGCHLD => {
