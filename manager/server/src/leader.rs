@@ -114,6 +114,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     probes.spawn(crate::stack_data::resume(shared.clone()));
     probes.spawn(volume_move::resume(shared.clone(), shared.now()));
     probes.spawn(supervised(shared.clone(), "standby copies", crate::standby_copy::run));
+    probes.spawn(crate::volume_survey::run(shared.clone()));
     probes.spawn(supervised(shared.clone(), "outdated images", crate::images::outdated::remove));
     probes.spawn(record_own_address(shared.clone()));
     let driver = Driver {

@@ -68,6 +68,7 @@ pub mod user_rights;
 mod volume_backup;
 mod volume_move;
 mod volume_snapshot;
+mod volume_survey;
 pub mod watch;
 
 pub use manager::{Manager, ManagerError, Settings};

@@ -46,6 +46,7 @@ pub mod volume_left;
 pub mod volume_move;
 mod volume_shared;
 pub mod volume_snapshot;
+pub mod volume_survey;
 
 use std::sync::Arc;
 

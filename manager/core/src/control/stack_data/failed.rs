@@ -11,6 +11,7 @@ use swarm_types::id::{SnapshotId, VolumeId};
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::DeploySnapshot;
 
+use crate::control::volume_survey::awaits_choice;
 use crate::store::{Draft, View};
 
 /// Returns the snapshot of the failed rollback that keeps the tasks of a volume stopped.
@@ -31,6 +32,13 @@ pub fn replaced(view: &View, stack: &str) -> Option<SnapshotId> {
 
 /// Returns the reason why the tasks of a volume stay stopped, and the commands that let them start.
 pub fn advice(view: &View, volume: &Volume) -> Option<String> {
+    if awaits_choice(volume) {
+        let (name, why) = (&volume.spec.annotations.name, &volume.restore_error);
+        return Some(format!(
+            "the tasks of volume {name} stay stopped, because {why}: `swarmctl volume history {name}` lists the copies, \
+             choose one with `swarmctl volume use --node NODE {name}`"
+        ));
+    }
     let (error, command) = match snapshot(volume) {
         Some(one) => (&one.error, format!("stack rollback --data {}", one.stack)),
         None if keeps_stopped(volume) => (&volume.restore_error, "volume restore".to_owned()),

@@ -164,3 +164,40 @@ fn a_drain_advises_the_same_node_for_all_volumes_of_a_service() {
     let text = effects(&world.bed.view(), &"w1".into(), Change::Drain, world.bed.now).concat();
     assert!(text.contains("move data w2`") && text.contains("move logs w2`"), "{text}");
 }
+
+#[test]
+fn a_restored_cluster_stops_a_task_only_if_another_node_has_later_data() {
+    use crate::control::stack_data::failed;
+    use crate::control::volume_survey::{LastUse, Survey, record};
+
+    for has_moved_back in [false, true] {
+        let mut world = World::new(&[("data", 0)]);
+        let (id, backup_at) = (world.volume().id, world.bed.now);
+        world.bed.settle(10 * SECOND);
+        let restored_at = world.bed.now;
+        let report = |task: &str, second: u32, is_running: bool| {
+            let at = backup_at.plus(second * SECOND);
+            let used = LastUse { task: task.into(), started_at: at, written_at: at, is_running };
+            [("data".to_owned(), used)].into()
+        };
+        let mut survey = Survey::default();
+        survey.add("w3".into(), report("moved", 2, false));
+        assert!(survey.findings(&world.bed.view(), restored_at).is_empty(), "w1 has not reported");
+        survey.add("w1".into(), report("first", 1, has_moved_back));
+        let finding = survey.findings(&world.bed.view(), restored_at).remove(0);
+        world.bed.change(|draft| record(draft, &finding));
+        world.bed.settle(10 * SECOND);
+        assert_eq!(world.volume().older()[0].0, "w3".into());
+        if has_moved_back {
+            assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
+            continue;
+        }
+        assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:0");
+        let advice = failed::advice(&world.bed.view(), &world.volume()).unwrap();
+        assert!(advice.contains("node w3 has data that was written after"), "{advice}");
+        world.bed.change(|draft| volume::use_copy(draft, &id, Choice::Of("w1".into())).unwrap());
+        world.bed.settle(10 * SECOND);
+        assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
+        assert!(survey.findings(&world.bed.view(), restored_at).is_empty(), "the choice is final");
+    }
+}
