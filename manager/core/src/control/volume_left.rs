@@ -12,6 +12,7 @@ use swarm_types::id::{NodeId, ServiceId, VolumeId};
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::task_state::TaskState;
+use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeMove};
 
@@ -187,6 +188,27 @@ pub fn suggested_moves(
         }
     }
     Ok(moves)
+}
+
+/// Returns a warning if a service follows the volume and another one whose newest data is on a different node.
+pub fn split(view: &View, name: &str) -> Option<String> {
+    let (node, _) = view.volume_by_name(name)?.newest()?;
+    view.services().filter(|service| !service.spec.mode.is_per_node()).find_map(|service| {
+        let owner = Owner { service: &service.id, annotations: &service.spec.annotations, slot: 1 };
+        let followed = volumes(&service.spec.task, owner).filter(|volume| volume.mount.follow.waits());
+        let names: Vec<String> = followed.map(|volume| volume.name.into_owned()).collect();
+        if !names.iter().any(|one| one == name) {
+            return None;
+        }
+        let mut homes = names.iter().filter_map(|other| Some((other, view.volume_by_name(other)?.newest()?.0)));
+        let (other, home) = homes.find(|(_, home)| *home != node)?;
+        let (service, node, home) = (&service.spec.annotations.name, view.node_name(&node), view.node_name(&home));
+        Some(format!(
+            "service {service} also uses volume {other}, whose data is on {home}, so its tasks wait: choose the same node \
+             with `swarmctl volume use --node {node} {other}`. Moving one of the volumes instead can combine data from \
+             different times"
+        ))
+    })
 }
 
 /// Returns the effect for a group whose standby node is drained or removed.

@@ -232,7 +232,7 @@ pub(super) async fn use_copy(
         };
         if let Some(notice) = Box::pin(standby_choice::take(shared, &volume, node, when)).await? {
             tracing::info!(volume.name = name, node.id = %node, "standby copy selected for its tasks");
-            return Ok(v1::UseVolumeResponse { notice });
+            return Ok(use_response(shared, name, notice));
         }
     }
     if request.holder_powered_off {
@@ -259,7 +259,14 @@ pub(super) async fn use_copy(
         node.name = request.node,
         "volume copy selected for its tasks"
     );
-    Ok(v1::UseVolumeResponse { notice })
+    Ok(use_response(shared, name, notice))
+}
+
+/// Adds a warning to the notice if the choice has separated the volumes of a service.
+fn use_response(shared: &Shared, name: &str, notice: String) -> v1::UseVolumeResponse {
+    let mut notices = if notice.is_empty() { Vec::new() } else { vec![notice] };
+    notices.extend(control::volume_left::split(&shared.state.view(), name));
+    v1::UseVolumeResponse { notice: notices.join("; ") }
 }
 
 /// Returns a node whose data must be on record for a choice. Fails if the chosen node has none.

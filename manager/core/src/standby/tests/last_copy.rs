@@ -201,3 +201,22 @@ fn a_restored_cluster_stops_a_task_only_if_another_node_has_later_data() {
         assert!(survey.findings(&world.bed.view(), restored_at).is_empty(), "the choice is final");
     }
 }
+
+#[test]
+fn a_choice_that_separates_the_volumes_of_a_service_has_a_warning() {
+    use crate::control::volume_left::split;
+
+    let mut world = World::new(&[("data", 0), ("logs", 0)]);
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(SECOND);
+    let mut choose = |name: &str| {
+        let id = world.bed.view().volume_by_name(name).unwrap().id;
+        world.bed.change(|draft| {
+            volume::found_data(draft, &id, "w2".into());
+            volume::use_copy(draft, &id, Choice::Of("w2".into())).unwrap();
+        });
+        split(&world.bed.view(), name)
+    };
+    assert!(choose("data").unwrap().contains("`swarmctl volume use --node w2 logs`"));
+    assert_eq!(choose("logs"), None);
+}
