@@ -233,7 +233,7 @@ fn takeover(after: &View, volume: &Volume, services: &[String]) -> Option<String
             let text = format!("service {services} switches over to {to} with all data of volume {name}");
             Some(match switchover::awaits_copy(volume) {
                 Some(_) => format!("{text} once a standby copy has succeeded, and keeps running until then"),
-                None => text,
+                None => format!("{text}, unless a standalone container has that volume"),
             })
         }
         Some(_) | None => standby.copy.map(|copy| {

@@ -18,7 +18,9 @@ use swarm_types::service::Service;
 use swarm_types::task::TaskSpec;
 
 use crate::absence::has_left;
+use crate::control::standby::restored;
 use crate::control::volume::{services_with, users};
+use crate::control::volume_move::may_be_unrecorded;
 use crate::scheduler::filter::{FilterReason, check};
 use crate::scheduler::needs::Needs;
 use crate::scheduler::node_info::NodeInfo;
@@ -291,7 +293,15 @@ impl Trial<'_> {
     fn may_move(&self, name: &str, to: &NodeId) -> bool {
         let Some(volume) = self.view.volume_by_name(name) else { return false };
         let from = volume.newest().and_then(|(from, _)| self.view.node(&from));
+        // The move would replace data from after the backup of a restored cluster.
+        let is_replacing = volume.copies.contains_key(to) && may_be_unrecorded(self.view, volume, to);
+        // A standalone container, for example, makes the final copy fail and rejects a move.
+        let is_failing =
+            volume.standby.as_ref().is_some_and(|one| one.copy.is_some() && !one.error.is_empty());
         volume.moving.is_none()
+            && !restored::waits(self.view, volume)
+            && !is_replacing
+            && !is_failing
             && from.is_some_and(|from| from.id != *to && from.status.state == NodeState::Ready)
             && !users(self.view, name).iter().any(|task| task.is_wanted())
             && services_with(self.view, name).len() <= 1

@@ -220,3 +220,20 @@ fn a_choice_that_separates_the_volumes_of_a_service_has_a_warning() {
     assert!(choose("data").unwrap().contains("`swarmctl volume use --node w2 logs`"));
     assert_eq!(choose("logs"), None);
 }
+
+#[test]
+fn why_offers_no_move_before_a_user_has_chosen_the_data_of_a_restored_cluster() {
+    use crate::why::{Kind, Query};
+
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| {
+        draft.put_cluster(Cluster { restored_at: draft.now(), ..Cluster::default() });
+        restored::mark(draft);
+    });
+    world.bed.settle(10 * SECOND);
+    let query = Query { view: &world.bed.view(), now: world.bed.now, reported: &|_| None };
+    let text = format!("{:?}", query.about(Kind::Any, "db").unwrap());
+    assert!(text.contains("volume data") && !text.contains("volume move"), "{text}");
+}

@@ -293,7 +293,10 @@ fn a_drain_and_a_removal_name_their_effect_on_the_standby_copy() {
     world.copy();
     let effect =
         |node: &str, change| effects(&world.bed.view(), &node.into(), change, world.bed.now).concat();
-    assert_eq!(effect("w1", Change::Drain), "service db switches over to w2 with all data of volume data");
+    assert_eq!(
+        effect("w1", Change::Drain),
+        "service db switches over to w2 with all data of volume data, unless a standalone container has that volume"
+    );
     assert_eq!(
         effect("w2", Change::Drain),
         "volume data cannot fail over until it has a new standby copy on w3"
