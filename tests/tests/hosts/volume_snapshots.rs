@@ -98,7 +98,7 @@ fn a_task_continues_with_the_standby_copy_after_a_power_loss() {
     let command = line_of(&shown, " Return to it:").split_once("swarmctl ").unwrap().1;
     let missing = h.ctl("m1", "volume restore -f --id db.before-2020-01-01T000000Z db");
     assert!(missing.code == 1 && h.running("m1", "db")[0].id == next.id, "{missing}");
-    h.ok("m1", &format!("{} --force", command.replace("NEWER_VOLUME", kept)));
+    h.ok("m1", &format!("{command} --force"));
     until("the task runs with the newer data", || {
         let found = |task: &TaskRow| h.ctl("m1", &format!("exec {} cat /data/found", task.id)).out;
         h.running("m1", "db").iter().any(|task| task.node == holder && found(task).trim() == written.trim())

@@ -36,7 +36,15 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
                     &known.copies(&nodes),
                     &known.services,
                 );
-                let states = output::pretty::volume_states(&known.volume, &nodes, crate::system::now());
+                let all =
+                    if known.volume.failovers.is_empty() { Vec::new() } else { super::list(client).await? };
+                let is_related = |other: &&Known| {
+                    other.volume.id != known.volume.id
+                        && other.services.iter().any(|one| known.services.contains(one))
+                };
+                let related: Vec<_> = all.iter().filter(is_related).map(|other| &other.volume).collect();
+                let states =
+                    output::pretty::volume_states(&known.volume, &related, &nodes, crate::system::now());
                 found.sheet(format!("{sheet}{states}"));
             }
             false => found.object(swarm_gateway_model::volume(&known.volume, &nodes)),

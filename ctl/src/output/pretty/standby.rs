@@ -29,8 +29,9 @@ pub(crate) fn standby_copy(volume: &Volume, nodes: &[Node], now: Timestamp) -> S
     }
 }
 
-/// Returns the lines about snapshots and the standby copy in the summary of a volume.
-pub(crate) fn volume_states(volume: &Volume, nodes: &[Node], now: Timestamp) -> String {
+/// Returns the lines about snapshots and the standby copy in the summary of a volume. `related`: the other volumes of its
+/// services.
+pub(crate) fn volume_states(volume: &Volume, related: &[&Volume], nodes: &[Node], now: Timestamp) -> String {
     let mut out = Sheet(String::new());
     out.some("Snapshots:", if volume.spec.snapshots { "on" } else { "" });
     if let Some(deploy) = &volume.deploy_snapshot {
@@ -50,8 +51,8 @@ pub(crate) fn volume_states(volume: &Volume, nodes: &[Node], now: Timestamp) -> 
             out.line(" Leases extended to:", standby.extended_until);
         }
     }
-    for (from, failover) in &volume.failovers {
-        let (from, to) = (name(nodes, *from), name(nodes, failover.to));
+    for (node, failover) in &volume.failovers {
+        let (from, to) = (name(nodes, *node), name(nodes, failover.to));
         let seconds = failover.missing.as_millis().div_ceil(1000);
         out.line(
             "Failover:",
@@ -63,9 +64,14 @@ pub(crate) fn volume_states(volume: &Volume, nodes: &[Node], now: Timestamp) -> 
             Some(kept) => format!("volume {kept} on {from}"),
         };
         out.line(" Newer data:", newer);
-        if failover.kept_as.as_deref().is_some_and(|kept| !kept.is_empty()) {
-            let name = &volume.spec.annotations.name;
-            out.line(" Return to it:", format!("swarmctl volume restore --id NEWER_VOLUME {name}"));
+        if let Some(kept) = failover.kept_as.as_deref().filter(|kept| !kept.is_empty()) {
+            let mut names = vec![volume.spec.annotations.name.as_str()];
+            for other in related {
+                if other.failovers.get(node).is_some_and(|its| its.at == failover.at) {
+                    names.push(other.spec.annotations.name.as_str());
+                }
+            }
+            out.line(" Return to it:", format!("swarmctl volume restore --id {kept} {}", names.join(" ")));
         }
     }
     out.0
@@ -103,17 +109,19 @@ mod tests {
     #[test]
     fn a_failover_names_the_loss_and_the_newer_data() {
         let mut volume = Volume::default();
-        assert_eq!(volume_states(&volume, &[], Timestamp(0)), "");
+        assert_eq!(volume_states(&volume, &[], &[], Timestamp(0)), "");
         let missing = Duration::from_millis(3100);
         let failover =
             Failover { to: "w2".into(), at: Timestamp(1000), missing, kept_as: Some("db.x".into()) };
         volume.failovers.insert("w1".into(), failover);
         volume.spec.annotations.name = "db".into();
+        let mut logs = volume.clone();
+        logs.spec.annotations.name = "logs".into();
         assert_eq!(
-            volume_states(&volume, &[], Timestamp(0)),
+            volume_states(&volume, &[&logs, &Volume::default()], &[], Timestamp(0)),
             "Failover:               from w1 to w2 at 1970-01-01T00:00:01.000Z, at most 4s are missing\n \
              Newer data:            volume db.x on w1\n \
-             Return to it:          swarmctl volume restore --id NEWER_VOLUME db\n"
+             Return to it:          swarmctl volume restore --id db.x db logs\n"
         );
     }
 }

@@ -97,7 +97,8 @@ fn failed_over(view: &View, name: &str, from: &NodeId, failover: &Failover) -> S
     let (from, to, missing) = (view.node_name(from), view.node_name(&failover.to), seconds(failover.missing));
     let rest = match failover.kept_as.as_deref() {
         None => {
-            format!(". When {from} returns, `swarmctl volume inspect --pretty {name}` shows its newer data")
+            // An alert keeps its first text, which must stay true after the node has returned.
+            format!(". `swarmctl volume inspect --pretty {name}` shows where the newer data of {from} is")
         }
         Some("") => String::new(),
         Some(kept) => format!(". The newer data is in volume {kept} on {from}"),
@@ -174,6 +175,7 @@ mod tests {
             Volume { failovers: [(NodeId::new("w1"), failover)].into(), ..Volume::default() }
         };
         assert!(texts(with(None), 9000)[0].contains("on w2: at most 4 s are missing"));
+        assert!(texts(with(None), 9000)[0].ends_with("shows where the newer data of w1 is"));
         assert!(texts(with(Some("old".into())), 3599)[0].ends_with("in volume old on w1"));
         assert!(texts(with(Some("old".into())), 3600).is_empty());
     }
