@@ -55,6 +55,9 @@ pub(crate) async fn take(
     // Before any data is replaced.
     use_all(&mut Draft::new(shared.state.view(), shared.now()), &chosen, node).map_err(|e| denied(&e))?;
     let mut notices = Vec::new();
+    if chosen.len() < holdings.len() {
+        notices.push("that copy was not taken together with the task's other volumes, whose data may be from another time".to_owned());
+    }
     for snapshot in &chosen {
         notices.extend(Box::pin(keep_last_copy(shared, &snapshot.volume, Some(snapshot.taken_at))).await?);
     }

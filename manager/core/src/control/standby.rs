@@ -68,6 +68,10 @@ fn copy_job(view: &View, group: &group::Group) -> Option<CopyJob> {
     if !can_be_copied(view, group) || (is_final && base.is_some_and(|copy| copy.is_current)) {
         return None;
     }
+    // A copy of only some volumes of a task would replace the last snapshot with which they can fail over together.
+    if is_unused && !is_final && base.is_some() && group.separated(view).is_some() {
+        return None;
+    }
     Some(CopyJob { volumes, from, to, base: base.map(|copy| copy.snapshot), is_unused, is_final })
 }
 

@@ -69,9 +69,9 @@ pub(crate) fn job(view: &View, group: &Group) -> Option<Result<FailoverJob, Stri
     let why = busy(group).or_else(|| match request {
         _ if is_planned => None,
         Some(_) if is_ready(view, &to) => None,
-        Some(_) | None => {
-            blocker(view, group, &to, &tasks).or_else(|| absence::staleness(view, group, &copy))
-        }
+        Some(_) | None => blocker(view, group, &to, &tasks)
+            .or_else(|| mismatch(view, group, &tasks))
+            .or_else(|| absence::staleness(view, group, &copy)),
     });
     let is_confirmed_off = !is_planned && request == Some(FailoverRequest::Immediately);
     let job = FailoverJob {
@@ -96,6 +96,12 @@ pub(super) fn waiting_tasks<'a>(view: &'a View, group: &Group) -> Vec<&'a Arc<Ta
             && group.is_used_by(task)
     };
     tasks.filter(waits).collect()
+}
+
+/// Returns why a task would start with volumes from different times.
+fn mismatch(view: &View, group: &Group, tasks: &[&Arc<Task>]) -> Option<String> {
+    let other = group.separated(view).filter(|other| tasks.iter().any(|task| super::uses(task, other)))?;
+    Some(format!("its standby copy may be from another time than volume {other} of the same task"))
 }
 
 /// Returns the work for which the tasks of a group are stopped.

@@ -101,6 +101,17 @@ impl Group {
         volumes(&task.spec, Owner::of(task)).any(|volume| self.has(&volume.name))
     }
 
+    /// Returns a volume with a standby copy that a task uses together with the group, but whose newest data is on another node,
+    /// as between the moves of two volumes.
+    pub(crate) fn separated(&self, view: &View) -> Option<String> {
+        let is_elsewhere = |name: &String| {
+            let volume = view.volume_by_name(name).filter(|volume| volume.standby.is_some());
+            volume.and_then(|volume| newest_node(volume)).is_some_and(|node| node != self.holder)
+        };
+        let sets = self.services(view).flat_map(|service| used_together(view, service));
+        sets.filter(|names| names.iter().any(|name| self.has(name))).flatten().find(is_elsewhere)
+    }
+
     /// True if all tasks on the holder had ended before the copy was taken.
     pub(crate) fn has_task_writes(&self, view: &View, copy: &StandbyCopy) -> bool {
         !self.volumes.iter().any(|volume| is_used_since(view, volume, &self.holder, copy.taken_at))

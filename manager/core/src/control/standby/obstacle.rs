@@ -34,6 +34,9 @@ pub(crate) fn of(view: &View, group: &Group) -> Option<String> {
     let Some(to) = group.node() else { return Some(no_node(view, group)) };
     let tasks = failover::waiting_tasks(view, group);
     failover::blocker(view, group, &to, &tasks).or_else(|| {
+        if group.copy().is_none() && group.states().all(|standby| standby.copy.is_some()) {
+            return Some("the volumes of its task have not been copied together yet".to_owned());
+        }
         let mut running = view.tasks_on_node(&group.holder).filter(|task| task.is_wanted() && task.is_live());
         let task = running.find(|task| tasks.is_empty() && !task.spec.job && group.is_used_by(task))?;
         Some(format!("task {} has the restart condition none", task.name()))

@@ -69,3 +69,50 @@ fn tasks_stay_stopped_after_a_restore_of_several_volumes_was_interrupted() {
     world.bed.settle(SECOND);
     assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
 }
+
+/// Makes the data of a volume on `node` the newest, as the end of a move does.
+fn place_on(world: &mut World, name: &str, node: &str) {
+    use crate::control::volume_move::{arrive, begin, end, stop};
+
+    let id = world.bed.view().volume_by_name(name).unwrap().id;
+    let mut stopped = None;
+    world.bed.change(|draft| {
+        let moving = begin(draft, &id, node.into()).unwrap();
+        stopped = Some(stop(draft, &id, &moving).unwrap());
+    });
+    world.bed.settle(SECOND);
+    world.bed.change(|draft| {
+        let moving = arrive(draft, &id, &stopped.unwrap()).unwrap();
+        end(draft, &id, &moving);
+    });
+    world.bed.settle(SECOND);
+}
+
+#[test]
+fn volumes_that_move_one_after_the_other_keep_their_common_copy() {
+    let mut world = World::new(&[("data", 1), ("logs", 1)]);
+    world.copy();
+    place_on(&mut world, "data", "w3");
+    assert!(standby::due(&world.bed.view()).is_empty());
+    place_on(&mut world, "logs", "w3");
+    assert_eq!(standby::due(&world.bed.view())[0].base, Some("s1".into()));
+    assert_eq!(world.state().obstacle, "");
+
+    let volume = edited(&world.volume(), |standby| standby.copy.as_mut().unwrap().snapshot = "s2".into());
+    world.bed.change(|draft| {
+        draft.put_volume(volume);
+    });
+    world.bed.settle(SECOND);
+    assert!(world.state().obstacle.contains("not been copied together"), "{}", world.state().obstacle);
+}
+
+#[test]
+fn one_volume_of_a_task_does_not_fail_over_to_the_newer_data_of_another() {
+    let mut world = World::new(&[("data", 1), ("logs", 1)]);
+    world.copy();
+    place_on(&mut world, "logs", "w2");
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(10 * SECOND);
+    assert!(!world.drive());
+    assert!(world.state().error.contains("another time than volume logs"), "{}", world.state().error);
+}
