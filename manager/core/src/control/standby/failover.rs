@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use swarm_types::id::{NodeId, SnapshotId, VolumeId};
 use swarm_types::policy::RestartCondition;
-use swarm_types::standby::{Failover, FailoverRequest};
+use swarm_types::standby::{Failover, FailoverRequest, StandbyCopy};
 use swarm_types::task::Task;
 use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
@@ -70,7 +70,7 @@ pub(crate) fn job(view: &View, group: &Group) -> Option<Result<FailoverJob, Stri
         _ if is_planned => None,
         Some(_) if is_ready(view, &to) => None,
         Some(_) | None => blocker(view, group, &to, &tasks)
-            .or_else(|| mismatch(view, group, &tasks))
+            .or_else(|| mismatch(view, group, &copy, &tasks))
             .or_else(|| absence::staleness(view, group, &copy)),
     });
     let is_confirmed_off = !is_planned && request == Some(FailoverRequest::Immediately);
@@ -99,8 +99,16 @@ pub(super) fn waiting_tasks<'a>(view: &'a View, group: &Group) -> Vec<&'a Arc<Ta
 }
 
 /// Returns why a task would start with volumes from different times.
-fn mismatch(view: &View, group: &Group, tasks: &[&Arc<Task>]) -> Option<String> {
-    let other = group.separated(view).filter(|other| tasks.iter().any(|task| super::uses(task, other)))?;
+fn mismatch(view: &View, group: &Group, copy: &StandbyCopy, tasks: &[&Arc<Task>]) -> Option<String> {
+    if copy.is_current || group.has_task_writes(view, copy) {
+        return None;
+    }
+    let has_moved = |name: &str| {
+        let known = view.volume_by_name(name).filter(|known| !known.spec.is_shared());
+        known.and_then(|known| newest_node(known)).is_some_and(|node| node != group.holder)
+    };
+    let mut all = tasks.iter().flat_map(|task| volumes(&task.spec, Owner::of(task)));
+    let other = all.find(|one| one.mount.follow.waits() && !one.read_only && has_moved(&one.name))?.name;
     Some(format!("its standby copy may be from another time than volume {other} of the same task"))
 }
 

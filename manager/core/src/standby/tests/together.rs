@@ -108,11 +108,14 @@ fn volumes_that_move_one_after_the_other_keep_their_common_copy() {
 
 #[test]
 fn one_volume_of_a_task_does_not_fail_over_to_the_newer_data_of_another() {
-    let mut world = World::new(&[("data", 1), ("logs", 1)]);
-    world.copy();
-    place_on(&mut world, "logs", "w2");
-    world.bed.set_state("w1", NodeState::Down);
-    world.bed.settle(10 * SECOND);
-    assert!(!world.drive());
-    assert!(world.state().error.contains("another time than volume logs"), "{}", world.state().error);
+    for standby in [0, 1] {
+        let mut world = World::new(&[("data", 1), ("logs", standby)]);
+        world.copy();
+        world.bed.settle(SECOND);
+        place_on(&mut world, "logs", "w2");
+        world.bed.set_state("w1", NodeState::Down);
+        world.bed.settle(10 * SECOND);
+        assert!(!world.drive());
+        assert!(world.state().error.contains("another time than volume logs"), "{}", world.state().error);
+    }
 }
