@@ -47,7 +47,8 @@ fn shared(view: &View, own: &Arc<Service>, name: &str) -> Option<String> {
         None => Outlook::new(view, view.newest_time()).next(own, name).map(|place| place.node),
     };
     let place = node.map_or_else(|| "one node".to_owned(), |node| view.node_name(&node));
-    Some(format!("{who} on {place} because of volume {name}: if that node is lost, they wait for it"))
+    let effect = if volume.spec.standby > 0 { "all of them are interrupted" } else { "they wait for it" };
+    Some(format!("{who} on {place} because of volume {name}: if that node is lost, {effect}"))
 }
 
 #[cfg(test)]
@@ -90,5 +91,11 @@ mod tests {
         assert_eq!([of(&world, 3), of(&world, 4)], ["", ""]);
         world.settle(Duration::from_secs(60));
         assert_eq!([of(&world, 0), of(&world, 1)], [both, both]);
+        let mut files = world.view().volume_by_name("files").unwrap().as_ref().clone();
+        files.spec.standby = 1;
+        world.change(|draft| {
+            draft.put_volume(files);
+        });
+        assert!(of(&world, 0).contains("all of them are interrupted"), "{}", of(&world, 0));
     }
 }
