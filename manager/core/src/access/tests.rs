@@ -407,3 +407,132 @@ fn domains_are_compared_by_their_container_port_and_their_path_rules() {
     let warnings = deploy(&mut world, spec("web", &["a.test:81", "b.test:80"], Some("10.0.0.0/8")));
     assert_eq!(places(&warnings), ["domain b.test"]);
 }
+
+/// Domains of one service at container port 80, no two of which clash.
+const DOMAINS: [&str; 8] = [
+    "a.test:80",
+    "a.test/x:80",
+    "a.test/x/y:80",
+    "a.test/y:80,strip-path",
+    "b.test:80,add-path=/x",
+    "b.test/x:80,strip-path,add-path=/y",
+    "c.test/y:80",
+    "c.test/y/x:80,redirect=a.test",
+];
+
+/// Each of [`DOMAINS`] is absent, open (false) or restricted (true).
+fn spec_with(states: &[Option<bool>]) -> ServiceSpec {
+    let mut spec = spec("web", &[], None);
+    for (text, state) in DOMAINS.into_iter().zip(states) {
+        let sources =
+            if *state == Some(true) && !text.contains("redirect") { ",from=10.0.0.0/8" } else { "" };
+        spec.domains.extend(state.map(|_| format!("{text}{sources}").parse::<Domain>().unwrap()));
+    }
+    spec
+}
+
+/// Sends all requests with up to four segments. Returns for each URL the path that the tasks get, and true if all clients are admitted.
+fn responses(spec: &ServiceSpec) -> BTreeMap<String, (String, bool)> {
+    let mut paths = vec![String::new()];
+    for at in 0..15 {
+        let parent = paths[at].clone();
+        paths.extend(["x", "y"].map(|segment| format!("{parent}/{segment}")));
+    }
+    let mut all = BTreeMap::new();
+    for host in ["a.test", "b.test", "c.test"] {
+        for path in &paths {
+            let covering = spec.domains.iter().filter(|one| one.name == host && one.covers(path));
+            let route = covering.max_by_key(|one| one.path.len());
+            if let Some(Domain { rules, .. }) = route.filter(|one| one.rules.redirect.is_empty()) {
+                let rest = &path[rules.strip_paths.first().map_or(0, String::len)..];
+                all.insert(
+                    format!("{host}{path}"),
+                    (format!("{}{rest}", rules.add_path), rules.sources.is_empty()),
+                );
+            }
+        }
+    }
+    all
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_change_is_named_if_and_only_if_it_opens_a_restricted_url_or_backend_path(
+        states in prop::collection::vec(prop::option::of(any::<bool>()), DOMAINS.len()),
+        at in 0..DOMAINS.len(),
+        state in prop::option::of(any::<bool>()),
+    ) {
+        let mut changed = states.clone();
+        changed[at] = state;
+        let (old, new) = (spec_with(&states), spec_with(&changed));
+        let (before, after) = (responses(&old), responses(&new));
+        let was_reached = |path: &str, is_open: bool| before.values().any(|one| one.0 == path && one.1 == is_open);
+        let is_opened = after.iter().filter(|(_, (_, is_open))| *is_open).any(|(url, (path, _))| {
+            // Longer paths may need requests that were not sent.
+            let is_known = path.matches('/').count() <= 3;
+            before.get(url).is_some_and(|one| !one.1) || is_known && was_reached(path, false) && !was_reached(path, true)
+        });
+        let mut world = world();
+        deploy(&mut world, old);
+        let warnings = deploy(&mut world, new);
+        prop_assert_eq!(!warnings.is_empty(), is_opened, "{:?}", warnings);
+    }
+}
+
+#[test]
+fn an_open_path_does_not_excuse_a_new_route_to_the_restricted_ones() {
+    let cases: [(&[&str], _, _, &str); 5] = [
+        (&["a.test,from=10.0.0.0/8", "a.test/pub"], Some("b.test"), None, "domain b.test"),
+        (&["a.test,from=10.0.0.0/8", "a.test/pub"], None, Some(""), "port 5432/tcp"),
+        (&["a.test/pub", "a.test/admin,from=10.0.0.0/8"], Some("b.test"), None, "domain b.test/admin"),
+        (
+            &["a.test,add-path=/pub", "adm.test,add-path=/admin,from=10.0.0.0/8"],
+            Some("b.test"),
+            None,
+            "domain b.test/admin",
+        ),
+        (
+            &["a.test,from=10.0.0.0/8", "a.test/admin,from=10.1.0.0/16"],
+            Some("b.test,from=10.0.0.0/8"),
+            None,
+            "domain b.test/admin",
+        ),
+    ];
+    for (site, added, port, place) in cases {
+        let mut world = world();
+        deploy(&mut world, spec("web", site, None));
+        let warnings = deploy(&mut world, spec("web", &[site, added.as_slice()].concat(), port));
+        assert_eq!(places(&warnings), [place], "{site:?}");
+    }
+}
+
+#[test]
+fn a_restricted_port_that_gets_a_more_restricted_target_is_named() {
+    let with_ports = |ports: &[(u16, u16, &str)]| {
+        let mut spec = spec("db", &[], None);
+        for &(published, target, sources) in ports {
+            spec.endpoint.ports.push(Port { published, target, ..Port::default() });
+            spec.annotations.labels.insert(format!("swarm.from.{published}:{target}"), sources.to_owned());
+        }
+        spec
+    };
+    let (mut world, private) = (world(), (9001, 81, "10.1.0.0/16"));
+    deploy(&mut world, with_ports(&[(9000, 80, "10.0.0.0/8"), private]));
+    let warnings = deploy(&mut world, with_ports(&[(9000, 81, "10.0.0.0/8"), private]));
+    assert_eq!(warnings, ["port 9000/tcp of service db now also admits 10.0.0.0/8"]);
+}
+
+#[test]
+fn a_restricted_service_that_moves_to_the_host_network_is_named() {
+    let (mut world, mut on_host) = (world(), spec("db", &[], None));
+    deploy(&mut world, spec("db", &[], Some("10.0.0.0/8")));
+    Arc::make_mut(&mut on_host.task).container.network = swarm_types::container::ContainerNetwork::Host;
+    let warnings = deploy(&mut world, on_host);
+    assert_eq!(warnings, ["host network of service db now admits all addresses instead of 10.0.0.0/8"]);
+}
