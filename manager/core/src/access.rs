@@ -18,7 +18,7 @@ use swarm_types::id::ServiceId;
 use swarm_types::port_source::PortSources;
 use swarm_types::service::Service;
 
-use crate::control::label_domain::middleware;
+use crate::control::label_domain::{self, middleware};
 use crate::control::pre_deploy::follow_labels;
 use crate::store::{Draft, Event, Object, View};
 use gate::Gate;
@@ -104,6 +104,7 @@ pub fn widened(before: &View, after: &View) -> Vec<Widened> {
     let found = [
         ports(&old, &new),
         domains(&old, &new),
+        reopened(&before, &old, &new),
         backend::widened(&old, &new),
         backend::moved_to_host(&old, &after),
     ];
@@ -207,6 +208,33 @@ fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
         compare([&before.gate], now, || format!("domain {name}{path}"))
     };
     old.all_domains().chain(new.all_domains()).filter_map(|entry| one(&entry.place)).collect()
+}
+
+/// Returns the sites that are served in `new`, and that their service had in `before` without being served. Their earlier checks are not
+/// stored, so the present ones are reported.
+fn reopened(before: &View, old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
+    let is_added = |now: &&Entry<'_, Domain>| {
+        let mut known = old.domains.get(&now.place.name).into_iter().flatten();
+        now.place.rules.redirect.is_empty()
+            && before.service(&now.service.id).is_some()
+            && !known.any(|one| one.place.clashes(&now.place))
+    };
+    let added: Vec<_> = new.all_domains().filter(is_added).collect();
+    if added.is_empty() {
+        return Vec::new();
+    }
+    let closed = [label_domain::unserved(before), middleware::closed(before)].concat();
+    let was_closed = |now: &&Entry<'_, Domain>| {
+        closed
+            .iter()
+            .any(|one| one.service == now.service.spec.annotations.name && one.domain.clashes(&now.place))
+    };
+    let report = |now: &Entry<'_, Domain>| Widened {
+        service: now.service.id,
+        place: format!("domain {}{}", now.place.name, now.place.path),
+        change: format!("was not served, and now admits {}", now.gate.admitted()),
+    };
+    added.into_iter().filter(was_closed).map(report).collect()
 }
 
 fn port_name(port: &Port) -> String {

@@ -34,6 +34,12 @@ struct Decider {
     is_insecure: bool,
 }
 
+impl Decider {
+    fn name(&self) -> String {
+        self.service.clone().unwrap_or_else(|| self.url.authority())
+    }
+}
+
 impl Gate {
     pub(super) fn of_port(sources: &PortSources, port: &Port) -> Gate {
         let loopback = port.host_ip.filter(IpAddr::is_loopback).map(|addr| vec![IpNet::from(addr)]);
@@ -59,6 +65,15 @@ impl Gate {
 
     pub(super) fn is_restricted(&self) -> bool {
         *self != Gate::default()
+    }
+
+    /// Describes the clients that pass, such as `10.0.0.0/8 with a password`.
+    pub(super) fn admitted(&self) -> String {
+        let sources =
+            self.sources.as_ref().map_or_else(|| "all addresses".to_owned(), |nets| join(nets, " "));
+        let password = if self.users.is_empty() { "" } else { " with a password" };
+        let login = self.login.as_ref().map(|login| format!(" after a login at {}", login.name()));
+        format!("{sources}{password}{}", login.unwrap_or_default())
     }
 
     /// Returns the checks by which `new` admits clients that this gate refuses; none if it admits no more.
@@ -90,16 +105,15 @@ impl Gate {
 
     fn other_login(&self, new: &Gate) -> Option<String> {
         let old = self.login.as_ref()?;
-        let name = |one: &Decider| one.service.clone().unwrap_or_else(|| one.url.authority());
         let Some(new) = &new.login else {
-            return Some(format!("no longer requires a login at {}", name(old)));
+            return Some(format!("no longer requires a login at {}", old.name()));
         };
         match () {
             // The first domain at the URL replaces no other.
             () if old.url.host != new.url.host || old.service.is_some() && old.service != new.service => {
-                Some(format!("now checks logins at {} instead of {}", name(new), name(old)))
+                Some(format!("now checks logins at {} instead of {}", new.name(), old.name()))
             }
-            () if old.url != new.url => Some(format!("now checks logins at another URL of {}", name(new))),
+            () if old.url != new.url => Some(format!("now checks logins at another URL of {}", new.name())),
             () if new.is_insecure && !old.is_insecure => {
                 Some("no longer verifies the certificate of its authentication service".to_owned())
             }

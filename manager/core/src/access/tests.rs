@@ -275,7 +275,12 @@ fn a_site_closes_when_its_login_service_loses_its_domain() {
         assert!(!is_served(&world), "{other}");
     }
     remove(&mut world, "other");
-    deploy(&mut world, spec("auth", &["home.test/auth"], None));
+    assert_eq!(
+        deploy(&mut world, spec("auth", &["home.test/auth"], None)),
+        [
+            "domain wiki.test of service wiki was not served, and now admits all addresses after a login at auth"
+        ]
+    );
     assert!(is_served(&world));
 
     // An earlier release has stored the site.
@@ -363,6 +368,17 @@ fn an_automatic_rollback_of_a_middleware_applies_to_the_sites_of_other_services(
         assert_eq!(sources(&world), good);
         assert_eq!(places(stored(&world, "guard").rollback_warnings()), warned);
     }
+}
+
+#[test]
+fn a_closed_site_that_gets_its_middleware_back_is_named() {
+    let mut world = world();
+    deploy(&mut world, with_allow_list("10.1.0.0/16", "one"));
+    assert_eq!(deploy(&mut world, guarded_site()), NONE);
+    remove(&mut world, "guard");
+    let warnings = deploy(&mut world, with_allow_list("10.0.0.0/8", "one"));
+    assert_eq!(warnings, ["domain app.test of service web was not served, and now admits 10.0.0.0/8"]);
+    assert_eq!(audited(&world), ["access.domain app.test"]);
 }
 
 #[test]
