@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use swarm_proto::v1::cluster_change::Change;
 use swarm_proto::v1::object::Object;
 use swarm_proto::v1::{self, DataKind};
 
@@ -79,7 +80,11 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
             let version = known.meta.unwrap_or_default().version;
             let request =
                 v1::UpdateServiceRequest { service_id: known.id, version, spec: Some(spec), rollback: false };
-            (false, control.update_service(request).await?.into_inner().warnings)
+            let warnings = match with_safeguards(Change::UpdateService(request.clone()), &name, saved) {
+                Some(request) => control.apply(request).await?.into_inner().warnings,
+                None => control.update_service(request).await?.into_inner().warnings,
+            };
+            (false, warnings)
         }
         Err(status) if status.code() == tonic::Code::AlreadyExists => return Err(there(&status)),
         Err(status) if status.code() == tonic::Code::NotFound => return Err(needed(args, &status)),
@@ -98,15 +103,19 @@ async fn create(
     saved: &v1::Service,
 ) -> Result<Vec<String>, tonic::Status> {
     let create = v1::CreateServiceRequest { spec: Some(spec) };
-    let Some(safeguards) = safeguards(saved) else {
-        return Ok(client.control().create_service(create).await?.into_inner().warnings);
-    };
-    let request = v1::ApplyRequest {
-        changes: vec![v1::ClusterChange { change: Some(v1::cluster_change::Change::CreateService(create)) }],
-        safeguards: [(name.to_owned(), safeguards)].into(),
+    Ok(match with_safeguards(Change::CreateService(create.clone()), name, saved) {
+        Some(request) => client.control().apply(request).await?.into_inner().warnings,
+        None => client.control().create_service(create).await?.into_inner().warnings,
+    })
+}
+
+/// Returns the request that makes a change and restores the safeguards of the service; none if it had no safeguards.
+fn with_safeguards(change: Change, name: &str, saved: &v1::Service) -> Option<v1::ApplyRequest> {
+    Some(v1::ApplyRequest {
+        changes: vec![v1::ClusterChange { change: Some(change) }],
+        safeguards: [(name.to_owned(), safeguards(saved)?)].into(),
         dry_run: false,
-    };
-    Ok(client.control().apply(request).await?.into_inner().warnings)
+    })
 }
 
 /// Returns the restrictions of a service that are not in its spec, if it has any.

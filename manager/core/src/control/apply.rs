@@ -55,7 +55,7 @@ pub struct NamedNetworks {
     pub spec: ServiceSpec,
     /// Names or ids of the networks, in the order of the spec.
     pub networks: Vec<String>,
-    /// For a service that is created again after its removal.
+    /// For a service that is restored: those that it had. An existing service also keeps its own.
     pub safeguards: Safeguards,
 }
 
@@ -112,16 +112,14 @@ fn run(draft: &mut Draft, command: &Command, ctx: &mut Context<'_>) -> Result<St
         Command::CreateService(named) => {
             let prefix = id_prefix(&named.spec.annotations.name);
             let id = service::create_alone(draft, named.resolved(draft)?, ctx, &prefix)?;
-            let Safeguards { is_stack_scoped, login_routes } = named.safeguards.clone();
-            if let Some(new) = draft.service(&id).filter(|_| is_stack_scoped || !login_routes.is_empty()) {
-                draft.put_service(Service { is_stack_scoped, login_routes, ..Service::clone(new) });
-            }
+            named.safeguards.add_to(draft, &id);
             id.to_string()
         }
-        Command::UpdateService { id, version, spec } => {
-            let spec = spec.resolved(draft)?;
+        Command::UpdateService { id, version, spec: named } => {
+            let spec = named.resolved(draft)?;
             let current = unchanged(draft, id, *version)?;
             service::update_alone(draft, id, current, spec)?;
+            named.safeguards.add_to(draft, id);
             id.to_string()
         }
         Command::RollBackService { id, version } => {
@@ -162,6 +160,16 @@ fn unchanged(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<u64, Den
     in_sequence(base.meta.version, base.spec_at, version)?;
     draft.put_service((*base).clone());
     draft.service(id).map(|service| service.meta.version).ok_or_else(|| Denied::not_found("service", id))
+}
+
+impl Safeguards {
+    fn add_to(&self, draft: &mut Draft, id: &ServiceId) {
+        let Some(service) = draft.service(id).filter(|_| *self != Safeguards::default()) else { return };
+        let mut service = Service::clone(service);
+        service.is_stack_scoped |= self.is_stack_scoped;
+        service.login_routes.extend(self.login_routes.clone());
+        draft.put_service(service);
+    }
 }
 
 impl NamedNetworks {

@@ -70,16 +70,15 @@ pub(super) fn commands(shared: &Shared, mut request: v1::ApplyRequest) -> Result
     let changes = request.changes.into_iter().map(|change| command(&view, change));
     let mut commands: Vec<Command> = changes.collect::<Result<_, Status>>()?;
     for command in &mut commands {
-        if let Command::CreateService(named) = command
-            && let Some(sent) = request.safeguards.remove(&named.spec.annotations.name)
-        {
+        let (Command::CreateService(named) | Command::UpdateService { spec: named, .. }) = command else {
+            continue;
+        };
+        if let Some(sent) = request.safeguards.remove(&named.spec.annotations.name) {
             let login_routes =
                 sent.login_routes.into_iter().map(|(url, route)| (url, route.into())).collect();
             named.safeguards = Safeguards { is_stack_scoped: sent.stack_scoped, login_routes };
         }
-        if let Command::CreateService(named) | Command::UpdateService { spec: named, .. } = command {
-            check_own(shared, &named.spec.certificates)?;
-        }
+        check_own(shared, &named.spec.certificates)?;
     }
     Ok(commands)
 }

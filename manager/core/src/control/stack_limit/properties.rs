@@ -420,13 +420,22 @@ fn a_restored_service_keeps_its_safeguards() {
     let safeguards =
         Safeguards { is_stack_scoped: saved.is_stack_scoped, login_routes: saved.login_routes.clone() };
     let named = NamedNetworks { spec: saved.spec.clone(), networks: Vec::new(), safeguards };
-    let commands = [apply::Command::CreateService(named)];
-    world.run(false, |draft, ctx| apply::apply(draft, &commands, ctx).map(drop)).unwrap();
-    let view = world.store.view();
-    let web = view.service_by_name("shop_web").unwrap();
-    assert!(web.is_stack_scoped);
-    assert_eq!(world.userns("shop_web"), Some(Userns::Required));
-    assert!(middleware::served(&view)[&web.id].is_empty(), "shop_home must not decide on logins");
+    for is_recreated in [false, true] {
+        let mut command = apply::Command::CreateService(named.clone());
+        if is_recreated {
+            world.deploy(false, spec("shop", "web", [site])).unwrap();
+            let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+            command =
+                apply::Command::UpdateService { id: web.id, version: web.meta.version, spec: named.clone() };
+        }
+        world.run(false, |draft, ctx| apply::apply(draft, &[command], ctx).map(drop)).unwrap();
+        let view = world.store.view();
+        let web = view.service_by_name("shop_web").unwrap();
+        assert!(web.is_stack_scoped);
+        assert_eq!(world.userns("shop_web"), Some(Userns::Required));
+        assert!(middleware::served(&view)[&web.id].is_empty(), "shop_home must not decide on logins");
+        world.remove(false, "shop_web").unwrap();
+    }
 }
 
 #[test]
