@@ -116,7 +116,7 @@ pub fn is_of(labels: &Labels, stack: &str) -> bool {
 /// External objects of the stack do not exist. All of them are listed.
 pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, Vec<String>> {
     let missing: Vec<String> =
-        stack.external.iter().filter_map(|external| missing(external, cluster)).collect();
+        stack.external.iter().filter_map(|external| missing(external, &stack.name, cluster)).collect();
     if !missing.is_empty() {
         return Err(missing);
     }
@@ -227,7 +227,7 @@ fn deployed_spec(service: &Service) -> &ServiceSpec {
     pending.map_or(&service.spec, |pending| &pending.spec)
 }
 
-fn missing(external: &External, cluster: &Cluster) -> Option<String> {
+fn missing(external: &External, stack: &str, cluster: &Cluster) -> Option<String> {
     let (noun, name, is_there, create) = match external {
         External::Network(name) => {
             let by_id = cluster.networks.iter().any(|network| network.id.as_str() == name);
@@ -240,9 +240,14 @@ fn missing(external: &External, cluster: &Cluster) -> Option<String> {
             (kind.as_str(), name, cluster.data_named(*kind, name).is_some(), create)
         }
     };
+    // Such a user can use no other names.
+    let label = match name.starts_with(&format!("{stack}_")) {
+        true => format!("; a user who is limited to stacks must add `--label {NAMESPACE_LABEL}={stack}`"),
+        false => String::new(),
+    };
     (!is_there).then(|| {
         format!(
-            "{noun} {name:?} is declared as external, but could not be found: create it first (`swarmctl {create} {name}`)"
+            "{noun} {name:?} is declared as external, but could not be found: create it first (`swarmctl {create} {name}`){label}"
         )
     })
 }

@@ -208,14 +208,34 @@ pub(crate) fn admit(draft: &mut Draft, spec: &ServiceSpec) -> Result<(), Denied>
     for (name, secret) in &spec.certificates {
         let Some(id) = draft.data_by_name(DataKind::Secret, secret).map(|data| data.id) else {
             return Err(Denied::Precondition(format!(
-                "certificate of {name}: there is no secret {secret}: create it with `swarmctl secret create {secret} FILE`, \
-                 from a PEM file with the certificate, its chain and its key"
+                "certificate of {name}: there is no secret {secret}: {}",
+                remedy(draft, spec, secret)
             )));
         };
         // The transaction must fail if the secret is removed in the meantime.
         draft.require_unchanged(Key::Data(id));
     }
     Ok(())
+}
+
+/// Returns what to do about a missing secret. The secrets of a stack file, and those of a user who is limited to stacks, have the stack's
+/// prefix and label.
+fn remedy(draft: &Draft, spec: &ServiceSpec, secret: &str) -> String {
+    let mut arguments = secret.to_owned();
+    if let Some(stack) = spec.annotations.labels.get(STACK_LABEL) {
+        let prefix = format!("{stack}_");
+        let full = format!("{prefix}{}", secret.strip_prefix(&prefix).unwrap_or(secret));
+        let found = draft.data_by_name(DataKind::Secret, &full);
+        if found.is_some_and(|data| data.spec.annotations.labels.get(STACK_LABEL) == Some(stack)) {
+            return format!("did you mean {full}?");
+        }
+        if draft.level_for_stack_user().is_some() {
+            arguments = format!("--label {STACK_LABEL}={stack} {full}");
+        }
+    }
+    format!(
+        "create it with `swarmctl secret create {arguments} FILE`, from a PEM file with the certificate, its chain and its key"
+    )
 }
 
 /// Returns the domain whose certificate is in the secret of this name, and its service.

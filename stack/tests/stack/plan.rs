@@ -342,6 +342,11 @@ fn what_is_external_has_to_be_there() {
         "{missing:?}"
     );
     assert!(missing[1].contains("secret \"token\"") && missing[1].contains("swarmctl secret create token"));
+    assert!(!missing[1].contains("--label"), "{missing:?}");
+    let name = stack(text).name;
+    let own = stack(&text.replace("token", &format!("{name}_token")));
+    let missing = plan(&own, &Cluster::default(), false).unwrap_err();
+    assert!(missing[1].ends_with(&format!("`--label com.docker.stack.namespace={name}`")), "{missing:?}");
 }
 
 #[test]

@@ -439,6 +439,18 @@ fn a_restored_service_keeps_its_safeguards() {
 }
 
 #[test]
+fn the_remedy_for_a_missing_certificate_works_for_the_user() {
+    let mut world = World::new();
+    let create = "`swarmctl secret create --label com.docker.stack.namespace=shop shop_tls FILE`";
+    for (secret, remedy) in [("cert", "did you mean shop_cert?"), ("tls", create), ("shop_tls", create)] {
+        let mut web = spec("shop", "web", [OWN[0]]);
+        web.certificates.insert("shop.test".into(), secret.into());
+        let error = world.deploy(true, web).unwrap_err();
+        assert!(error.contains(remedy), "{error}");
+    }
+}
+
+#[test]
 fn an_error_shows_no_password_of_a_volume_and_no_options_to_the_user() {
     let mut world = World::new();
     let mut create = |is_limited: bool, options: &[(&str, &str)]| {
