@@ -121,10 +121,13 @@ fn is_unsupported(status: &Status) -> bool {
 
 fn unsupported(status: &Status) -> String {
     let why = if status.message().is_empty() { status.code().description() } else { status.message() };
-    format!(
-        "the daemon rejected the request ({why}): a dry run requires managers on this release (`swarmctl node ls`), and \
-         cluster-wide permissions for the real command"
-    )
+    let needs = match status.code() {
+        Code::PermissionDenied => {
+            "permission for the real command, and a certificate that is not limited to stacks"
+        }
+        _ => "managers on this release (`swarmctl node ls`)",
+    };
+    format!("the daemon rejected the request ({why}): a dry run of tasks requires {needs}")
 }
 
 fn print(response: &DryRunResponse, format: &StepFormat) -> Outcome {

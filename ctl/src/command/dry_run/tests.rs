@@ -246,3 +246,10 @@ async fn the_flag_after_an_image_belongs_to_the_container_and_gets_a_warning() {
     assert_eq!(ran.calls, ["CreateService"]);
     assert!(ran.err.contains("Warning: --dry-run after the image"), "{ran:#?}");
 }
+
+#[test]
+fn a_missing_permission_is_not_blamed_on_the_release() {
+    let blames_release = |status| super::unsupported(&status).contains("managers on this release");
+    assert!(!blames_release(tonic::Status::permission_denied("limited to stack shop")));
+    assert!(blames_release(tonic::Status::unimplemented("")));
+}
