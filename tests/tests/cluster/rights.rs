@@ -151,6 +151,9 @@ async fn a_stack_is_the_limit_also_through_a_follower() {
     };
     cluster.any().control().create_volume(volume("blog_data")).await.unwrap();
     assert_eq!(control.create_volume(volume("blog_data")).await.unwrap_err().code(), Code::PermissionDenied);
+    let change = Some(v1::cluster_change::Change::CreateVolume(volume("blog_data")));
+    let deploy = v1::ApplyRequest { changes: vec![v1::ClusterChange { change }], ..Default::default() };
+    assert_eq!(control.apply(deploy).await.unwrap_err().code(), Code::PermissionDenied);
     for _ in 0..2 {
         control.create_volume(volume("shop_data")).await.unwrap();
     }

@@ -83,6 +83,7 @@ fn change(scope: &Scope, change: &Change) -> Result<(), Status> {
         Change::RemoveNetwork(c) => scope.find(Kind::Network, &c.reference),
         Change::UpdateData(c) => scope.find_data(c.kind, &c.reference),
         Change::RemoveData(c) => scope.find_data(c.kind, &c.reference),
+        Change::CreateVolume(c) => scope.new_volume(c.clone()),
         // New objects are checked with the changes of the command.
         _ => Ok(()),
     }
