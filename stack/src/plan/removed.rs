@@ -90,7 +90,8 @@ fn removed_service(step: &Step) -> Option<&Service> {
 
 /// Returns the names of the secrets and configs that a service uses.
 pub fn data_of(spec: &swarm_types::service::ServiceSpec) -> impl Iterator<Item = (DataKind, String)> {
-    spec.task.container.data.iter().map(|data| (data.kind, data.name.clone()))
+    let certificates = spec.certificates.values().map(|secret| (DataKind::Secret, secret.clone()));
+    spec.task.container.data.iter().map(|data| (data.kind, data.name.clone())).chain(certificates)
 }
 
 fn as_new(service: &Service, cluster: &Cluster) -> StackService {

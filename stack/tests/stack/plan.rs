@@ -462,3 +462,17 @@ fn a_volume_that_was_created_with_the_same_backup_schedule_needs_no_change() {
     cluster.volumes[0].spec.backup.as_mut().unwrap().schedule = None;
     assert!(has_update(&cluster));
 }
+
+#[test]
+fn a_prune_keeps_the_certificate_of_a_removed_service() {
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &shop(SHOP));
+    let db = cluster.services.iter_mut().find(|service| service.spec.annotations.name == "shop_db").unwrap();
+    db.spec.certificates.insert("db.example".into(), "shop_key".into());
+    cluster.services.retain(|service| service.spec.annotations.name == "shop_db");
+    let mut pruned = plan(&shop("services: {other: {image: db:1}}"), &cluster, true).unwrap();
+    let removes_key = |plan: &Plan| steps(plan).iter().any(|step| step == "-shop_key");
+    assert!(removes_key(&pruned));
+    removed::keep(&mut pruned, "shop", &cluster, &BTreeSet::new());
+    assert!(!removes_key(&pruned));
+}

@@ -30,15 +30,20 @@ pub(super) fn to_restore(stack: &str, cluster: &Cluster) -> Option<(u64, Vec<Cha
 pub(super) fn data(stack: &str, cluster: &Cluster) -> BTreeSet<(DataKind, String)> {
     let (_, changes) = to_restore(stack, cluster).unwrap_or_default();
     let specs = changes.into_iter().filter_map(|change| match change {
-        Change::CreateService(request) => request.spec?.task?.container,
+        Change::CreateService(request) => request.spec,
         _ => None,
     });
-    let references = specs.flat_map(|container| container.data);
     let name = |data: swarm_proto::v1::DataReference| match data.kind() {
         WireKind::Secret => (DataKind::Secret, data.name),
         WireKind::Config => (DataKind::Config, data.name),
     };
-    references.map(name).collect()
+    let mut names = BTreeSet::new();
+    for spec in specs {
+        names.extend(spec.certificates.into_values().map(|secret| (DataKind::Secret, secret)));
+        let container = spec.task.and_then(|task| task.container).unwrap_or_default();
+        names.extend(container.data.into_iter().map(name));
+    }
+    names
 }
 
 /// Returns the change of this config in a deploy, or `None` if it stays unchanged.
