@@ -220,6 +220,30 @@ fn a_rollback_keeps_the_restrictions_of_later_commands() {
     assert!(now.endpoint.ports[0].is_restricted);
 }
 
+#[test]
+fn a_rollback_keeps_later_restrictions_of_ports_that_replace_the_tasks() {
+    let host_port = |sources: Option<&str>, image: &str| {
+        let mut spec = with_image(spec("db", &[], sources), image);
+        for port in &mut spec.endpoint.ports {
+            port.mode = swarm_types::endpoint::PublishMode::Host;
+        }
+        spec
+    };
+    for (sources, restricted) in [(Some("10.0.0.0/8"), &[true][..]), (None, &[][..])] {
+        let mut world = world();
+        deploy(&mut world, host_port(Some(""), "good"));
+        deploy(&mut world, host_port(Some(""), "bad"));
+        let mut paused = Service::clone(&stored(&world, "db"));
+        paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+        world.change(|draft| assert!(draft.put_service(paused)));
+        deploy(&mut world, host_port(sources, "bad"));
+        assert_eq!(roll_back(&mut world, "db"), NONE);
+        let task = stored(&world, "db").spec.task.clone();
+        assert_eq!(task.container.image, "good");
+        assert_eq!(task.host_ports.iter().map(|port| port.is_restricted).collect::<Vec<_>>(), restricted);
+    }
+}
+
 /// Returns a cluster in which tasks with ports run: they wait for an ingress network that has addresses.
 fn founded() -> Testbed {
     let mut world = Testbed::new(&[]);

@@ -9,6 +9,7 @@
 
 use swarm_types::id::ServiceId;
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
+use swarm_types::task::TaskSpec;
 use swarm_types::valid;
 
 use super::{Denied, admission, in_sequence, label_domain, pre_deploy, user_namespace, volume};
@@ -180,26 +181,38 @@ pub(super) fn remove_alone(draft: &mut Draft, id: &ServiceId) -> Result<(), Deni
 ///
 /// During an update, and after one has paused, the spec before that update stays the previous one: otherwise, a service
 /// that is scaled in the meantime would be rolled back to the spec that has just failed. It gets the scale and the
-/// restrictions of the new one.
+/// restrictions of the new one. That includes changes of ports that replace the tasks, as those in host mode do.
 pub fn replace_spec(service: &mut Service, mut spec: ServiceSpec) {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let amends_update = matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
+        && has_same_tasks_but_for_ports(&service.spec, &spec);
     if spec.task == service.spec.task {
         spec.task = service.spec.task.clone();
-        let state = service.update_status.as_ref().map(|status| status.state);
-        if let Some(previous) = &mut service.previous_spec
-            && previous.task != spec.task
-            && matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
-        {
-            previous.mode = spec.mode;
-            crate::access::keep_restrictions(previous, &service.spec, &spec);
-            service.spec = spec;
-            return;
-        }
     } else {
         service.spec_version += 1;
         service.update_status = None;
     }
+    if let Some(previous) = &mut service.previous_spec
+        && amends_update
+        && previous.task != spec.task
+    {
+        previous.mode = spec.mode;
+        crate::access::keep_restrictions(previous, &service.spec, &spec);
+        service.spec = spec;
+        return;
+    }
     let before = std::mem::replace(&mut service.spec, spec);
     service.previous_spec = Some(Box::new(before));
+}
+
+/// True if the templates are equal, or differ only in what managers derive from changed ports.
+fn has_same_tasks_but_for_ports(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let mut task = TaskSpec::clone(&new.task);
+    if old.endpoint.ports != new.endpoint.ports {
+        task.host_ports.clone_from(&old.task.host_ports);
+        task.gateway = old.task.gateway;
+    }
+    task == *old.task
 }
 
 /// Returns a spec without the values that have no effect.
