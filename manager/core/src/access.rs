@@ -99,21 +99,35 @@ impl<'a> Table<'a> {
 /// Returns the ports and domains that admit more clients in `after` than in `before`. A release that waits for a pre-deploy step
 /// counts from its request on.
 pub fn widened(before: &View, after: &View) -> Vec<Widened> {
-    let (before, after) = (as_requested(before), as_requested(after));
-    let (old, new) = (Table::of(&before), Table::of(&after));
-    let found = [
-        ports(&old, &new),
-        domains(&old, &new),
-        reopened(&before, &old, &new),
-        backend::widened(&old, &new),
-        backend::moved_to_host(&old, &after),
-    ];
+    let (old, new) = (as_requested(before), as_requested(after));
+    let mut found = between(&old, &new);
+    // A pending release may undo a restriction that is added while it waits.
+    if before.services().any(|service| service.has_open_release()) {
+        let known = between(before, &old);
+        let added = between(after, &new).into_iter().filter(|one| !known.contains(one));
+        found.extend(added.map(|one| Widened {
+            change: format!("{}, once a pending release takes effect", one.change),
+            ..one
+        }));
+    }
     // The audit log has one field for each place.
     let mut all = BTreeMap::new();
-    for one in found.into_iter().flatten() {
+    for one in found {
         all.entry((one.service, one.place.clone())).or_insert(one);
     }
     all.into_values().collect()
+}
+
+fn between(before: &View, after: &View) -> Vec<Widened> {
+    let (old, new) = (Table::of(before), Table::of(after));
+    [
+        ports(&old, &new),
+        domains(&old, &new),
+        reopened(before, &old, &new),
+        backend::widened(&old, &new),
+        backend::moved_to_host(&old, after),
+    ]
+    .concat()
 }
 
 /// Returns a warning for each of [`widened`].

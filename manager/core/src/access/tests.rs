@@ -406,6 +406,23 @@ fn a_closed_site_that_gets_its_middleware_back_is_named() {
 }
 
 #[test]
+fn a_restriction_that_a_pending_release_will_bypass_is_named_once() {
+    let mut world = world();
+    deploy(&mut world, spec("shop", &["shop.test"], None));
+    let mut next = with_image(spec("shop", &["shop.test", "bank.test/login"], None), "two");
+    next.pre_deploy = Some(Box::new(swarm_types::pre_deploy::PreDeploy::new(vec!["migrate".into()])));
+    assert_eq!(deploy(&mut world, next), NONE);
+    assert_eq!(
+        deploy(&mut world, spec("bank", &["bank.test,user=ann:{SHA}x"], None)),
+        [
+            "domain bank.test/login of service shop no longer requires a password, once a pending release takes effect"
+        ]
+    );
+    assert_eq!(audited(&world), ["access.domain bank.test/login"]);
+    assert_eq!(deploy(&mut world, spec("blog", &["blog.test"], None)), NONE);
+}
+
+#[test]
 fn a_pending_release_names_the_sites_that_its_middleware_opens() {
     let mut world = world();
     deploy(&mut world, with_allow_list("10.1.0.0/16", "one"));
