@@ -181,11 +181,11 @@ pub(super) fn remove_alone(draft: &mut Draft, id: &ServiceId) -> Result<(), Deni
 ///
 /// During an update, and after one has paused, the spec before that update stays the previous one: otherwise, a service
 /// that is scaled in the meantime would be rolled back to the spec that has just failed. It gets the scale and the
-/// restrictions of the new one. That includes changes of ports that replace the tasks, as those in host mode do.
+/// restrictions of the new one. That includes changes of ports and domains that replace the tasks, as those in host mode do.
 pub fn replace_spec(service: &mut Service, mut spec: ServiceSpec) {
     let state = service.update_status.as_ref().map(|status| status.state);
     let amends_update = matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
-        && has_same_tasks_but_for_ports(&service.spec, &spec);
+        && differs_only_in_exposure(&service.spec.task, &spec.task);
     if spec.task == service.spec.task {
         spec.task = service.spec.task.clone();
     } else {
@@ -205,14 +205,9 @@ pub fn replace_spec(service: &mut Service, mut spec: ServiceSpec) {
     service.previous_spec = Some(Box::new(before));
 }
 
-/// True if the templates are equal, or differ only in what managers derive from changed ports.
-fn has_same_tasks_but_for_ports(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let mut task = TaskSpec::clone(&new.task);
-    if old.endpoint.ports != new.endpoint.ports {
-        task.host_ports.clone_from(&old.task.host_ports);
-        task.gateway = old.task.gateway;
-    }
-    task == *old.task
+/// True if two templates differ at most in what managers derive from ports and domains.
+fn differs_only_in_exposure(old: &TaskSpec, new: &TaskSpec) -> bool {
+    *old == TaskSpec { host_ports: old.host_ports.clone(), gateway: old.gateway, ..new.clone() }
 }
 
 /// Returns a spec without the values that have no effect.
