@@ -177,7 +177,9 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
     if is_own {
         return Ok(());
     }
-    Err("the command would change another stack, backups or settings of the cluster".into())
+    Err("the command would change another stack, backups or settings of the cluster: if another stack uses a \
+         middleware, secret or config that it changes, ask an admin"
+        .into())
 }
 
 /// True if a service of another stack stays as it is, except that its labels get domains that the user has given up.
