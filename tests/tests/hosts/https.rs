@@ -82,6 +82,11 @@ fn a_removed_traefik_leaves_its_password_behind() {
     for part in ["--label-add traefik.enable=true shut", "config rm traefik.traefik"] {
         assert!(list.contains(part), "{part} is missing:\n{list}");
     }
+    let file = hosts.scratch().join("settings");
+    fs::write(&file, "providers.swarm.exposedbydefault=false\n").unwrap();
+    let result = hosts.ctl("m1", &format!("config update traefik.traefik {}", file.display()));
+    let warning = "domain open.example of service open no longer requires a password";
+    assert!(result.code == 0 && result.err.contains(warning), "{result}");
     hosts.end();
 }
 

@@ -136,7 +136,7 @@ async fn data(args: &Args, kind: &str, contents: &Contents, client: &Client) -> 
             let entry = control.get_data(request).await?.into_inner().entry.unwrap_or_default();
             let present = entry.object.and_then(|object| object.spec).unwrap_or_default();
             let request = change(of, present, spec).map_err(Failure::Refused)?;
-            output::line(&control.update_data(request).await?.into_inner().id);
+            output::line(&crate::command::data::update::send(client, request).await?.id);
         }
         Err(status) if status.code() == tonic::Code::AlreadyExists => return Err(there(&status)),
         answer => output::line(&answer?.into_inner().id),

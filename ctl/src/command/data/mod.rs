@@ -5,7 +5,7 @@ mod inspect;
 mod ls;
 mod rm;
 mod source;
-mod update;
+pub(super) mod update;
 
 use clap::Subcommand;
 use swarm_proto::v1::{self, GetDataRequest};

@@ -46,7 +46,7 @@ pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome 
         put_labels: args.label_add.into_iter().collect(),
         remove_labels: args.label_rm,
     };
-    let answer = client.control().update_data(request).await.map_err(Failure::from)?.into_inner();
+    let answer = send(client, request).await?;
     output::line(&answer.id);
     let mut several = Several::new();
     for service in answer.services {
@@ -56,4 +56,25 @@ pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome 
         several.note(progress::follow(client, &service, &args.wait, Wait::default()).await);
     }
     several.finish()
+}
+
+/// Updates a secret or config, and warns about the domains that admit more clients then: a config holds the settings of a removed Traefik.
+pub(crate) async fn send(client: &Client, request: UpdateDataRequest) -> Outcome<v1::UpdateDataResponse> {
+    let mut warnings = Vec::new();
+    // The response to an update has no warnings, so they come from a dry run.
+    if request.kind() == v1::DataKind::Config {
+        let change = Some(v1::cluster_change::Change::UpdateData(request.clone()));
+        let dry_run = v1::ApplyRequest {
+            changes: vec![v1::ClusterChange { change }],
+            dry_run: true,
+            ..Default::default()
+        };
+        // The update itself reports any error.
+        if let Ok(response) = client.control().apply(dry_run).await {
+            warnings = response.into_inner().access_warnings;
+        }
+    }
+    let response = client.control().update_data(request).await.map_err(Failure::from)?.into_inner();
+    output::warnings(&warnings);
+    Ok(response)
 }

@@ -69,6 +69,8 @@ pub fn update(
     let Some(content) = content.filter(|content| *content != newest.spec.content) else {
         valid::data(next.kind, &next.spec)?;
         draft.put_data(next.clone());
+        // A label marks the config with the settings of a removed Traefik.
+        label_domain::follow(draft);
         return Ok(Updated { id: next.id, revision: next.revision, services: Vec::new() });
     };
     next.spec.content = content;
