@@ -5,6 +5,8 @@
 //! Never:   changes a template.
 //! Start:   [`keep_restrictions`].
 
+use std::net::IpAddr;
+
 use swarm_types::domain::Domain;
 use swarm_types::endpoint::Port;
 use swarm_types::port_source::PortSources;
@@ -32,12 +34,22 @@ fn ports(previous: &mut ServiceSpec, old: &ServiceSpec, new: &ServiceSpec) {
     // The update may have changed one of the two numbers.
     let is_same = |a: &Port, b: &Port| a.collides_with(b) || (a.protocol, a.target) == (b.protocol, b.target);
     let has = |spec: &ServiceSpec, port: &Port| spec.endpoint.ports.iter().any(|own| is_same(own, port));
+    // Returns the address of a port that a spec publishes only on loopback addresses.
+    let loopback = |spec: &ServiceSpec, port: &Port| {
+        let same = spec.endpoint.ports.iter().filter(|own| is_same(own, port));
+        let addrs: Option<Vec<IpAddr>> = same.map(|own| own.host_ip.filter(IpAddr::is_loopback)).collect();
+        addrs?.first().copied()
+    };
     previous.endpoint.ports.retain(|port| has(new, port) || !has(old, port));
     let mut sources = PortSources::default();
-    for port in &previous.endpoint.ports {
+    for port in &mut previous.endpoint.ports {
         let changed = new.endpoint.ports.iter().filter(|own| now.get(own) != before.get(own));
         let restricted = changed.filter(|own| is_same(own, port)).find_map(|own| now.get(own));
-        if let Some(nets) = restricted.or(first.get(port)) {
+        let nets = restricted.or(first.get(port));
+        if let Some(addr) = loopback(new, port).filter(|_| loopback(old, port).is_none()) {
+            port.host_ip = Some(addr);
+        }
+        if let Some(nets) = nets {
             sources.set(port, nets);
         }
     }

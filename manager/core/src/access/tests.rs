@@ -244,6 +244,22 @@ fn a_rollback_keeps_later_restrictions_of_ports_that_replace_the_tasks() {
     }
 }
 
+#[test]
+fn a_rollback_keeps_a_later_move_to_the_loopback_address() {
+    let (mut world, open) = (world(), spec("db", &[], Some("")));
+    deploy(&mut world, open.clone());
+    let mut bad = with_image(open, "bad");
+    deploy(&mut world, bad.clone());
+    let mut paused = Service::clone(&stored(&world, "db"));
+    paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+    world.change(|draft| assert!(draft.put_service(paused)));
+    bad.endpoint.ports[0].host_ip = Some([127, 0, 0, 1].into());
+    deploy(&mut world, bad.clone());
+    assert_eq!(roll_back(&mut world, "db"), NONE);
+    let now = &stored(&world, "db").spec;
+    assert_eq!((now.task.container.image.as_str(), &now.endpoint.ports), ("image:1", &bad.endpoint.ports));
+}
+
 /// Returns a cluster in which tasks with ports run: they wait for an ingress network that has addresses.
 fn founded() -> Testbed {
     let mut world = Testbed::new(&[]);
