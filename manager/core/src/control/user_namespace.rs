@@ -58,9 +58,20 @@ fn of_new_tasks(view: &View, before: Option<&ServiceSpec>, spec: &ServiceSpec, s
     let Some(cluster) = view.cluster().filter(|cluster| cluster.has_user_namespaces()) else {
         return Userns::Unset;
     };
-    let newest = view.service_by_name(&spec.annotations.name).map(|service| service.newest_spec());
+    let service = view.service_by_name(&spec.annotations.name);
+    let newest = service.map(|service| service.newest_spec());
+    // An exemption has replaced the requirement in the template.
+    let was_exempted = before.is_some_and(|before| userns(before) == Userns::Host)
+        && service.is_some_and(|service| {
+            service.is_stack_scoped
+                || service
+                    .previous_spec
+                    .as_deref()
+                    .is_some_and(|previous| userns(previous) == Userns::Required)
+        });
     // A client sends the requirement with a spec that it restores.
     let was_required = sent == Userns::Required
+        || was_exempted
         || before.into_iter().chain(newest).any(|spec| userns(spec) == Userns::Required);
     let keeps_running =
         before.is_some_and(|before| userns(before) != Userns::Host && is_restart(&before.task, &spec.task));

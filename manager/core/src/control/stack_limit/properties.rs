@@ -367,6 +367,30 @@ fn the_port_of_an_authentication_service_is_not_free() {
 }
 
 #[test]
+fn the_requirement_returns_when_an_admin_ends_an_exemption() {
+    let with = |userns: Userns, image: &str| {
+        let mut web = spec("shop", "web", [OWN[5]]);
+        let container = &mut Arc::make_mut(&mut web.task).container;
+        (container.privileges.userns, container.image) = (userns, image.into());
+        web
+    };
+    for (by_user, images, expected) in [
+        ([true, true], &["b", "c"][..], Userns::Required),
+        ([false, true], &["b"][..], Userns::Required),
+        ([false, false], &["b"][..], Userns::Private),
+    ] {
+        let mut world = World::new();
+        world.deploy(by_user[0], with(Userns::Unset, "a")).unwrap();
+        world.deploy(by_user[1], with(Userns::Unset, "b")).unwrap();
+        for image in images {
+            world.deploy(false, with(Userns::Host, image)).unwrap();
+        }
+        world.deploy(false, with(Userns::Private, "b")).unwrap();
+        assert_eq!(world.userns("shop_web"), Some(expected), "{by_user:?}");
+    }
+}
+
+#[test]
 fn a_new_pre_deploy_step_requires_a_user_namespace() {
     let mut world = World::new();
     let mut web = spec("shop", "web", []);
