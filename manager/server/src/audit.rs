@@ -138,7 +138,16 @@ fn encode(record: v1::AuditRecord) -> Bytes {
     }
     let mut event = record.event.unwrap_or_default();
     event.attributes.insert("differences".to_owned(), "too large".to_owned());
-    v1::AuditRecord { event: Some(event), ..Default::default() }.encode_to_vec().into()
+    // The fields about access stay, as far as they fit: nothing else records that a port or domain has opened.
+    let mut bytes = 0;
+    let access = record.new_values.into_iter().filter(|(key, _)| key.starts_with("access."));
+    let fitting = access.take_while(|(key, value)| {
+        bytes += key.len() + value.len();
+        bytes <= RECORD_BYTES / 2
+    });
+    v1::AuditRecord { event: Some(event), new_values: fitting.collect(), ..Default::default() }
+        .encode_to_vec()
+        .into()
 }
 
 fn changed(record: Record, view: &View) -> v1::AuditRecord {
@@ -232,5 +241,15 @@ mod tests {
         let all = lines(records, 0).await;
         assert_eq!(all[..2], [format!("complete since {}", (oldest - 1) * 1000 + 1), format!("n{oldest}")]);
         assert_eq!(all.last().unwrap(), "n160");
+    }
+
+    #[test]
+    fn a_record_that_is_too_large_keeps_its_fields_about_access() {
+        let access = |n: u32| (format!("access.port {n}/tcp"), "now admits all addresses".to_owned());
+        let new_values = (1000..9000).map(access).chain([("a".to_owned(), "b".to_owned())]).collect();
+        let encoded = encode(v1::AuditRecord { new_values, ..Default::default() });
+        assert!(encoded.len() <= RECORD_BYTES);
+        let kept = v1::AuditRecord::decode(encoded).unwrap().new_values;
+        assert_eq!(kept.into_iter().next(), Some(access(1000)));
     }
 }
