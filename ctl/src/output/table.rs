@@ -15,7 +15,9 @@ pub(crate) fn render(rows: &[Vec<String>]) -> String {
     let widths: Vec<usize> = (0..columns).map(width).collect();
     let mut out = String::new();
     for row in &rows {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        // `format!` panics at widths above 65535.
+        let pad = |(cell, width): (&String, &usize)| cell.clone() + &" ".repeat(width - cell.chars().count());
+        let cells = row.iter().zip(&widths).map(pad);
         out.push_str(cells.collect::<String>().trim_end());
         out.push('\n');
     }
@@ -46,5 +48,11 @@ mod tests {
         let table = super::render(&rows);
         assert_eq!(table.chars().filter(|c| c.is_control()).count(), rows.len());
         assert!(table.contains("a\\nb ") && table.contains("a\\u{1b}b "), "{table}");
+    }
+
+    #[test]
+    fn a_cell_may_have_any_length() {
+        let long = "x".repeat(70_000);
+        assert_eq!(super::render(&[vec![long.clone(), "y".into()]]), format!("{long}   y\n"));
     }
 }
