@@ -48,6 +48,8 @@ pub fn middleware_option(option: &str, value: &str) -> String {
         return names.collect::<Vec<_>>().join(",");
     }
     let is_secret = option.starts_with("headers.customrequestheaders.") && is_secret_request_header(last)
+        // A plugin may take a key under any name.
+        || option.starts_with("plugin.")
         || is_credential(last)
         || is_url_with_secret(value);
     if is_secret && !value.is_empty() { HIDDEN.to_owned() } else { value.to_owned() }
@@ -61,6 +63,8 @@ pub fn label(key: &str, value: &str) -> String {
         Some((_, option)) => middleware_option(option, value),
         None if key.starts_with("traefik.")
             && (key.contains(".healthcheck.headers.")
+                || key.ends_with(".healthcheck.path") && value.contains('?')
+                || key.ends_with(".url") && is_url_with_secret(value)
                 || key.ends_with(".rule") && has_secret_matcher(value)) =>
         {
             HIDDEN.to_owned()
@@ -143,6 +147,10 @@ mod tests {
             ("traefik.http.routers.a.rule", "Host(`a.example`) && Query(`token`, `k`)", HIDDEN),
             ("traefik.http.routers.a.rule", "Host(`query.example`)", "Host(`query.example`)"),
             ("traefik.http.services.a.loadbalancer.healthcheck.headers.Authorization", "k", HIDDEN),
+            ("traefik.http.services.a.loadbalancer.healthcheck.path", "/up?token=k", HIDDEN),
+            ("traefik.http.services.a.loadbalancer.healthcheck.path", "/up", "/up"),
+            ("traefik.http.services.a.loadbalancer.server.url", "http://ann:k@app/", HIDDEN),
+            ("traefik.http.middlewares.a.plugin.apikey.keys[0]", "k", HIDDEN),
             ("caddy.basicauth.ann", "$2a$14$x", HIDDEN),
         ] {
             assert_eq!(label(key, value), shown, "{key}");
