@@ -342,6 +342,11 @@ fn what_is_external_has_to_be_there() {
         "{missing:?}"
     );
     assert!(missing[1].contains("secret \"token\"") && missing[1].contains("swarmctl secret create token"));
+    assert!(!missing[1].contains("--label"), "{missing:?}");
+    let name = stack(text).name;
+    let own = stack(&text.replace("token", &format!("{name}_token")));
+    let missing = plan(&own, &Cluster::default(), false).unwrap_err();
+    assert!(missing[1].ends_with(&format!("`--label com.docker.stack.namespace={name}`")), "{missing:?}");
 }
 
 #[test]
@@ -456,4 +461,18 @@ fn a_volume_that_was_created_with_the_same_backup_schedule_needs_no_change() {
     assert!(!has_update(&cluster));
     cluster.volumes[0].spec.backup.as_mut().unwrap().schedule = None;
     assert!(has_update(&cluster));
+}
+
+#[test]
+fn a_prune_keeps_the_certificate_of_a_removed_service() {
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &shop(SHOP));
+    let db = cluster.services.iter_mut().find(|service| service.spec.annotations.name == "shop_db").unwrap();
+    db.spec.certificates.insert("db.example".into(), "shop_key".into());
+    cluster.services.retain(|service| service.spec.annotations.name == "shop_db");
+    let mut pruned = plan(&shop("services: {other: {image: db:1}}"), &cluster, true).unwrap();
+    let removes_key = |plan: &Plan| steps(plan).iter().any(|step| step == "-shop_key");
+    assert!(removes_key(&pruned));
+    removed::keep(&mut pruned, "shop", &cluster, &BTreeSet::new());
+    assert!(!removes_key(&pruned));
 }

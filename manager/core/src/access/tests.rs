@@ -220,6 +220,46 @@ fn a_rollback_keeps_the_restrictions_of_later_commands() {
     assert!(now.endpoint.ports[0].is_restricted);
 }
 
+#[test]
+fn a_rollback_keeps_later_restrictions_of_ports_that_replace_the_tasks() {
+    let host_port = |sources: Option<&str>, image: &str| {
+        let mut spec = with_image(spec("db", &[], sources), image);
+        for port in &mut spec.endpoint.ports {
+            port.mode = swarm_types::endpoint::PublishMode::Host;
+        }
+        spec
+    };
+    for (sources, restricted) in [(Some("10.0.0.0/8"), &[true][..]), (None, &[][..])] {
+        let mut world = world();
+        deploy(&mut world, host_port(Some(""), "good"));
+        deploy(&mut world, host_port(Some(""), "bad"));
+        let mut paused = Service::clone(&stored(&world, "db"));
+        paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+        world.change(|draft| assert!(draft.put_service(paused)));
+        deploy(&mut world, host_port(sources, "bad"));
+        assert_eq!(roll_back(&mut world, "db"), NONE);
+        let task = stored(&world, "db").spec.task.clone();
+        assert_eq!(task.container.image, "good");
+        assert_eq!(task.host_ports.iter().map(|port| port.is_restricted).collect::<Vec<_>>(), restricted);
+    }
+}
+
+#[test]
+fn a_rollback_keeps_a_later_move_to_the_loopback_address() {
+    let (mut world, open) = (world(), spec("db", &[], Some("")));
+    deploy(&mut world, open.clone());
+    let mut bad = with_image(open, "bad");
+    deploy(&mut world, bad.clone());
+    let mut paused = Service::clone(&stored(&world, "db"));
+    paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+    world.change(|draft| assert!(draft.put_service(paused)));
+    bad.endpoint.ports[0].host_ip = Some([127, 0, 0, 1].into());
+    deploy(&mut world, bad.clone());
+    assert_eq!(roll_back(&mut world, "db"), NONE);
+    let now = &stored(&world, "db").spec;
+    assert_eq!((now.task.container.image.as_str(), &now.endpoint.ports), ("image:1", &bad.endpoint.ports));
+}
+
 /// Returns a cluster in which tasks with ports run: they wait for an ingress network that has addresses.
 fn founded() -> Testbed {
     let mut world = Testbed::new(&[]);
@@ -275,7 +315,12 @@ fn a_site_closes_when_its_login_service_loses_its_domain() {
         assert!(!is_served(&world), "{other}");
     }
     remove(&mut world, "other");
-    deploy(&mut world, spec("auth", &["home.test/auth"], None));
+    assert_eq!(
+        deploy(&mut world, spec("auth", &["home.test/auth"], None)),
+        [
+            "domain wiki.test of service wiki was not served, and now admits all addresses after a login at auth"
+        ]
+    );
     assert!(is_served(&world));
 
     // An earlier release has stored the site.
@@ -366,6 +411,34 @@ fn an_automatic_rollback_of_a_middleware_applies_to_the_sites_of_other_services(
 }
 
 #[test]
+fn a_closed_site_that_gets_its_middleware_back_is_named() {
+    let mut world = world();
+    deploy(&mut world, with_allow_list("10.1.0.0/16", "one"));
+    assert_eq!(deploy(&mut world, guarded_site()), NONE);
+    remove(&mut world, "guard");
+    let warnings = deploy(&mut world, with_allow_list("10.0.0.0/8", "one"));
+    assert_eq!(warnings, ["domain app.test of service web was not served, and now admits 10.0.0.0/8"]);
+    assert_eq!(audited(&world), ["access.domain app.test"]);
+}
+
+#[test]
+fn a_restriction_that_a_pending_release_will_bypass_is_named_once() {
+    let mut world = world();
+    deploy(&mut world, spec("shop", &["shop.test"], None));
+    let mut next = with_image(spec("shop", &["shop.test", "bank.test/login"], None), "two");
+    next.pre_deploy = Some(Box::new(swarm_types::pre_deploy::PreDeploy::new(vec!["migrate".into()])));
+    assert_eq!(deploy(&mut world, next), NONE);
+    assert_eq!(
+        deploy(&mut world, spec("bank", &["bank.test,user=ann:{SHA}x"], None)),
+        [
+            "domain bank.test/login of service shop no longer requires a password, once a pending release takes effect"
+        ]
+    );
+    assert_eq!(audited(&world), ["access.domain bank.test/login"]);
+    assert_eq!(deploy(&mut world, spec("blog", &["blog.test"], None)), NONE);
+}
+
+#[test]
 fn a_pending_release_names_the_sites_that_its_middleware_opens() {
     let mut world = world();
     deploy(&mut world, with_allow_list("10.1.0.0/16", "one"));
@@ -406,4 +479,133 @@ fn domains_are_compared_by_their_container_port_and_their_path_rules() {
     deploy(&mut world, spec("web", &["a.test:81"], Some("10.0.0.0/8")));
     let warnings = deploy(&mut world, spec("web", &["a.test:81", "b.test:80"], Some("10.0.0.0/8")));
     assert_eq!(places(&warnings), ["domain b.test"]);
+}
+
+/// Domains of one service at container port 80, no two of which clash.
+const DOMAINS: [&str; 8] = [
+    "a.test:80",
+    "a.test/x:80",
+    "a.test/x/y:80",
+    "a.test/y:80,strip-path",
+    "b.test:80,add-path=/x",
+    "b.test/x:80,strip-path,add-path=/y",
+    "c.test/y:80",
+    "c.test/y/x:80,redirect=a.test",
+];
+
+/// Each of [`DOMAINS`] is absent, open (false) or restricted (true).
+fn spec_with(states: &[Option<bool>]) -> ServiceSpec {
+    let mut spec = spec("web", &[], None);
+    for (text, state) in DOMAINS.into_iter().zip(states) {
+        let sources =
+            if *state == Some(true) && !text.contains("redirect") { ",from=10.0.0.0/8" } else { "" };
+        spec.domains.extend(state.map(|_| format!("{text}{sources}").parse::<Domain>().unwrap()));
+    }
+    spec
+}
+
+/// Sends all requests with up to four segments. Returns for each URL the path that the tasks get, and true if all clients are admitted.
+fn responses(spec: &ServiceSpec) -> BTreeMap<String, (String, bool)> {
+    let mut paths = vec![String::new()];
+    for at in 0..15 {
+        let parent = paths[at].clone();
+        paths.extend(["x", "y"].map(|segment| format!("{parent}/{segment}")));
+    }
+    let mut all = BTreeMap::new();
+    for host in ["a.test", "b.test", "c.test"] {
+        for path in &paths {
+            let covering = spec.domains.iter().filter(|one| one.name == host && one.covers(path));
+            let route = covering.max_by_key(|one| one.path.len());
+            if let Some(Domain { rules, .. }) = route.filter(|one| one.rules.redirect.is_empty()) {
+                let rest = &path[rules.strip_paths.first().map_or(0, String::len)..];
+                all.insert(
+                    format!("{host}{path}"),
+                    (format!("{}{rest}", rules.add_path), rules.sources.is_empty()),
+                );
+            }
+        }
+    }
+    all
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_change_is_named_if_and_only_if_it_opens_a_restricted_url_or_backend_path(
+        states in prop::collection::vec(prop::option::of(any::<bool>()), DOMAINS.len()),
+        at in 0..DOMAINS.len(),
+        state in prop::option::of(any::<bool>()),
+    ) {
+        let mut changed = states.clone();
+        changed[at] = state;
+        let (old, new) = (spec_with(&states), spec_with(&changed));
+        let (before, after) = (responses(&old), responses(&new));
+        let was_reached = |path: &str, is_open: bool| before.values().any(|one| one.0 == path && one.1 == is_open);
+        let is_opened = after.iter().filter(|(_, (_, is_open))| *is_open).any(|(url, (path, _))| {
+            // Longer paths may need requests that were not sent.
+            let is_known = path.matches('/').count() <= 3;
+            before.get(url).is_some_and(|one| !one.1) || is_known && was_reached(path, false) && !was_reached(path, true)
+        });
+        let mut world = world();
+        deploy(&mut world, old);
+        let warnings = deploy(&mut world, new);
+        prop_assert_eq!(!warnings.is_empty(), is_opened, "{:?}", warnings);
+    }
+}
+
+#[test]
+fn an_open_path_does_not_excuse_a_new_route_to_the_restricted_ones() {
+    let cases: [(&[&str], _, _, &str); 5] = [
+        (&["a.test,from=10.0.0.0/8", "a.test/pub"], Some("b.test"), None, "domain b.test"),
+        (&["a.test,from=10.0.0.0/8", "a.test/pub"], None, Some(""), "port 5432/tcp"),
+        (&["a.test/pub", "a.test/admin,from=10.0.0.0/8"], Some("b.test"), None, "domain b.test/admin"),
+        (
+            &["a.test,add-path=/pub", "adm.test,add-path=/admin,from=10.0.0.0/8"],
+            Some("b.test"),
+            None,
+            "domain b.test/admin",
+        ),
+        (
+            &["a.test,from=10.0.0.0/8", "a.test/admin,from=10.1.0.0/16"],
+            Some("b.test,from=10.0.0.0/8"),
+            None,
+            "domain b.test/admin",
+        ),
+    ];
+    for (site, added, port, place) in cases {
+        let mut world = world();
+        deploy(&mut world, spec("web", site, None));
+        let warnings = deploy(&mut world, spec("web", &[site, added.as_slice()].concat(), port));
+        assert_eq!(places(&warnings), [place], "{site:?}");
+    }
+}
+
+#[test]
+fn a_restricted_port_that_gets_a_more_restricted_target_is_named() {
+    let with_ports = |ports: &[(u16, u16, &str)]| {
+        let mut spec = spec("db", &[], None);
+        for &(published, target, sources) in ports {
+            spec.endpoint.ports.push(Port { published, target, ..Port::default() });
+            spec.annotations.labels.insert(format!("swarm.from.{published}:{target}"), sources.to_owned());
+        }
+        spec
+    };
+    let (mut world, private) = (world(), (9001, 81, "10.1.0.0/16"));
+    deploy(&mut world, with_ports(&[(9000, 80, "10.0.0.0/8"), private]));
+    let warnings = deploy(&mut world, with_ports(&[(9000, 81, "10.0.0.0/8"), private]));
+    assert_eq!(warnings, ["port 9000/tcp of service db now also admits 10.0.0.0/8"]);
+}
+
+#[test]
+fn a_restricted_service_that_moves_to_the_host_network_is_named() {
+    let (mut world, mut on_host) = (world(), spec("db", &[], None));
+    deploy(&mut world, spec("db", &[], Some("10.0.0.0/8")));
+    Arc::make_mut(&mut on_host.task).container.network = swarm_types::container::ContainerNetwork::Host;
+    let warnings = deploy(&mut world, on_host);
+    assert_eq!(warnings, ["host network of service db now admits all addresses instead of 10.0.0.0/8"]);
 }

@@ -367,6 +367,30 @@ fn the_port_of_an_authentication_service_is_not_free() {
 }
 
 #[test]
+fn the_requirement_returns_when_an_admin_ends_an_exemption() {
+    let with = |userns: Userns, image: &str| {
+        let mut web = spec("shop", "web", [OWN[5]]);
+        let container = &mut Arc::make_mut(&mut web.task).container;
+        (container.privileges.userns, container.image) = (userns, image.into());
+        web
+    };
+    for (by_user, images, expected) in [
+        ([true, true], &["b", "c"][..], Userns::Required),
+        ([false, true], &["b"][..], Userns::Required),
+        ([false, false], &["b"][..], Userns::Private),
+    ] {
+        let mut world = World::new();
+        world.deploy(by_user[0], with(Userns::Unset, "a")).unwrap();
+        world.deploy(by_user[1], with(Userns::Unset, "b")).unwrap();
+        for image in images {
+            world.deploy(false, with(Userns::Host, image)).unwrap();
+        }
+        world.deploy(false, with(Userns::Private, "b")).unwrap();
+        assert_eq!(world.userns("shop_web"), Some(expected), "{by_user:?}");
+    }
+}
+
+#[test]
 fn a_new_pre_deploy_step_requires_a_user_namespace() {
     let mut world = World::new();
     let mut web = spec("shop", "web", []);
@@ -420,13 +444,34 @@ fn a_restored_service_keeps_its_safeguards() {
     let safeguards =
         Safeguards { is_stack_scoped: saved.is_stack_scoped, login_routes: saved.login_routes.clone() };
     let named = NamedNetworks { spec: saved.spec.clone(), networks: Vec::new(), safeguards };
-    let commands = [apply::Command::CreateService(named)];
-    world.run(false, |draft, ctx| apply::apply(draft, &commands, ctx).map(drop)).unwrap();
-    let view = world.store.view();
-    let web = view.service_by_name("shop_web").unwrap();
-    assert!(web.is_stack_scoped);
-    assert_eq!(world.userns("shop_web"), Some(Userns::Required));
-    assert!(middleware::served(&view)[&web.id].is_empty(), "shop_home must not decide on logins");
+    for is_recreated in [false, true] {
+        let mut command = apply::Command::CreateService(named.clone());
+        if is_recreated {
+            world.deploy(false, spec("shop", "web", [site])).unwrap();
+            let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+            command =
+                apply::Command::UpdateService { id: web.id, version: web.meta.version, spec: named.clone() };
+        }
+        world.run(false, |draft, ctx| apply::apply(draft, &[command], ctx).map(drop)).unwrap();
+        let view = world.store.view();
+        let web = view.service_by_name("shop_web").unwrap();
+        assert!(web.is_stack_scoped);
+        assert_eq!(world.userns("shop_web"), Some(Userns::Required));
+        assert!(middleware::served(&view)[&web.id].is_empty(), "shop_home must not decide on logins");
+        world.remove(false, "shop_web").unwrap();
+    }
+}
+
+#[test]
+fn the_remedy_for_a_missing_certificate_works_for_the_user() {
+    let mut world = World::new();
+    let create = "`swarmctl secret create --label com.docker.stack.namespace=shop shop_tls FILE`";
+    for (secret, remedy) in [("cert", "did you mean shop_cert?"), ("tls", create), ("shop_tls", create)] {
+        let mut web = spec("shop", "web", [OWN[0]]);
+        web.certificates.insert("shop.test".into(), secret.into());
+        let error = world.deploy(true, web).unwrap_err();
+        assert!(error.contains(remedy), "{error}");
+    }
 }
 
 #[test]
