@@ -68,6 +68,8 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<NodeFacts>,
     /// True if a leader has responded. Otherwise `nodes` is the last known state, and nothing else is measured.
     pub(super) has_leader: bool,
+    /// Feature level that a manager must support.
+    pub(super) level: u32,
     /// True if the user is limited to stacks.
     pub(super) is_limited: bool,
     pub(super) networks: Networks,

@@ -79,7 +79,8 @@ pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster
         ))
     };
     let (known, cluster) = timeout(limit.max(LONGEST / 4), first).await.map_err(late)?.map_err(failure)?;
-    let (known, cluster) = (read(known)?, cluster.into_inner().cluster.unwrap_or_default());
+    let response = cluster.into_inner();
+    let (known, cluster) = (read(known)?, response.cluster.unwrap_or_default());
     let is_key_unseen = backup::is_key_unseen(&cluster, &known);
     let end = Instant::now() + limit.min(LONGEST * 100);
     let deadline = Deadline(watch::Sender::new(end + LONGEST));
@@ -108,6 +109,7 @@ pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster
         closed: closed.unwrap_or_else(|| Err(LATE.to_owned())),
         nodes,
         has_leader,
+        level: response.level.map_or(0, |level| level.level),
         is_limited,
         networks,
         cert_life: Duration::from_millis(spec.cert_expiry_ms),

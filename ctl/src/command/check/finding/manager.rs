@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use swarm_proto::level;
 use swarm_proto::v1::ManagerStatus;
 use swarm_types::node::{Node, Role};
 
@@ -104,7 +105,8 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let workers = cluster
         .nodes
         .iter()
-        .filter(|facts| facts.manager.is_none() && facts.node.role == Role::Worker && facts.responds());
+        .filter(|facts| facts.manager.is_none() && facts.node.role == Role::Worker && facts.responds())
+        .filter(|facts| level::of_node(&facts.node).is_none_or(|own| own >= cluster.level));
     // An odd number: the one after an even number of managers makes the cluster no safer.
     let missing = if all < 3 { 3 - all } else { all.is_multiple_of(2).into() };
     let promoted: Vec<&str> = workers.map(|facts| cluster.reference(&facts.node)).take(missing).collect();

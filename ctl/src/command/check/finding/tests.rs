@@ -41,6 +41,7 @@ fn cluster(names: &[&str]) -> Cluster {
     Cluster {
         closed: Ok(Vec::new()),
         has_leader: true,
+        level: 0,
         is_limited: false,
         nodes,
         networks: Ok(names.iter().map(check).collect()),
@@ -133,6 +134,14 @@ fn a_node_that_is_down_or_silent() {
     let mut silent = five();
     silent.nodes[3].machine = Err(NoMachine::Silent("no answer in time".into()));
     assert!(only_complaint(&silent).starts_with("nodes w1: not responding: no answer in time"));
+}
+
+#[test]
+fn a_worker_below_the_feature_level_is_not_proposed_as_a_manager() {
+    let mut two = Cluster { level: 4, ..cluster(&["m1", "m2", "w1", "w2"]) };
+    two.nodes[2].node.description.container_level = 3;
+    let shown = complaints(&two);
+    assert!(shown.iter().any(|line| line.ends_with("promote w2)")), "{shown:?}");
 }
 
 #[test]
