@@ -79,10 +79,15 @@ pub(crate) fn one_line(text: &str) -> String {
     escape(text, &[])
 }
 
+/// True for the Unicode embeddings, overrides and isolates, which reorder the rest of a line.
+fn is_bidi_control(c: char) -> bool {
+    matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 fn escape(text: &str, kept: &[char]) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        match c.is_control() && !kept.contains(&c) {
+        match (c.is_control() || is_bidi_control(c)) && !kept.contains(&c) {
             true => out.extend(c.escape_default()),
             false => out.push(c),
         }

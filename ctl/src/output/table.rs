@@ -40,6 +40,12 @@ mod tests {
     }
 
     #[test]
+    fn no_cell_reverses_the_rest_of_its_row() {
+        let table = super::render(&[vec!["a\u{202e}b\u{2067}".to_owned(), "next".to_owned()]]);
+        assert!(table.starts_with("a\\u{202e}b\\u{2067} "), "{table}");
+    }
+
+    #[test]
     fn no_cell_adds_a_line_or_reaches_the_terminal_raw() {
         let cell = |c: char| vec![format!("a{c}b"), "next".to_owned()];
         let rows: Vec<_> = ('\0'..='\u{a0}').map(cell).collect();
