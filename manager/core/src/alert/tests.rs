@@ -607,6 +607,18 @@ fn an_outage_whose_alert_was_not_delivered_is_reported_once_afterwards() {
 }
 
 #[test]
+fn outages_do_not_overlap() {
+    let mut trial = Trial::new();
+    let last = |trial: &Trial| trial.world.view().cluster().unwrap().alerts.last_outage.unwrap();
+    trial.pass(PERIOD * 8);
+    trial.world.change(|draft| control::note_outage(draft, PERIOD * 4, true).unwrap());
+    let first = last(&trial);
+    trial.pass(PERIOD * 4);
+    trial.world.change(|draft| control::note_outage(draft, PERIOD * 7, true).unwrap());
+    assert_eq!(last(&trial).began, first.ended);
+}
+
+#[test]
 fn a_heartbeat_gets_no_alerts_and_its_address_is_secret() {
     let mut trial = Trial::new();
     let url = "https://status.example/api/push/hunter2".to_owned();

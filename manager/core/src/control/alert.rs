@@ -71,6 +71,8 @@ pub fn note_outage(draft: &mut Draft, length: Duration, is_reported: bool) -> Re
     {
         return Ok(());
     }
+    // A manager that missed a short term of a leader counts from the outage before it.
+    let length = cluster.alerts.last_outage.map_or(length, |last| length.min(ended.since(last.ended)));
     cluster.alerts.last_outage = Some(Outage { began: ended.minus(length), ended });
     draft.put_cluster(cluster);
     if is_reported {
