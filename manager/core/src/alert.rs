@@ -41,6 +41,7 @@ pub use missing::wanted;
 pub use request::Answers;
 use request::Requests;
 use rule::Condition;
+pub(crate) use rule::is_of_removed_service;
 
 /// Time for which a condition must be absent before its alert is over: one that comes and goes is one alert.
 const CALM: Duration = Duration::from_secs(60);

@@ -351,6 +351,13 @@ fn is_subject(view: &View, name: &str) -> bool {
         || view.services().any(is_of)
 }
 
+/// Returns the alerts for users. Those of a removed service are omitted: they are stored until their end is reported.
+pub fn listed(view: &View) -> Option<Alerts> {
+    let mut alerts = public(&view.cluster()?.alerts);
+    alerts.all.retain(|key, _| !crate::alert::is_of_removed_service(key, view));
+    Some(alerts)
+}
+
 /// Returns the alerts without the secret parts of addresses.
 pub fn public(alerts: &Alerts) -> Alerts {
     let shown = |url: &str| match url.split_once("://") {

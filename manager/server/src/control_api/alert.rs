@@ -11,7 +11,7 @@ use crate::alerts;
 use crate::shared::Shared;
 
 pub(super) fn list(view: &View) -> v1::ListAlertsResponse {
-    let shown = view.cluster().map(|cluster| (&alert::public(&cluster.alerts)).into());
+    let shown = alert::listed(view).map(|alerts| (&alerts).into());
     v1::ListAlertsResponse { alerts: shown }
 }
 

@@ -36,6 +36,16 @@ fn a_global_service_that_lacks_tasks_is_an_alert() {
 }
 
 #[test]
+fn the_alert_of_a_removed_service_is_not_listed() {
+    let mut trial = Trial::new();
+    let big = trial.world.service(testing::service("big").global().reserve(0, 500 << 10).build());
+    trial.pass(Duration::from_secs(180));
+    assert_eq!(control::listed(&trial.world.view()).unwrap().all.len(), 1);
+    trial.world.change(|draft| assert!(draft.delete_service(&big)));
+    assert!(control::listed(&trial.world.view()).unwrap().all.is_empty());
+}
+
+#[test]
 fn a_node_without_its_global_task_is_an_alert_unless_it_is_drained_or_away() {
     let mut trial = Trial::new();
     trial.world.service(testing::service("agent").global().reserve(3, 1).build());
