@@ -20,13 +20,18 @@ pub(crate) async fn print(client: &Client) -> Outcome {
     if answer.map_or_else(|status| !codes.contains(&status.code()), |_| true) {
         return Ok(());
     }
+    let entries = client.control().list_services(ListServicesRequest {}).await?.into_inner().services;
+    let specs = entries.into_iter().filter_map(|entry| entry.service?.spec).map(ServiceSpec::try_from);
+    let specs = specs.collect::<Result<Vec<_>, _>>()?;
+    // The first release has no volumes, and no call that lists them.
+    if specs.iter().all(|spec| spec.unchosen_mounts().next().is_none()) {
+        return Ok(());
+    }
     let volumes = super::list(client).await?;
     let shared = volumes.iter().filter(|known| known.volume.spec.is_shared());
     let shared: BTreeSet<&str> = shared.map(|known| known.volume.spec.annotations.name.as_str()).collect();
-    let entries = client.control().list_services(ListServicesRequest {}).await?.into_inner().services;
-    for spec in entries.into_iter().filter_map(|entry| entry.service?.spec) {
-        let spec = ServiceSpec::try_from(spec)?;
-        notes(&spec, &shared).iter().for_each(|note| output::note(note));
+    for spec in &specs {
+        notes(spec, &shared).iter().for_each(|note| output::note(note));
     }
     Ok(())
 }
