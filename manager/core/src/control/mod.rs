@@ -27,7 +27,7 @@ pub mod network;
 pub mod node;
 mod outbound;
 mod port_of_domains;
-mod port_source;
+pub(crate) mod port_source;
 pub(crate) mod pre_deploy;
 pub mod registry_login;
 pub mod resolve;

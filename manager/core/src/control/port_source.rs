@@ -7,9 +7,10 @@
 
 use std::sync::Arc;
 
+use swarm_types::endpoint::Port;
 use swarm_types::id::ServiceId;
 use swarm_types::node::Node;
-use swarm_types::port_source::{LEVEL, mark};
+use swarm_types::port_source::{LEVEL, PortSources, mark};
 use swarm_types::service::ServiceSpec;
 
 use super::Denied;
@@ -22,7 +23,10 @@ use crate::store::View;
 pub(super) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) -> Result<(), Denied> {
     mark(spec);
     let has_sources = |spec: &ServiceSpec| spec.endpoint.ports.iter().any(|port| port.is_restricted);
-    if !has_sources(spec) || view.service(id).is_some_and(|stored| has_sources(&stored.spec)) {
+    let had_sources = view.service(id).is_some_and(|stored| {
+        has_sources(&stored.spec) || PortSources::of_service(stored) != PortSources::default()
+    });
+    if !has_sources(spec) || had_sources {
         return Ok(());
     }
     // A node that has not registered yet has no description.
@@ -40,11 +44,20 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) -> Resu
     }
 }
 
+/// Marks the allocated `ports` of a service for its nodes. A 0.1.0 leader has stored the labels without the marks, and a 0.1.0 node
+/// opens a port without a mark to all clients. `declared`: the ports in the spec.
+pub(crate) fn mark_allocated(ports: &mut [Port], sources: &PortSources, declared: &[Port]) {
+    for port in ports {
+        port.is_restricted = port.is_restricted || sources.admitted(port, declared).is_some();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use swarm_types::endpoint::{Port, PublishMode};
+    use swarm_types::endpoint::PublishMode;
+    use swarm_types::service::Service;
     use swarm_types::testing;
 
     use super::*;
@@ -55,6 +68,27 @@ mod tests {
         spec.endpoint.ports = vec![Port { target: 80, mode: PublishMode::Host, ..Port::default() }];
         spec.annotations.labels.insert("swarm.from.80".into(), "10.0.0.0/8".into());
         spec
+    }
+
+    #[test]
+    fn labels_that_an_older_leader_has_stored_restrict_their_ports() {
+        let port = |published, target| Port { published, target, ..Port::default() };
+        let mut spec = restricted("web");
+        spec.endpoint.ports = vec![port(0, 80), port(8080, 80), port(8081, 81)];
+        spec.annotations.labels.insert("swarm.from.8081:81".into(), "10.0.0.0/8".into());
+        let sources = PortSources::from_labels(&spec.annotations.labels).unwrap();
+        let mut allocated = [port(30_000, 80), port(8080, 80), port(8081, 81)];
+        mark_allocated(&mut allocated, &sources, &spec.endpoint.ports);
+        assert_eq!(allocated.map(|port| port.is_restricted), [true, false, true]);
+
+        let mut world = Testbed::new(&["w1"]);
+        world.edit_node("w1", |node| {
+            (node.description.container_level, node.description.engine_version) = (2, "0.1.0".into());
+        });
+        world.change(|draft| {
+            draft.put_service(Service { id: "web".into(), spec: spec.clone(), ..Service::default() });
+        });
+        assert!(admit(&world.view(), &"web".into(), &mut spec).is_ok(), "the service can still be changed");
     }
 
     #[test]

@@ -17,6 +17,7 @@ use swarm_types::task_state::TaskState;
 
 use super::part::{is_placed, peer};
 use crate::control::label_domain::middleware;
+use crate::control::port_source;
 use crate::store::{Event, Object, View};
 
 /// One network as nodes see it.
@@ -262,6 +263,9 @@ impl Topology {
             let stored = view.network(network);
             let mut now =
                 service.zip(stored).and_then(|(service, network)| ServiceEndpoint::of(service, network));
+            if let Some((now, service)) = now.as_mut().zip(service) {
+                port_source::mark_allocated(&mut now.ports, &now.sources, &service.spec.endpoint.ports);
+            }
             if let Some(now) = now.as_mut().filter(|now| middleware::needs_resolving(&now.domains)) {
                 now.domains = self.resolved.get(id).cloned().unwrap_or_default();
             }
