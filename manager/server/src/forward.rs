@@ -48,6 +48,10 @@ const FROM_ANYBODY: [&str; 10] = [
     "GetReasons",
 ];
 
+fn may_be_stale(path: &str) -> bool {
+    path.strip_prefix("/swarm.v1.Control/").is_some_and(|rpc| FROM_ANYBODY.contains(&rpc))
+}
+
 /// Forwards the calls that only the leader can answer to the manager in `leadership`.
 #[derive(Clone)]
 pub(crate) struct Forward {
@@ -60,8 +64,7 @@ impl Keeper for Forward {
         S: Service<Request, Response = Response, Future: Send, Error: Send> + Send,
     {
         let path = request.uri().path();
-        let from_here = request.headers().contains_key(STALE_METADATA)
-            && path.strip_prefix("/swarm.v1.Control/").is_some_and(|rpc| FROM_ANYBODY.contains(&rpc));
+        let from_here = request.headers().contains_key(STALE_METADATA) && may_be_stale(path);
         match !from_here && LEADERS.iter().any(|prefix| path.starts_with(prefix)) {
             true => route(service, self.leadership, request).await,
             false => service.call(request).await,
@@ -78,6 +81,8 @@ where
     S: Service<Request, Response = Response>,
 {
     let forwarded = request.headers().contains_key(FORWARDED);
+    let hint =
+        if may_be_stale(request.uri().path()) { "; `--stale` shows what this manager knows" } else { "" };
     let mut request = match Attempts::of(request).await {
         Ok(attempts) => attempts,
         Err(refusal) => return Ok(refusal.into_http()),
@@ -104,7 +109,6 @@ where
                 (addr, response)
             }
             Target::Nowhere(why) => {
-                let hint = if request.reads { "; `--stale` shows what this manager knows" } else { "" };
                 let status = Status::unavailable(format!("{why}{hint}"));
                 return Ok(Refusal::NoLeader.mark(status).into_http());
             }
