@@ -195,6 +195,22 @@ fn updates_by_releases_keep_every_setting_or_are_refused() {
 }
 
 #[test]
+fn no_release_turns_off_required_user_namespaces() {
+    let spec = |on, required| v1::ClusterSpec {
+        published_ports: "open".into(),
+        user_namespaces: Some(on),
+        user_namespaces_required: required,
+        ..v1::ClusterSpec::default()
+    };
+    let stored = spec(true, Some(true));
+    assert!(complete_cluster(&stored, &mut spec(false, None)).is_err());
+    assert!(complete_cluster(&stored, &mut spec(true, None)).is_ok());
+    assert!(complete_cluster(&spec(true, Some(false)), &mut spec(false, None)).is_ok());
+    let mut current = v1::ClusterSpec { sender_level: CURRENT, ..spec(false, Some(false)) };
+    assert!(complete_cluster(&stored, &mut current).is_ok());
+}
+
+#[test]
 fn every_release_scales_a_service_that_requires_a_user_namespace() {
     let spec = |replicas| {
         let service = testing::service("web").replicas(replicas);

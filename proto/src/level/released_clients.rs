@@ -11,6 +11,8 @@ use crate::v1::restart_policy::Condition;
 
 /// Level of the first release with scheduled jobs.
 const SCHEDULE_LEVEL: u32 = 3;
+/// Level of the first release with required user namespaces.
+const REQUIRE_LEVEL: u32 = 4;
 
 /// Completes the spec in an update of a service with the stored settings that its sender cannot know.
 ///
@@ -67,6 +69,15 @@ pub fn complete_cluster(stored: &v1::ClusterSpec, sent: &mut v1::ClusterSpec) ->
         0 => u32::from(sent.node_down_grace_ms.is_some()),
         level => level,
     };
+    // Such a client shows `require` as `on`.
+    let is_required = stored.user_namespaces() && stored.user_namespaces_required();
+    if level < REQUIRE_LEVEL && is_required && sent.user_namespaces == Some(false) {
+        return Err(format!(
+            "the cluster requires user namespaces, and this client does not know that setting: upgrade swarmctl \
+             to {} or later",
+            release(REQUIRE_LEVEL)
+        ));
+    }
     complete(stored, sent, level)
 }
 
