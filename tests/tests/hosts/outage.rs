@@ -111,6 +111,10 @@ fn a_node_that_missed_a_load_runs_the_new_image(h: &Hosts) {
     assert!(tagged.code == 0 && tagged.err.contains("nodes that are not ready: w1."), "{tagged}");
     h.cluster.start("w1").unwrap();
     until("the new image runs", || runs("new"));
+    h.ok("m1", "image tag --node w1 app:1 app:live");
+    h.ok("m1", "image tag --node m1 demo:1 app:next");
+    let tagged = h.ctl("m1", "image tag app:next app:live");
+    assert!(tagged.code == 0 && tagged.err.contains("do not have app:next: w1."), "{tagged}");
     let before = h.until_running("m1", "app", 1)[0].id.clone();
     h.ok("m1", "service restart -d app");
     until("the task is replaced", || h.running("m1", "app").iter().any(|task| task.id != before));
