@@ -93,7 +93,7 @@ impl Screen {
         let words = lines.iter().map(|line| (line.label.clone(), words(line)));
         for (label, text) in words.chain([(String::new(), overall.to_owned())]) {
             if self.said.get(&label) != Some(&text) {
-                out.push_str(&format!("{text}\n"));
+                out.push_str(&format!("{}\n", output::one_line(&text)));
                 self.said.insert(label, text);
             }
         }
@@ -143,6 +143,15 @@ mod tests {
             before: String::new(),
         };
         vec![line("1/2", state, ""), line("2/2", TaskState::Pending, "no suitable node")]
+    }
+
+    #[test]
+    fn an_error_adds_no_line_to_a_file() {
+        let mut screen = Screen { terminal: false, ..Screen::new(false) };
+        let mut lines = lines(TaskState::Running);
+        lines[1].err = "a\x1b[31m\nb".into();
+        let out = screen.render("overall", &lines, SIZE);
+        assert!(out.contains("a\\u{1b}[31m\\nb\n"), "{out}");
     }
 
     #[test]
