@@ -211,13 +211,34 @@ impl KernelTunnel {
     }
 
     /// Returns the peers that do not answer, by their first address in the tunnel. Must be called every few
-    /// seconds, because it measures time only between its calls.
+    /// seconds, because it measures time only between its calls. Such peers get their configured endpoint again.
     ///
     /// # Errors
     /// If the device is gone.
     pub fn silent(&mut self) -> Result<BTreeSet<IpAddr>, DeviceError> {
         let device = self.device()?;
-        Ok(self.listen(&device, Instant::now()))
+        let silent = self.listen(&device, Instant::now());
+        for change in self.endpoint_resets(&device, &silent) {
+            self.ask(|wire, name| {
+                wire.set_peer(name, &change)?;
+                Ok(())
+            })?;
+        }
+        Ok(silent)
+    }
+
+    /// Returns the changes for silent peers that have moved. The kernel would keep sending to an address that they have left again.
+    fn endpoint_resets(&self, device: &Device, silent: &BTreeSet<IpAddr>) -> Vec<PeerChange> {
+        let mut changes = Vec::new();
+        for peer in &self.peers {
+            let is_silent = peer.tunnel_addrs.first().is_some_and(|addr| silent.contains(addr));
+            for key in &peer.keys {
+                if is_silent && device.peers.get(key).is_some_and(|has| has.endpoint != Some(peer.endpoint)) {
+                    changes.push(PeerChange { endpoint: Some(peer.endpoint), ..PeerChange::of(*key) });
+                }
+            }
+        }
+        changes
     }
 
     fn listen(&mut self, device: &Device, now: Instant) -> BTreeSet<IpAddr> {
@@ -403,6 +424,18 @@ mod tests {
         assert!(!is_silent(124, 800, 199) && !is_silent(124, 9000, 200), "data, after a long time without");
         assert!(!is_silent(124, 9000, 218) && is_silent(124, 9900, 219));
         assert!(!is_silent(156, 9900, 221));
+    }
+
+    #[test]
+    fn a_silent_peer_that_has_moved_gets_its_configured_endpoint() {
+        let tunnel = tunnel(vec![peer(&[2])]);
+        let state = PeerState { endpoint: Some(tunnel.peers[0].endpoint), ..PeerState::default() };
+        let mut device = Device { peers: [(key(2), state)].into(), ..Device::default() };
+        let silent = BTreeSet::from([tunnel.peers[0].tunnel_addrs[0]]);
+        assert_eq!(tunnel.endpoint_resets(&device, &silent), []);
+        device.peers.get_mut(&key(2)).unwrap().endpoint = Some("192.0.2.9:7".parse().unwrap());
+        assert_eq!(tunnel.endpoint_resets(&device, &BTreeSet::new()), []);
+        assert_eq!(tunnel.endpoint_resets(&device, &silent)[0].endpoint, Some(tunnel.peers[0].endpoint));
     }
 
     #[test]
