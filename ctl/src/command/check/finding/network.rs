@@ -2,6 +2,7 @@
 
 use swarm_proto::v1::NodeNetworkCheck;
 use swarm_types::network_set::NetworkProblem;
+use swarm_types::node::Node;
 use swarm_types::published_ports::OPEN_PORTS;
 
 use super::super::open_port::REMEDY;
@@ -18,9 +19,11 @@ pub(super) fn summary(cluster: &Cluster, text: &str) -> Summary {
 /// Returns the problems of ports, or all others. Their texts contain the remedy.
 pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
     let Ok(checks) = &cluster.networks else { return Vec::new() };
-    let ready = |id: &str| {
-        let found = cluster.nodes.iter().find(|facts| facts.node.id.as_str() == id);
-        found.filter(|facts| facts.responds()).map(|facts| facts.node.display_name())
+    // Managers replace the ID of the other node with its name.
+    let ready = |peer: &str| {
+        let mut nodes = cluster.nodes.iter().filter(|facts| facts.responds()).map(|facts| &facts.node);
+        let found = nodes.find(|node| node.id.as_str() == peer || node.display_name() == peer);
+        found.map(Node::display_name)
     };
     let mut found = Vec::new();
     for check in checks.values() {
@@ -31,8 +34,8 @@ pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
                 found.extend(of_ports.then_some(Finding { result: Verdict::Right, ..open }));
                 continue;
             }
-            let (is_port, text) = match problem.way_to() {
-                Some(peer) => match ready(peer.as_str()) {
+            let (is_port, text) = match problem.subject.strip_prefix("way to node ") {
+                Some(peer) => match ready(peer) {
                     Some(peer) => (true, format!("path to {peer}: {}", problem.text)),
                     // The other node is known to be down.
                     None => continue,

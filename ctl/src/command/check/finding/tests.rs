@@ -223,6 +223,15 @@ fn certificates_that_were_not_renewed() {
 }
 
 #[test]
+fn a_silent_peer_is_found_by_its_name() {
+    let mut cut = five();
+    cut.nodes[4].node.description.hostname = "edge".into();
+    check(&mut cut, "w1").problems =
+        vec![Problem { subject: "way to node edge".into(), text: "silent".into() }];
+    assert_eq!(only_complaint(&cut), "ports w1: path to edge: silent ()");
+}
+
+#[test]
 fn ports_and_networks() {
     let mut troubled = five();
     check(&mut troubled, "w1").problems = vec![
