@@ -8,10 +8,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use swarm_types::container::MountKind;
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::policy::{RestartCondition, RestartPolicy};
 use swarm_types::port_source;
-use swarm_types::task::{Attempt, Task};
+use swarm_types::task::{Attempt, Task, TaskSpec};
 use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
@@ -100,6 +101,14 @@ pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
     } else {
         None
     }
+}
+
+/// Returns the feature level that a node needs for a task. Nodes below level 2 ignore the options of a tmpfs mount.
+pub(crate) fn needed_level(spec: &TaskSpec) -> u32 {
+    let mut kinds = spec.container.mounts.iter().map(|mount| &mount.kind);
+    let has_options =
+        kinds.any(|kind| matches!(kind, MountKind::Tmpfs { options, .. } if !options.is_empty()));
+    spec.level().max(if has_options { 2 } else { 0 })
 }
 
 /// True if a release without port sources has stored a restricted port of the task as port 0. An upgrade of the node does not
@@ -248,5 +257,19 @@ mod tests {
         assert_eq!(counts(2, 0, &[10, 20, 1000]), [Some(1), Some(2), None]);
         assert_eq!(counts(2, 30, &[10, 20, 1000]), [Some(1), Some(2), Some(1)], "the window is over");
         assert_eq!(counts(2, 1, &[10, 15, 20]), [Some(1), Some(2), None], "shorter than the delay of 5 s");
+    }
+
+    #[test]
+    fn tmpfs_options_need_a_node_that_applies_them() {
+        for (options, level) in [(vec![], 0), (vec!["exec".to_owned()], 2)] {
+            let mut spec = TaskSpec::default();
+            spec.container.mounts.push(swarm_types::container::Mount {
+                kind: MountKind::Tmpfs { size_bytes: 0, mode: 0, options },
+                source: String::new(),
+                target: "/x".into(),
+                read_only: false,
+            });
+            assert_eq!(needed_level(&spec), level);
+        }
     }
 }

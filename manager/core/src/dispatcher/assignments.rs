@@ -237,7 +237,10 @@ impl Assignments {
 /// such as a required user namespace. It is to end the task instead of starting it, and the restart policy replaces it.
 fn as_sent(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc<Task> {
     let may_start = task.desired_state <= TaskState::Running && task.status.state < TaskState::Running;
-    if may_start && level.is_some_and(|level| level < CONTAINER_LEVEL && level < task.spec.level()) {
+    if may_start
+        && level
+            .is_some_and(|level| level < CONTAINER_LEVEL && level < crate::rules::needed_level(&task.spec))
+    {
         Arc::make_mut(&mut task).desired_state = TaskState::Shutdown;
     }
     with_generations(view, task)

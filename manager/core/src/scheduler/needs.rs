@@ -102,7 +102,7 @@ impl Needs {
     fn read(view: &View, spec: &TaskSpec, owner: Owner<'_>, is_global: bool) -> Needs {
         let container = &spec.container;
         let mut needs = Needs {
-            level: spec.level(),
+            level: crate::rules::needed_level(spec),
             host_access: container.needs_privileges(),
             volumes: volume_needs(view, spec, owner, is_global),
             ..NONE.clone()
