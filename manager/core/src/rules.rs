@@ -103,12 +103,14 @@ pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
     }
 }
 
-/// Returns the feature level that a node needs for a task. Nodes below level 2 ignore the options of a tmpfs mount.
+/// Returns the feature level that a node needs for a task, including mount options and host names, which older nodes ignore.
 pub(crate) fn needed_level(spec: &TaskSpec) -> u32 {
-    let mut kinds = spec.container.mounts.iter().map(|mount| &mount.kind);
-    let has_options =
-        kinds.any(|kind| matches!(kind, MountKind::Tmpfs { options, .. } if !options.is_empty()));
-    spec.level().max(if has_options { 2 } else { 0 })
+    let of_mounts = spec.container.mounts.iter().map(|mount| match &mount.kind {
+        MountKind::Tmpfs { options, .. } if !options.is_empty() => 2,
+        MountKind::Bind { writable_below, .. } => u32::from(*writable_below),
+        MountKind::Tmpfs { .. } | MountKind::Volume(_) => 0,
+    });
+    of_mounts.fold(spec.level().max(u32::from(!spec.container.hosts.is_empty())), u32::max)
 }
 
 /// True if a release without port sources has stored a restricted port of the task as port 0. An upgrade of the node does not
