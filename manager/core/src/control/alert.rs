@@ -71,6 +71,8 @@ pub fn note_outage(draft: &mut Draft, length: Duration, is_reported: bool) -> Re
     {
         return Ok(());
     }
+    // A manager that missed a short term of a leader counts from the outage before it.
+    let length = cluster.alerts.last_outage.map_or(length, |last| length.min(ended.since(last.ended)));
     cluster.alerts.last_outage = Some(Outage { began: ended.minus(length), ended });
     draft.put_cluster(cluster);
     if is_reported {
@@ -347,6 +349,13 @@ fn is_subject(view: &View, name: &str) -> bool {
     AlertKind::ALL.iter().any(|kind| kind.as_str() == name)
         || view.nodes().any(|node| node.display_name() == name)
         || view.services().any(is_of)
+}
+
+/// Returns the alerts for users. Those of a removed service are omitted: they are stored until their end is reported.
+pub fn listed(view: &View) -> Option<Alerts> {
+    let mut alerts = public(&view.cluster()?.alerts);
+    alerts.all.retain(|key, _| !crate::alert::is_of_removed_service(key, view));
+    Some(alerts)
 }
 
 /// Returns the alerts without the secret parts of addresses.

@@ -41,6 +41,7 @@ fn cluster(names: &[&str]) -> Cluster {
     Cluster {
         closed: Ok(Vec::new()),
         has_leader: true,
+        level: 0,
         is_limited: false,
         nodes,
         networks: Ok(names.iter().map(check).collect()),
@@ -136,6 +137,14 @@ fn a_node_that_is_down_or_silent() {
 }
 
 #[test]
+fn a_worker_below_the_feature_level_is_not_proposed_as_a_manager() {
+    let mut two = Cluster { level: 4, ..cluster(&["m1", "m2", "w1", "w2"]) };
+    two.nodes[2].node.description.container_level = 3;
+    let shown = complaints(&two);
+    assert!(shown.iter().any(|line| line.ends_with("promote w2)")), "{shown:?}");
+}
+
+#[test]
 fn managers_that_could_be_lost() {
     let alone = only_complaint(&cluster(&["m1", "w1", "w2"]));
     assert!(
@@ -211,6 +220,15 @@ fn certificates_that_were_not_renewed() {
     assert!(only_complaint(&old).starts_with("certificates w1: expired 3 days ago"));
     machine(&mut old, "w1").cert_ends = Timestamp::ZERO;
     assert_eq!(complaints(&old), [""; 0], "the node does not report it");
+}
+
+#[test]
+fn a_silent_peer_is_found_by_its_name() {
+    let mut cut = five();
+    cut.nodes[4].node.description.hostname = "edge".into();
+    check(&mut cut, "w1").problems =
+        vec![Problem { subject: "way to node edge".into(), text: "silent".into() }];
+    assert_eq!(only_complaint(&cut), "ports w1: path to edge: silent ()");
 }
 
 #[test]
