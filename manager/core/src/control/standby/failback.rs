@@ -71,7 +71,9 @@ pub(crate) fn due(view: &View, group: &Group) -> Option<NodeId> {
     }
     let after = group.volumes.iter().map(|volume| Arc::new(returned_to(volume, to, since))).collect();
     let fits = misfit(view, &Group { holder: to, volumes: after }, view.node(&to)?).is_none();
-    (fits && !failover::waiting_tasks(view, group).is_empty()).then_some(to)
+    // A rejected task stays wanted until its restart delay has ended.
+    let mut tasks = group.services(view).flat_map(|service| view.tasks_of_service(&service.id));
+    (fits && tasks.any(|task| task.is_wanted() && group.is_used_by(task))).then_some(to)
 }
 
 /// True if the volume may still return to `node`, which must therefore not rename its data yet.
