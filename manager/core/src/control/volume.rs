@@ -186,22 +186,8 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
         return Ok(());
     }
     let name = volume.spec.annotations.name.clone();
-    if let Choice::Of(node) = choice
-        && draft.node(&node).is_none()
-    {
-        return Err(Denied::Precondition(format!(
-            "node {node} was removed from the cluster, with its copy of volume {name}: choose another \
-             node's copy, `swarmctl volume restore {name}`, or `swarmctl volume use --empty {name}`"
-        )));
-    }
-    if let Choice::Of(node) = choice
-        && !volume.copies.contains_key(&node)
-        && !volume.nodes.contains(&node)
-    {
-        let node = draft.node_name(&node);
-        return Err(Denied::Precondition(format!("node {node} has no copy of volume {name}")));
-    }
     if let Choice::Of(node) = choice {
+        check_has_copy(draft, &volume, &node)?;
         cancel_renaming(draft, &mut volume, &node)?;
     }
     let users = users(draft, &name);
@@ -244,6 +230,22 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
     }
     standby::data_replaced(&mut volume, draft.now());
     draft.put_volume(volume);
+    Ok(())
+}
+
+/// Fails unless the node is a member and may have data of the volume.
+fn check_has_copy(view: &View, volume: &Volume, node: &NodeId) -> Result<(), Denied> {
+    let name = &volume.spec.annotations.name;
+    if view.node(node).is_none() {
+        return Err(Denied::Precondition(format!(
+            "node {node} was removed from the cluster, with its copy of volume {name}: choose another \
+             node's copy, `swarmctl volume restore {name}`, or `swarmctl volume use --empty {name}`"
+        )));
+    }
+    if !volume.copies.contains_key(node) && !volume.nodes.contains(node) {
+        let node = view.node_name(node);
+        return Err(Denied::Precondition(format!("node {node} has no copy of volume {name}")));
+    }
     Ok(())
 }
 
