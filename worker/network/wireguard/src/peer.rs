@@ -47,9 +47,10 @@ struct Retry {
     tries: u32,
 }
 
-struct Reach {
-    configured: SocketAddr,
-    current: SocketAddr,
+#[derive(Clone, Copy)]
+pub(crate) struct Reach {
+    pub(crate) configured: SocketAddr,
+    pub(crate) current: SocketAddr,
 }
 
 /// State of a peer that is kept when the settings change.
@@ -175,9 +176,9 @@ impl Entry {
 
     /// Runs the timers of the peer: those of its sessions, the waiting packets, and the next handshake.
     pub(crate) fn tick(&self, now: Instant, socket: &Socket, count: &Count) {
-        let to = self.endpoint();
+        let reach = *lock(&self.link.reach);
         for (at, pair) in self.pairs.iter().enumerate() {
-            pair.lock().tick(now, to, at == 0, socket, count);
+            pair.lock().tick(now, reach, at == 0, socket, count);
         }
         let mut waiting = lock(&self.link.waiting);
         while waiting.front().is_some_and(|(since, _)| now.duration_since(*since) > WAITS) {

@@ -245,7 +245,7 @@ fn initiation(shared: &Shared, table: &Table, inbox: &mut Inbox, from: SocketAdd
         };
         let opened = pair.lock().open(from.ip(), datagram, &mut inbox.opened).message();
         match opened {
-            // sent back to the source. Only data, which cannot be replayed, changes the address of the peer
+            // sent back to the source. It can be replayed, so it does not change the address of the peer
             Ok(Some(length)) => send(shared, from, &inbox.opened[..length]),
             Ok(None) => {}
             Err(err) => {
@@ -283,6 +283,10 @@ fn answer(shared: &Shared, table: &Table, inbox: &mut Inbox, from: SocketAddr, d
             send(shared, from, &inbox.opened[..length]);
             locked.confirm();
             locked.answered();
+            // A response is accepted only once, so it cannot be replayed either.
+            if entry.heard_from(from) {
+                count.roamed.one();
+            }
             established(shared, entry, &mut locked);
         }
         // a cookie has arrived: the next handshake contains it

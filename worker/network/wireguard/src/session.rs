@@ -1,6 +1,6 @@
 //! The sessions between one key of this node and one key of a peer.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -12,6 +12,7 @@ use boringtun::x25519;
 
 use crate::counter::Count;
 use crate::key::{KeyPair, PublicKey};
+use crate::peer::Reach;
 use crate::socket::Socket;
 
 /// Octets that the protocol adds to an inner packet.
@@ -191,10 +192,11 @@ impl Locked<'_> {
     }
 
     /// Runs the timers, and sends the message that is due. `renews`: packets use this pair, so its session is renewed.
+    /// A handshake also goes to the configured address, to which a peer that has moved may have returned.
     pub(crate) fn tick(
         &mut self,
         now: Instant,
-        to: SocketAddr,
+        Reach { current: to, configured }: Reach,
         renews: bool,
         socket: &Socket,
         count: &Count,
@@ -207,6 +209,9 @@ impl Locked<'_> {
         if length == HANDSHAKE_ROOM {
             count.handshakes_begun.one();
             self.state.begun.get_or_insert(now);
+            if configured != to && socket.send(configured, &room, length).is_err() {
+                count.send_failed.one();
+            }
         }
         if socket.send(to, &room[..length], length).is_err() {
             count.send_failed.one();

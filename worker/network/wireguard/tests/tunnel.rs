@@ -232,6 +232,35 @@ fn a_peer_that_moves_is_followed() {
 }
 
 #[test]
+fn a_peer_that_returns_to_its_address_is_reached_without_sending_first() {
+    let net = Net::new(2, Family::V4);
+    let mut settings = net.settings(1);
+    settings.listen = SocketAddr::new([0, 0, 0, 0].into(), net::PORT);
+    let tunnels = [Tunnel::start(&settings, vec![key(1)]).unwrap(), net.start(2)];
+    tunnels[0].set_peers(vec![net.peer(2)]).unwrap();
+    tunnels[1].set_peers(vec![net.peer(1)]).unwrap();
+    wait_for_sessions(&tunnels);
+    let [moving, other] = [1, 2].map(|node| net.inside(node, || UdpSocket::bind((v4(node), 7000)).unwrap()));
+    let change = |from: IpAddr, to: IpAddr| {
+        ip(&format!("-n {} addr del {from}/24 dev eth0", net.space(1)));
+        net.add_address(1, to);
+    };
+    let elsewhere: IpAddr = "192.168.77.99".parse().unwrap();
+    change(net.underlay(1), elsewhere);
+    moving.send_to(b"moved", (v4(2), 7000)).unwrap();
+    wait_for("the new address", || tunnels[1].peers()[0].endpoint.ip() == elsewhere);
+
+    change(elsewhere, net.underlay(1));
+    // The protocol begins a handshake after 15 s without a reply.
+    moving.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    let is_reached = (0..300).any(|_| {
+        other.send_to(b"back", (v4(1), 7000)).unwrap();
+        moving.recv(&mut [0; 16]).is_ok()
+    });
+    assert!(is_reached, "{:?}", tunnels[1].peers());
+}
+
+#[test]
 fn a_session_is_there_soon_whoever_comes_first() {
     let net = Net::new(2, Family::V4);
     let first = net.start(1);
