@@ -73,7 +73,7 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
     crate::level::check(client, crate::level::added(None, &spec)).await?;
     let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
     let mut control = client.control();
-    let (is_new, warnings) = match create(client, &name, spec.clone(), saved).await {
+    let (is_new, warnings) = match Box::pin(create(client, &name, spec.clone(), saved)).await {
         Err(status) if status.code() == tonic::Code::AlreadyExists && args.replace => {
             let known = control.get_service(v1::GetServiceRequest { reference: name.clone() }).await?;
             let known = known.into_inner().entry.and_then(|entry| entry.service).unwrap_or_default();
