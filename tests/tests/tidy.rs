@@ -157,7 +157,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/network/https", 14),
     ("worker/network/kernel", 7),
     ("worker/network/node", 37),
-    ("worker/network/wireguard", 71),
+    ("worker/network/wireguard", 70),
     ("worker/repository", 6),
     ("worker/runtime", 199),
     ("worker/shim", 29),

@@ -121,7 +121,7 @@ impl Entry {
     }
 
     /// Records the address from which authenticated data came. True if it has changed.
-    pub(crate) fn heard_from(&self, from: SocketAddr) -> bool {
+    pub(crate) fn record_address(&self, from: SocketAddr) -> bool {
         let mut reach = lock(&self.link.reach);
         let moved = reach.current != from;
         reach.current = from;

@@ -107,7 +107,7 @@ struct Current<'a> {
 /// Updates the peer after authentic datagrams: its address, and a new session.
 fn end(shared: &Shared, current: Option<Current<'_>>, from: SocketAddr) {
     let Some(mut current) = current else { return };
-    if current.is_heard && current.entry.heard_from(from) {
+    if current.is_heard && current.entry.record_address(from) {
         shared.count.roamed.one();
     }
     if current.is_new {
@@ -284,7 +284,7 @@ fn answer(shared: &Shared, table: &Table, inbox: &mut Inbox, from: SocketAddr, d
             locked.confirm();
             locked.answered();
             // A response is accepted only once, so it cannot be replayed either.
-            if entry.heard_from(from) {
+            if entry.record_address(from) {
                 count.roamed.one();
             }
             established(shared, entry, &mut locked);
