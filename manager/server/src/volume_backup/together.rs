@@ -6,6 +6,7 @@ use std::sync::Arc;
 use swarm_manager_core::control::volume_backup::place;
 use swarm_manager_core::control::volume_snapshot::used_beside;
 use swarm_proto::v1;
+use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::replaced_volume::{self, replaced_at};
 use tonic::Status;
@@ -69,7 +70,7 @@ async fn follow(
     request: &mut v1::RestoreVolumeRequest,
 ) -> Result<(), Status> {
     if request.snapshot_id.is_empty() {
-        let Some(id) = saved_with(shared, &first.source, &request.volume).await? else {
+        let Some(id) = saved_with(shared, first, &request.volume).await? else {
             return Err(Status::not_found(format!(
                 "volume {} was not saved together with {} of volume {}: pass --id once for each volume",
                 request.volume,
@@ -78,6 +79,9 @@ async fn follow(
             )));
         };
         (request.snapshot_id, request.until_ms) = (id, 0);
+        if let Some(node) = kept_on(first) {
+            request.node = node.to_string();
+        }
     }
     let view = shared.state.view();
     let newest = view.volume_by_name(&request.volume).and_then(|volume| view.node(&volume.newest()?.0));
@@ -90,10 +94,19 @@ async fn follow(
     Ok(())
 }
 
-/// Returns the id of the data of the volume `name` that is from the same moment as `source`.
-async fn saved_with(shared: &Arc<Shared>, source: &Source, name: &str) -> Result<Option<String>, Status> {
+/// Returns the node of a source that is kept as a separate volume. It need not be the node with the newest data.
+fn kept_on(one: &CheckedRestore) -> Option<NodeId> {
+    one.node.filter(|_| replaced_at(one.source.id()).is_some())
+}
+
+/// Returns the id of the data of the volume `name` that is from the same moment as the source of `first`.
+async fn saved_with(
+    shared: &Arc<Shared>,
+    first: &CheckedRestore,
+    name: &str,
+) -> Result<Option<String>, Status> {
     let volume = shared.state.view().volume_by_name(name).cloned();
-    let backup = match (source, &volume) {
+    let backup = match (&first.source, &volume) {
         (Source::Backup(backup), _) => backup,
         (Source::Snapshot(_), None) => return Ok(None),
         (Source::Snapshot((_, snapshot)), Some(volume)) => {
@@ -110,7 +123,7 @@ async fn saved_with(shared: &Arc<Shared>, source: &Source, name: &str) -> Result
         if volume.failovers.values().any(|one| one.kept_as == kept) {
             return Ok(kept);
         }
-        let Some((node, _)) = volume.newest() else { return Ok(None) };
+        let Some(node) = kept_on(first) else { return Ok(None) };
         let request = v1::ListOwnVolumesRequest { name: String::new(), without_sizes: true };
         let list =
             async { NodeApiClient::new(shared.node_channel(node).await?).list_own_volumes(request).await };
@@ -124,10 +137,20 @@ async fn saved_with(shared: &Arc<Shared>, source: &Source, name: &str) -> Result
     Ok(copies(shared).await?.volumes.into_iter().find(is_with_it).map(|other| other.snapshot_id))
 }
 
-/// Returns the replaced data of the volume `name` that the same task used last as the replaced data `first`. Their names can
-/// differ in the time, because a restore replaces one volume after the other.
+/// Returns the kept data of the volume `name` that belongs to the kept data `first`. It has the same time in its name, as the
+/// standby copies of one cycle have, unless different tasks wrote to the two. Otherwise the same task used both last: a restore
+/// replaces one volume after the other, so the times can differ.
 fn replaced_with(all: &[v1::OwnVolume], first: &str, name: &str) -> Option<String> {
-    let task = &all.iter().find(|own| own.name == first)?.last_use.as_ref()?.task_id;
+    let first = all.iter().find(|own| own.name == first)?;
+    let writer =
+        |own: &v1::OwnVolume| own.last_use.clone().filter(|last| last.writable).map(|last| last.task_id);
+    let same_time = replaced_volume::name(name, replaced_at(&first.name)?);
+    if let Some(own) = all.iter().find(|own| own.name == same_time)
+        && writer(first).zip(writer(own)).is_none_or(|(one, other)| one == other)
+    {
+        return Some(same_time);
+    }
+    let task = &first.last_use.as_ref()?.task_id;
     let is_with_it = |own: &&v1::OwnVolume| {
         replaced_at(&own.name).is_some_and(|at| replaced_volume::name(name, at) == own.name)
             && own.last_use.as_ref().is_some_and(|last| last.task_id == *task)
@@ -146,13 +169,16 @@ async fn check_others(
         if names.contains(&other) {
             continue;
         }
-        if saved_with(shared, &one.source, &other).await?.is_some() {
+        if saved_with(shared, one, &other).await?.is_some() {
             let rest: Vec<&str> =
                 names.iter().filter(|name| **name != one.name).chain([&other]).map(String::as_str).collect();
             let (name, id, rest) = (&one.name, one.source.id(), rest.join(" "));
+            let node = kept_on(one)
+                .map(|node| format!("--node {} ", shared.state.view().node_name(&node)))
+                .unwrap_or_default();
             return Err(Status::failed_precondition(format!(
                 "volumes {name} and {other} were saved together, and service {service} would start with an old {name} and a new \
-                 {other}: restore both with `swarmctl volume restore --id {id} {name} {rest}`, or scale the service to 0 first"
+                 {other}: restore both with `swarmctl volume restore {node}--id {id} {name} {rest}`, or scale the service to 0 first"
             )));
         }
         one.warnings
@@ -169,12 +195,28 @@ mod tests {
     fn replaced_data_belongs_together_if_the_same_task_used_it_last() {
         let own = |name: &str, second: u8, task: &str| v1::OwnVolume {
             name: format!("{name}.before-2026-11-21T03420{second}Z"),
-            last_use: Some(v1::VolumeUse { task_id: task.into(), ..Default::default() }),
+            last_use: Some(v1::VolumeUse { task_id: task.into(), writable: true, ..Default::default() }),
             ..Default::default()
         };
         let all = [own("a", 1, "t2"), own("b", 1, "t1"), own("b", 2, "t2"), own("c", 1, "t1")];
         assert_eq!(replaced_with(&all, &all[0].name, "b").as_ref(), Some(&all[2].name));
         assert_eq!(replaced_with(&all, &all[0].name, "c"), None);
+    }
+
+    #[test]
+    fn kept_standby_copies_of_one_cycle_belong_together() {
+        let own = |name: &str, second: u8| v1::OwnVolume {
+            name: format!("{name}.before-2026-11-21T03420{second}Z"),
+            ..Default::default()
+        };
+        let mut all = [own("a", 5), own("b", 1), own("b", 5), own("c", 1)];
+        assert_eq!(replaced_with(&all, &all[0].name, "b").as_ref(), Some(&all[2].name));
+        assert_eq!(replaced_with(&all, &all[0].name, "c"), None);
+        // A user has looked at each with another container.
+        for (own, reader) in all.iter_mut().zip(["r1", "r2", "r3", "r4"]) {
+            own.last_use = Some(v1::VolumeUse { task_id: reader.into(), ..Default::default() });
+        }
+        assert_eq!(replaced_with(&all, &all[0].name, "b").as_ref(), Some(&all[2].name));
     }
 
     #[test]
