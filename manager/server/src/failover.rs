@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use swarm_manager_core::control::standby::failover::{self, FailoverJob, Returned};
 use swarm_manager_core::control::standby::previous::{self, Unverified};
@@ -127,9 +127,8 @@ async fn verify_copies(shared: &Shared) -> Calls {
 
 async fn fail_over(shared: &Shared, job: &FailoverJob) {
     let names = job.volumes.join(", ");
-    let restores = job.volumes.iter().map(|name| restore(shared, job.to, name, job.snapshot.to_string()));
-    let done = match try_join_all(restores).await {
-        Ok(_) => change_holder(shared, job).await,
+    let done = match restore(shared, job.to, &job.volumes, job.snapshot).await {
+        Ok(()) => change_holder(shared, job).await,
         Err(e) => Err(e),
     };
     match done {

@@ -1,9 +1,10 @@
 //! Lets a user continue with a standby copy: requests a failover, or restores a copy that the store does not name. Keeps
 //! the copy if the user continues with other data.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use swarm_manager_core::control::standby::absence;
 use swarm_manager_core::control::standby::unrecorded::{self, Holdings};
 use swarm_manager_core::control::volume::{self, Choice};
@@ -12,7 +13,7 @@ use swarm_manager_core::control::volume_snapshot::{Located, check_node};
 use swarm_manager_core::control::{Denied, resolve};
 use swarm_manager_core::store::Draft;
 use swarm_proto::v1;
-use swarm_types::id::NodeId;
+use swarm_types::id::{NodeId, SnapshotId};
 use swarm_types::replaced_volume;
 use swarm_types::standby::{FAILOVER_AFTER, FailoverRequest};
 use swarm_types::time::Timestamp;
@@ -61,11 +62,10 @@ pub(crate) async fn take(
     for snapshot in &chosen {
         notices.extend(Box::pin(keep_last_copy(shared, &snapshot.volume, Some(snapshot.taken_at))).await?);
     }
-    for snapshot in &chosen {
-        restore(shared, node, &snapshot.volume, snapshot.id.to_string()).await?;
-    }
+    let names: Vec<String> = chosen.iter().map(|one| one.volume.clone()).collect();
+    restore(shared, node, &names, first.id).await?;
     shared.write(|draft, _| use_all(draft, &chosen, node)).await?;
-    let names = chosen.iter().map(|one| one.volume.as_str()).collect::<Vec<_>>().join(", ");
+    let names = names.join(", ");
     let (time, node) = (first.taken_at, view.node_name(&node));
     notices.insert(0, format!("volume {names} continues with the standby copy of {time} on {node}"));
     Ok(Some(notices.join("; ")))
@@ -164,26 +164,60 @@ fn use_all(draft: &mut Draft, snapshots: &[VolumeSnapshot], node: NodeId) -> Res
     })
 }
 
-/// Lets a node make a volume of its standby snapshot. The data that this replaces stays as a snapshot.
+/// Lets a node make volumes of their standby snapshot `id`. The data that this replaces stays as snapshots.
 pub(crate) async fn restore(
     shared: &Shared,
     node: NodeId,
-    name: &str,
-    snapshot_id: String,
+    names: &[String],
+    id: SnapshotId,
 ) -> Result<(), Status> {
-    let volume = shared.state.view().volume_by_name(name).cloned();
-    let volume = volume.ok_or_else(|| Status::not_found(format!("volume {name} was removed")))?;
-    let request = v1::RestoreOwnSnapshotRequest {
-        volume: name.to_owned(),
-        snapshot_id,
-        name: name.to_owned(),
-        labels: volume.spec.annotations.labels.clone(),
-        generation: volume.generation,
-        replaced_id: shared.new_id(),
-        replaced_at_ms: shared.now().as_millis(),
-    };
+    let (view, now) = (shared.state.view(), shared.now());
+    let mut calls = Vec::new();
+    for name in names {
+        let volume = view
+            .volume_by_name(name)
+            .ok_or_else(|| Status::not_found(format!("volume {name} was removed")))?;
+        let request = restore_request(name, node, id, now);
+        let (labels, generation) = (volume.spec.annotations.labels.clone(), volume.generation);
+        calls.push(Box::pin(restore_one(
+            shared,
+            node,
+            v1::RestoreOwnSnapshotRequest { labels, generation, ..request },
+        )));
+    }
+    drop(view);
+    try_join_all(calls).await.map(drop)
+}
+
+async fn restore_one(
+    shared: &Shared,
+    node: NodeId,
+    request: v1::RestoreOwnSnapshotRequest,
+) -> Result<(), Status> {
     let mut client = NodeApiClient::new(shared.node_channel(node).await?);
     client.restore_own_snapshot(request).await.map(drop)
+}
+
+/// Snapshots with one id count as saved together. The id of the replaced data therefore depends only on the standby snapshot and
+/// the node: it is the same for all volumes, also if an attempt restores only some of them and is repeated.
+fn restore_request(
+    name: &str,
+    node: NodeId,
+    id: SnapshotId,
+    now: Timestamp,
+) -> v1::RestoreOwnSnapshotRequest {
+    let mut hasher = DefaultHasher::new();
+    (id, node).hash(&mut hasher);
+    // Users select snapshots by a prefix, so it must not begin like the standby snapshot.
+    let replaced_id = SnapshotId::new(format!("{:016x}{id}", hasher.finish()));
+    v1::RestoreOwnSnapshotRequest {
+        volume: name.to_owned(),
+        snapshot_id: id.to_string(),
+        name: name.to_owned(),
+        replaced_id: replaced_id.to_string(),
+        replaced_at_ms: now.as_millis(),
+        ..Default::default()
+    }
 }
 
 async fn holdings_on(shared: &Shared, node: NodeId, name: &str) -> Result<Holdings, Status> {
@@ -266,4 +300,21 @@ async fn newest_copies(shared: &Shared, name: &str) -> Vec<Located> {
         );
     }
     copies
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_data_that_one_standby_copy_replaces_has_one_id() {
+        let id = |name: &str, node: &str, copy: &str, now: u64| {
+            restore_request(name, NodeId::new(node), SnapshotId::new(copy), Timestamp(now)).replaced_id
+        };
+        let first = id("p1", "w1", "s1", 1);
+        assert_eq!(first, id("p2", "w1", "s1", 2), "another volume, in a later attempt");
+        assert_ne!(first, id("p1", "w2", "s1", 1));
+        assert_ne!(first, id("p1", "w1", "s2", 1));
+        swarm_types::volume_snapshot::check_id(&SnapshotId::new(first)).unwrap();
+    }
 }
