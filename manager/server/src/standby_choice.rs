@@ -221,11 +221,9 @@ fn restore_request(
 }
 
 async fn holdings_on(shared: &Shared, node: NodeId, name: &str) -> Result<Holdings, Status> {
-    let written_at = find_volume_on(shared, node, name).await?.map(|own| {
-        // A container still runs, or ran until the host lost power.
-        let is_open = own.last_use.is_some_and(|last| last.writable && last.ended_at_ms == 0);
-        Timestamp(if is_open { u64::MAX } else { own.written_at_ms })
-    });
+    let written_at = find_volume_on(shared, node, name)
+        .await?
+        .map(|own| Timestamp(if is_open(&own) { u64::MAX } else { own.written_at_ms }));
     let (snapshots, _) = list_on(shared, node, name, None).await.map_err(Status::failed_precondition)?;
     Ok(Holdings { written_at, snapshots })
 }
@@ -274,17 +272,29 @@ pub(crate) async fn unrecorded_data(shared: &Shared, volume: &Volume) -> Vec<Str
     let mut found = Vec::new();
     for (node, answer) in nodes.iter().zip(answers) {
         if let Ok(Ok(Some(own))) = answer {
-            found.push((Timestamp(own.written_at_ms), view.node_name(node)));
+            found.push((own.written_at_ms, unrecorded_line(&view.node_name(node), &own)));
         }
     }
     found.sort();
-    let line = |(time, node): (Timestamp, String)| {
-        format!(
-            "node {node} has data of the volume that was last written at {time}, which may be newer than the restored \
-             cluster knows: continue with it with `swarmctl volume use --node {node} {name}`"
-        )
+    found.into_iter().rev().map(|(_, line)| line).collect()
+}
+
+/// True if a container that can write still runs, or ran until the host lost power: only its start is recorded.
+fn is_open(own: &v1::OwnVolume) -> bool {
+    own.last_use.as_ref().is_some_and(|last| last.writable && last.ended_at_ms == 0)
+}
+
+fn unrecorded_line(node: &str, own: &v1::OwnVolume) -> String {
+    let (name, time) = (&own.name, Timestamp(own.written_at_ms));
+    let written = match is_open(own) {
+        true => {
+            format!("was written from {time} until an unknown time, so it may be newer than any standby copy")
+        }
+        false => format!("was last written at {time}, which may be newer than the restored cluster knows"),
     };
-    found.into_iter().rev().map(line).collect()
+    format!(
+        "node {node} has data of the volume that {written}: continue with it with `swarmctl volume use --node {node} {name}`"
+    )
 }
 
 /// Returns the newest standby snapshot of a volume on each node that responds.
@@ -305,6 +315,17 @@ async fn newest_copies(shared: &Shared, name: &str) -> Vec<Located> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_start_of_a_use_without_an_end_is_not_shown_as_the_last_write() {
+        let line = |ended_at_ms: u64| {
+            let last_use = Some(v1::VolumeUse { writable: true, ended_at_ms, ..Default::default() });
+            unrecorded_line("w2", &v1::OwnVolume { name: "p1".into(), last_use, ..Default::default() })
+        };
+        let (open, ended) = (line(0), line(5));
+        assert!(open.contains("newer than any standby copy") && !open.contains("last written"), "{open}");
+        assert!(ended.contains("last written at") && ended.contains("--node w2 p1"), "{ended}");
+    }
 
     #[test]
     fn the_data_that_one_standby_copy_replaces_has_one_id() {
