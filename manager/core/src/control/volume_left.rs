@@ -214,6 +214,14 @@ pub fn split(view: &View, name: &str) -> Option<String> {
 /// Returns the effect for a group whose standby node is drained or removed.
 fn standby_effect(after: &View, group: &Group) -> String {
     let (names, next) = (group.names().collect::<Vec<_>>().join(", "), group.choose_node(after));
+    if group.copy().is_some()
+        && after.node(&group.holder).is_none_or(|node| node.status.state != NodeState::Ready)
+    {
+        return format!(
+            "the standby copy of volume {names} on this node may be its last copy, because the volume's node is not \
+             ready: fail over first with `swarmctl volume use --node NODE VOLUME`"
+        );
+    }
     match next.is_empty() || Some(next) == group.node() {
         true => format!("volume {names} cannot fail over: no other node can take its standby copy"),
         false => format!(

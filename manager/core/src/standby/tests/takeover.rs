@@ -305,6 +305,15 @@ fn a_drain_and_a_removal_name_their_effect_on_the_standby_copy() {
 }
 
 #[test]
+fn the_removal_of_a_standby_node_warns_of_the_last_copy() {
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    world.lose("w1");
+    let effect = effects(&world.bed.view(), &"w2".into(), Change::Removal, world.bed.now).concat();
+    assert!(effect.contains("may be its last copy"), "{effect}");
+}
+
+#[test]
 fn the_copy_of_a_drained_standby_node_stays_usable_until_the_next_is_complete() {
     let drained = || {
         let mut world = World::new(&[("data", 1)]);
