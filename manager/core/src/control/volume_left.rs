@@ -190,9 +190,18 @@ pub fn suggested_moves(
     Ok(moves)
 }
 
+/// Returns the node with the newest data, or the standby node if a user has requested a failover to it.
+fn next_node(volume: &Volume) -> Option<NodeId> {
+    let (newest, _) = volume.newest()?;
+    let requested = volume.standby.as_deref().filter(|standby| {
+        standby.holder == newest && standby.absence.is_some_and(|absence| absence.request.is_some())
+    });
+    Some(requested.map_or(newest, |standby| standby.node))
+}
+
 /// Returns a warning if a service follows the volume and another one whose newest data is on a different node.
 pub fn split(view: &View, name: &str) -> Option<String> {
-    let (node, _) = view.volume_by_name(name)?.newest()?;
+    let node = next_node(view.volume_by_name(name)?)?;
     view.services().filter(|service| !service.spec.mode.is_per_node()).find_map(|service| {
         let owner = Owner { service: &service.id, annotations: &service.spec.annotations, slot: 1 };
         let followed = volumes(&service.spec.task, owner).filter(|volume| volume.mount.follow.waits());
@@ -200,7 +209,7 @@ pub fn split(view: &View, name: &str) -> Option<String> {
         if !names.iter().any(|one| one == name) {
             return None;
         }
-        let mut homes = names.iter().filter_map(|other| Some((other, view.volume_by_name(other)?.newest()?.0)));
+        let mut homes = names.iter().filter_map(|other| Some((other, next_node(view.volume_by_name(other)?)?)));
         let (other, home) = homes.find(|(_, home)| *home != node)?;
         let (service, node, home) = (&service.spec.annotations.name, view.node_name(&node), view.node_name(&home));
         Some(format!(

@@ -12,7 +12,7 @@ use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 use super::*;
 use crate::control::standby::removal::removable;
 use crate::control::standby::unrecorded::{self, Holdings};
-use crate::control::volume_left::{Change, effects};
+use crate::control::volume_left::{Change, effects, split};
 
 impl World {
     /// Returns the reason why a task of `db` has no node.
@@ -311,6 +311,16 @@ fn the_removal_of_a_standby_node_warns_of_the_last_copy() {
     world.lose("w1");
     let effect = effects(&world.bed.view(), &"w2".into(), Change::Removal, world.bed.now).concat();
     assert!(effect.contains("may be its last copy"), "{effect}");
+}
+
+#[test]
+fn the_warning_about_separated_volumes_names_the_node_of_a_requested_failover() {
+    let mut world = World::new(&[("data", 1), ("logs", 0)]);
+    world.copy();
+    world.lose("w1");
+    world.request(FailoverRequest::AfterLeases);
+    let warning = split(&world.bed.view(), "data").unwrap();
+    assert!(warning.contains("`swarmctl volume use --node w2 logs`"), "{warning}");
 }
 
 #[test]
