@@ -237,3 +237,26 @@ fn why_offers_no_move_before_a_user_has_chosen_the_data_of_a_restored_cluster() 
     let text = format!("{:?}", query.about(Kind::Any, "db").unwrap());
     assert!(text.contains("volume data") && !text.contains("volume move"), "{text}");
 }
+
+#[test]
+fn the_removal_of_a_standby_node_warns_of_the_last_copy() {
+    use crate::control::volume_left::{Change, effects};
+
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    world.lose("w1");
+    let effect = effects(&world.bed.view(), &"w2".into(), Change::Removal, world.bed.now).concat();
+    assert!(effect.contains("may be its last copy"), "{effect}");
+}
+
+#[test]
+fn the_warning_about_separated_volumes_names_the_node_of_a_requested_failover() {
+    use crate::control::volume_left::split;
+
+    let mut world = World::new(&[("data", 1), ("logs", 0)]);
+    world.copy();
+    world.lose("w1");
+    world.request(FailoverRequest::AfterLeases);
+    let warning = split(&world.bed.view(), "data").unwrap();
+    assert!(warning.contains("`swarmctl volume use --node w2 logs`"), "{warning}");
+}

@@ -12,7 +12,7 @@ use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 use super::*;
 use crate::control::standby::removal::removable;
 use crate::control::standby::unrecorded::{self, Holdings};
-use crate::control::volume_left::{Change, effects, split};
+use crate::control::volume_left::{Change, effects};
 
 impl World {
     /// Returns the reason why a task of `db` has no node.
@@ -21,12 +21,12 @@ impl World {
         let waiting = view.tasks_of_service(&self.db).find(|task| task.is_wanted() && task.node.is_empty());
         waiting.unwrap().status.err.clone()
     }
-    fn request(&mut self, request: FailoverRequest) {
+    pub(super) fn request(&mut self, request: FailoverRequest) {
         let id = self.volume().id;
         self.bed
             .change(|draft| assert!(absence::request(draft, &id, &"w2".into(), request).unwrap().is_some()));
     }
-    fn lose(&mut self, node: &str) {
+    pub(super) fn lose(&mut self, node: &str) {
         self.bed.set_state(node, NodeState::Down);
         self.bed.settle(SECOND);
     }
@@ -302,25 +302,6 @@ fn a_drain_and_a_removal_name_their_effect_on_the_standby_copy() {
         "volume data cannot fail over until it has a new standby copy on w3"
     );
     assert!(effect("w1", Change::Removal).starts_with("service db fails over to w2, and loses the writes"));
-}
-
-#[test]
-fn the_removal_of_a_standby_node_warns_of_the_last_copy() {
-    let mut world = World::new(&[("data", 1)]);
-    world.copy();
-    world.lose("w1");
-    let effect = effects(&world.bed.view(), &"w2".into(), Change::Removal, world.bed.now).concat();
-    assert!(effect.contains("may be its last copy"), "{effect}");
-}
-
-#[test]
-fn the_warning_about_separated_volumes_names_the_node_of_a_requested_failover() {
-    let mut world = World::new(&[("data", 1), ("logs", 0)]);
-    world.copy();
-    world.lose("w1");
-    world.request(FailoverRequest::AfterLeases);
-    let warning = split(&world.bed.view(), "data").unwrap();
-    assert!(warning.contains("`swarmctl volume use --node w2 logs`"), "{warning}");
 }
 
 #[test]
