@@ -72,7 +72,9 @@ fn work(shared: &Shared) -> (Vec<FailoverJob>, Vec<Returned>, Duration) {
         view.node(&job.from).is_none_or(|node| node.status.state == NodeState::Down)
             || lease::with(shared, |leases, view, uptime| leases.have_ended(view, job, uptime)) == Some(true)
     };
-    let jobs = failover::due(&view).into_iter().filter(may_begin).collect();
+    let now = shared.now();
+    let is_lost = |job: &FailoverJob| !failover::expects_holder(&view, job, now);
+    let jobs = failover::due(&view).into_iter().filter(is_lost).filter(may_begin).collect();
     (jobs, failover::returned(&view), check_every(shared))
 }
 

@@ -6,6 +6,7 @@
 //! Start:   [`due`], [`returned`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_types::id::{NodeId, SnapshotId, VolumeId};
 use swarm_types::policy::RestartCondition;
@@ -21,6 +22,9 @@ use super::{absence, edited, failback, is_ready, name_of, newest_node, set_error
 use crate::control::volume::users;
 use crate::control::volume_move::choose;
 use crate::store::{Draft, View};
+
+/// Time that the holder gets to reconnect after the standby node has. Nodes retry at least every 2 s.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// Volumes of a lost or leaving node whose tasks can continue with the standby copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +54,17 @@ pub fn due(view: &View) -> Vec<FailoverJob> {
         return Vec::new();
     }
     group::all(view).iter().filter_map(|group| job(view, group)?.ok()).collect()
+}
+
+/// True if the standby node has only just reconnected. The leader may then have been the one that was cut off, and the holder
+/// is about to return with all data.
+pub fn expects_holder(view: &View, job: &FailoverJob, now: Timestamp) -> bool {
+    let (Some(from), Some(to)) = (view.node(&job.from), view.node(&job.to)) else { return false };
+    let back_at = to.status.since;
+    !job.is_planned
+        && !job.is_holder_stopped
+        && back_at > from.status.since
+        && (back_at..back_at.plus(RECONNECT_WITHIN)).contains(&now)
 }
 
 /// Returns the failover of a group, or the reason why there can be none; none if the group needs none.
