@@ -30,7 +30,7 @@ use status::{ended, is_rollback, put_status, running};
 
 use crate::absence::is_away;
 use crate::context::Context;
-use crate::control::{admission, pre_deploy};
+use crate::control::{admission, pre_deploy, stack_limit};
 use crate::control_loop::{ControlLoop, Wake};
 use crate::dependency::{self, Waiting};
 use crate::orchestrator::dirty::is_dirty;
@@ -307,7 +307,8 @@ fn fail(
         let mut spec = Box::as_ref(previous).clone();
         // The number of replicas is not what failed.
         spec.mode = service.spec.mode;
-        match admission::admit(plan.draft_mut(), &service.id, &mut spec) {
+        let admitted = admission::admit(plan.draft_mut(), &service.id, &mut spec);
+        match admitted.and_then(|()| stack_limit::check_rollback(plan.draft_mut(), service, &spec)) {
             Ok(()) => {
                 roll_back(plan, ctx, service, spec, &why);
                 return Next::More;

@@ -294,6 +294,32 @@ fn an_automatic_rollback_names_what_it_opens() {
 }
 
 #[test]
+fn an_automatic_rollback_gives_a_limited_user_no_path_of_another_stack() {
+    let of = |stack: &str, domain: &str, image: &str| {
+        let mut spec = with_image(spec(&format!("{stack}_web"), &[domain], None), image);
+        spec.annotations.labels.insert(swarm_types::meta::STACK_LABEL.into(), stack.into());
+        spec.update.failure_action = FailureAction::Rollback;
+        spec
+    };
+    for (rights, is_paused) in [("operator,stack=shop", true), ("operator,stack=bank", false)] {
+        let mut world = founded();
+        let user =
+            swarm_types::admin_certificate::AdminCertificate { rights: rights.into(), ..Default::default() };
+        world.change(|draft| crate::control::admin_certificate::issue(draft, "1", user).unwrap());
+        deploy(&mut world, of("shop", "new.test/x", "good"));
+        world.settle(Duration::from_secs(10));
+        world.broken.push("bad".into());
+        deploy(&mut world, of("shop", "keep.test", "bad"));
+        deploy(&mut world, of("bank", "new.test", "good"));
+        world.settle(Duration::from_secs(60));
+        let web = stored(&world, "shop_web");
+        let message = &web.update_status.as_ref().unwrap().message;
+        assert_eq!(message.contains("new.test, which belongs to another stack"), is_paused, "{message}");
+        assert_eq!(web.spec.domains[0].name, if is_paused { "keep.test" } else { "new.test" });
+    }
+}
+
+#[test]
 fn a_site_closes_when_its_login_service_loses_its_domain() {
     let mut world = world();
     let is_served = |world: &Testbed| {

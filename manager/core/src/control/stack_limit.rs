@@ -3,7 +3,7 @@
 //! Reads:   the changes of a command, and the objects that they refer to.
 //! Writes:  `Service.is_stack_scoped`, and the user namespace in templates.
 //! Never:   looks at the command: the result counts, also that of a rollback or of a new version of a secret.
-//! Start:   [`mark`], [`check`].
+//! Start:   [`mark`], [`check`], [`check_rollback`].
 
 mod allow_list;
 mod domain_rule;
@@ -17,7 +17,7 @@ use swarm_types::domain::Domain;
 use swarm_types::image_name::ImageName;
 use swarm_types::meta::{Annotations, STACK_LABEL, removal_record, stack_of_removal_record};
 use swarm_types::network::Network;
-use swarm_types::rights::Rights;
+use swarm_types::rights::{Right, Rights, UserRole};
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
 use swarm_types::user_namespace::REQUIRED_LEVEL;
 use swarm_types::volume::Volume;
@@ -129,6 +129,30 @@ pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
     draft.changes().iter().try_for_each(|change| changed(draft, rights, change.key()))?;
     domain_rule::certificates(draft, rights)?;
     domain_rule::sites(draft, rights)
+}
+
+/// Checks that an automatic rollback to the admitted spec `previous` takes no name, port or certificate from another stack. It runs
+/// without a user, but a user who is limited to the stack can cause it at any time.
+///
+/// # Errors
+/// Fails if it would, and the stack has such a user.
+pub fn check_rollback(draft: &Draft, service: &Service, previous: &ServiceSpec) -> Result<(), Denied> {
+    let labels = &service.spec.annotations.labels;
+    let certificates = draft.cluster().into_iter().flat_map(|cluster| cluster.admin_certificates.values());
+    let mut users = certificates.filter_map(|certificate| certificate.rights.parse::<Rights>().ok());
+    let has_user = service.is_stack_scoped || users.any(|user| user.has(Right::Operate) && user.owns(labels));
+    let stack = labels.get(STACK_LABEL).filter(|_| has_user);
+    let rights = stack.and_then(|stack| Rights::new(UserRole::Operator, false, [stack.clone()].into()).ok());
+    let Some(rights) = rights else { return Ok(()) };
+    let mut after = Draft::new(View::clone(draft), draft.now());
+    after.put_service(Service { spec: previous.clone(), ..service.clone() });
+    label_domain::follow(&mut after);
+    let old = Some(&service.spec);
+    let taken = domain_rule::name(&after, &rights, old, previous)
+        .or_else(|| domain_rule::port(&after, &rights, old, &previous.endpoint.ports));
+    refuse("service", &previous.annotations, taken)
+        .and_then(|()| domain_rule::certificates(&after, &rights))
+        .map_err(Denied::Precondition)
 }
 
 fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {

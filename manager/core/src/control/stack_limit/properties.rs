@@ -101,6 +101,12 @@ struct World {
 
 impl World {
     fn new() -> World {
+        let mut world = World::without_office();
+        world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
+        world
+    }
+
+    fn without_office() -> World {
         let mut world = World { store: Store::default(), ids: IdSource::new(Seed(1)) };
         let mut cluster =
             Cluster { id: "c".into(), acme: Some(AcmeAccount::default()), ..Cluster::default() };
@@ -120,7 +126,6 @@ impl World {
         };
         world.run(false, set_up).unwrap();
         world.secret(true, "shop_cert", None).unwrap();
-        world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
         world
     }
 
@@ -556,5 +561,22 @@ fn the_subnets_of_the_user_take_at_most_a_quarter_of_the_pool() {
         let refusal =
             result.as_ref().err().map(|why| why.contains("a quarter of the address pool 10.0.0.0/8"));
         assert_eq!(refusal, (!is_allowed).then_some(true), "{net}: {result:?}");
+    }
+}
+
+/// The user had each setting before `office` came, and has dropped it in the update that fails.
+#[test]
+fn an_automatic_rollback_restores_only_what_concerns_no_other_stack() {
+    let foreign = [0, 1, 2, 3, 5, 6].map(|n| (FOREIGN[n], false));
+    for (number, (setting, is_allowed)) in foreign.into_iter().chain(OWN.map(|own| (own, true))).enumerate() {
+        let mut world = World::without_office();
+        world.deploy(true, spec("shop", "web", [setting])).unwrap();
+        world.deploy(true, spec("shop", "web", [])).unwrap();
+        world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
+        let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+        let previous = web.previous_spec.as_deref().unwrap();
+        let result = world.run(false, |draft, _| check_rollback(draft, &web, previous));
+        let refusal = result.as_ref().err().map(|why| why.contains("another stack"));
+        assert_eq!(refusal, (!is_allowed).then_some(true), "{number}: {result:?}");
     }
 }
