@@ -94,7 +94,11 @@ pub fn mark(draft: &mut Draft) {
         for (spec, waiting) in [(&mut new.spec, None)].into_iter().chain(pending) {
             let known = || stored.into_iter().chain(waiting);
             new.is_stack_scoped |= !known().any(|old| domain_rule::shares_the_same(old, spec));
-            let is_restart = known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
+            // A rollback can undo the restart with which the tasks got their namespace.
+            let has_own = |spec: &ServiceSpec| spec.task.container.privileges.userns.is_own();
+            let loses_namespace = stored.is_some_and(has_own) && !has_own(spec);
+            let is_restart =
+                !loses_namespace && known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
             // A step runs with the settings of the tasks.
             let has_new_step = spec.pre_deploy.is_some()
                 && known().chain(running.map(AsRef::as_ref)).all(|old| old.pre_deploy != spec.pre_deploy);

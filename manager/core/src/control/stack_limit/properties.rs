@@ -432,6 +432,39 @@ fn the_user_can_undo_a_paused_update_but_not_a_finished_one_without_a_user_names
     }
 }
 
+/// Tries all sequences of four restarts and rollbacks, for a service from before user namespaces were on.
+#[test]
+fn no_finished_command_of_the_user_takes_a_user_namespace_away() {
+    let turn = |world: &mut World, is_on: bool| {
+        let set = |draft: &mut Draft, _: &mut Context<'_>| {
+            let mut cluster = Cluster::clone(draft.cluster().unwrap());
+            cluster.spec.user_namespaces = Some(is_on);
+            draft.put_cluster(cluster);
+            Ok(())
+        };
+        world.run(false, set).unwrap();
+    };
+    for rollbacks in 0..16_u8 {
+        let (mut world, mut web) = (World::without_office(), spec("shop", "web", []));
+        turn(&mut world, false);
+        world.deploy(false, web.clone()).unwrap();
+        assert_eq!(world.userns("shop_web"), Some(Userns::Unset));
+        turn(&mut world, true);
+        Arc::make_mut(&mut web.task).force_update += 1;
+        world.deploy(false, web.clone()).unwrap();
+        for step in 0..4 {
+            if (rollbacks >> step) & 1 == 1 {
+                let old = world.store.view().service_by_name("shop_web").unwrap().clone();
+                world.run(true, |draft, _| service::rollback(draft, &old.id, old.meta.version)).unwrap();
+            } else {
+                Arc::make_mut(&mut web.task).force_update += 1;
+                world.deploy(true, web.clone()).unwrap();
+            }
+            assert!(world.userns("shop_web").unwrap().is_own(), "{rollbacks:04b}, step {step}");
+        }
+    }
+}
+
 #[test]
 fn a_restored_service_keeps_its_safeguards() {
     let mut world = World::new();
