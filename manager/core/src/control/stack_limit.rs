@@ -175,7 +175,7 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
                 service(draft, rights, old.map(|old| &old.spec), &new.spec)?;
                 pending_release(draft, rights, new)?;
             }
-            is_own || old.zip(new).is_some_and(|(old, new)| only_gains_freed_domains(base, rights, old, new))
+            is_own || old.zip(new).is_some_and(|(old, new)| only_follows_labels(base, rights, old, new))
         }
         Key::Network(id) => match (base.network(&id), draft.network(&id)) {
             (None, Some(new)) => return network(draft, rights, new),
@@ -210,8 +210,9 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         .into())
 }
 
-/// True if a service of another stack stays as it is, except that its labels get domains that the user has given up.
-fn only_gains_freed_domains(base: &View, rights: &Rights, old: &Service, new: &Service) -> bool {
+/// True if a service of another stack stays as it is, except that its labels get domains that the user has given up, or lose
+/// those for which it has borrowed a middleware of the user.
+fn only_follows_labels(base: &View, rights: &Rights, old: &Service, new: &Service) -> bool {
     let was_own = |domain: &Domain| {
         let holder = base.other_with_domain(&old.id, domain);
         holder.is_some_and(|holder| rights.owns(&holder.spec.annotations.labels))
@@ -224,7 +225,11 @@ fn only_gains_freed_domains(base: &View, rights: &Rights, old: &Service, new: &S
         ..new.clone()
     };
     same.spec.domains.retain(|domain| !was_own(domain));
-    same == *old
+    let mut expected = old.clone();
+    if domain_rule::borrows_middleware(base, rights, old) {
+        expected.spec.domains.retain(|domain| !domain.is_from_label || new.spec.domains.contains(domain));
+    }
+    same == expected
 }
 
 fn all<T>(old: Option<&Arc<T>>, new: Option<&Arc<T>>, is_own: impl Fn(&T) -> bool) -> bool {

@@ -8,9 +8,10 @@
 use std::collections::BTreeSet;
 
 use swarm_types::domain::login::Url;
-use swarm_types::domain::middleware::MIDDLEWARES;
+use swarm_types::domain::middleware::{MIDDLEWARES, PROVIDER};
 use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::endpoint::Port;
+use swarm_types::meta::STACK_LABEL;
 use swarm_types::rights::Rights;
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -125,7 +126,11 @@ pub(super) fn sites(draft: &Draft, rights: &Rights) -> Result<(), String> {
         lost.filter(|(service, ..)| is_foreign(service)).map(|(_, domain, _)| domain).collect();
     let after = label_domain::middleware::served(draft);
     for (id, mut domains) in label_domain::middleware::served(draft.base()) {
-        if draft.service(&id).is_some_and(|service| is_foreign(service)) {
+        if let Some(service) = draft.service(&id).filter(|service| is_foreign(service)) {
+            if borrows_middleware(draft.base(), rights, service) {
+                let remaining = &service.spec.domains;
+                domains.retain(|old| !old.is_from_label || remaining.iter().any(|now| now.clashes(old)));
+            }
             domains.retain(|domain| after.get(&id).is_none_or(|now| !now.contains(domain)));
             affected.append(&mut domains);
         }
@@ -138,9 +143,45 @@ pub(super) fn sites(draft: &Draft, rights: &Rights) -> Result<(), String> {
     })
 }
 
-/// True if two specs have the same middlewares and aliases, to which the labels of other services may refer.
-pub(super) fn shares_the_same(a: &ServiceSpec, b: &ServiceSpec) -> bool {
-    a.task.networks == b.task.networks && middlewares_of(a).eq(middlewares_of(b))
+/// True if two specs have the same middlewares and aliases, to which the labels of other services may refer, and `new` refers to no
+/// further middleware.
+pub(super) fn shares_the_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.task.networks == new.task.networks
+        && middlewares_of(old).eq(middlewares_of(new))
+        && references(new).is_subset(&references(old))
+}
+
+/// True if a limited user of another stack may have made `service` depend on a middleware in this user's labels. That must not keep
+/// this user from changing the middleware, so the sites in its labels may close.
+pub(super) fn borrows_middleware(view: &View, rights: &Rights, service: &Service) -> bool {
+    if !service.is_stack_scoped {
+        return false;
+    }
+    // A chain may be on another service of its stack.
+    let stack = service.spec.annotations.labels.get(STACK_LABEL);
+    let of_stack = view.services().filter(|one| one.spec.annotations.labels.get(STACK_LABEL) == stack);
+    let used: BTreeSet<String> = of_stack.flat_map(|one| references(&one.spec)).collect();
+    middlewares(view, rights, true).iter().any(|(key, _)| {
+        let name = key.strip_prefix(MIDDLEWARES).and_then(|rest| rest.split('.').next());
+        name.is_some_and(|name| used.contains(name))
+    })
+}
+
+/// Returns the middlewares that the routers and chains of a spec name, except those of the cluster. Names are in lower case.
+fn references(spec: &ServiceSpec) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for (key, value) in spec.annotations.labels.iter().chain(&spec.task.container.labels) {
+        let key = key.trim().to_ascii_lowercase();
+        if key.starts_with("traefik.http.")
+            && key.rsplit('.').next().is_some_and(|last| last.starts_with("middlewares"))
+        {
+            let list = value.to_ascii_lowercase();
+            let words = list.split(|c: char| c.is_whitespace() || matches!(c, ',' | '"' | '\''));
+            let of_labels = words.filter(|word| !word.is_empty() && !word.ends_with(PROVIDER));
+            names.extend(of_labels.filter_map(|word| word.split('@').next()).map(str::to_owned));
+        }
+    }
+    names
 }
 
 /// Returns a new port that another stack publishes, or that its domains depend on. Admission lets services share a host-mode port, and

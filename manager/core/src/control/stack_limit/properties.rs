@@ -613,3 +613,31 @@ fn an_automatic_rollback_restores_only_what_concerns_no_other_stack() {
         assert_eq!(refusal, (!is_allowed).then_some(true), "{number}: {result:?}");
     }
 }
+
+#[test]
+fn only_an_admin_can_make_another_stack_depend_on_a_middleware_of_the_user() {
+    const LIST: &str = "traefik.http.middlewares.guard.ipallowlist.sourcerange";
+    let (wide, narrow): (Setting, Setting) =
+        (|spec, _| label(spec, LIST, "10.0.0.0/8"), |spec, _| label(spec, LIST, "10.1.0.0/16"));
+    let site: Setting = |spec, _| router(spec, "next.test", "guard");
+    for (by_admin, is_removed) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut world = World::new();
+        world.deploy(false, spec("shop", "guard", [wide])).unwrap();
+        world.deploy(false, spec("office", "next", [])).unwrap();
+        let next = world.store.view().service_by_name("office_next").unwrap().clone();
+        let refer = |draft: &mut Draft, _: &mut Context<'_>| {
+            if !by_admin {
+                draft.set_by_stack_user(0);
+            }
+            service::update(draft, &next.id, next.meta.version, spec("office", "next", [site]))
+        };
+        world.run(false, refer).unwrap();
+        assert_eq!(world.office()["office_next"].1.len(), 1);
+        let result = match is_removed {
+            true => world.remove(true, "shop_guard"),
+            false => world.deploy(true, spec("shop", "guard", [narrow])),
+        };
+        assert_eq!(result.is_err(), by_admin, "{is_removed}: {result:?}");
+        assert_eq!(world.office()["office_next"].1.len(), usize::from(by_admin));
+    }
+}
