@@ -44,8 +44,27 @@ impl PortSources {
     }
 
     /// Returns the sources of a stored service; none if its labels are invalid, which closes its restricted ports.
+    ///
+    /// Host-mode ports that the last change has dropped keep theirs: old tasks serve them until they are replaced.
     pub fn of_service(service: &Service) -> Self {
-        Self::from_labels(&service.spec.annotations.labels).unwrap_or_default()
+        let Ok(mut all) = Self::from_labels(&service.spec.annotations.labels) else { return Self::default() };
+        let Some(previous) = service.previous_spec.as_deref() else { return all };
+        let before = Self::from_labels(&previous.annotations.labels).unwrap_or_default();
+        // A port without a number may get any, so the present definition decides.
+        let is_declared = |old: &Port| {
+            service.spec.endpoint.ports.iter().any(|now| {
+                (now.protocol, now.target) == (old.protocol, old.target)
+                    && (now.published == old.published || now.published == 0 || old.published == 0)
+            })
+        };
+        for port in &previous.endpoint.ports {
+            if let Some(nets) =
+                before.get(port).filter(|_| port.mode == PublishMode::Host && !is_declared(port))
+            {
+                all.set(port, nets);
+            }
+        }
+        all
     }
 
     /// Returns the labels; consecutive ports with the same sources have one.
@@ -79,7 +98,7 @@ impl PortSources {
 
     /// Returns the sources that an open port admits, whose number a manager or a node may have chosen; none: all.
     /// `declared` are the ports that the service has now. A restricted port that only an old task still has admits no
-    /// source.
+    /// source, unless its sources are still known.
     pub fn admitted(&self, port: &Port, declared: &[Port]) -> Option<&[IpNet]> {
         if let Some(nets) = self.get(port) {
             return Some(nets);
@@ -217,6 +236,27 @@ mod tests {
         }
         let twice = spec(&["80:80"], &[("80:80", "::1"), ("80:80/tcp", "::2")]);
         assert!(check(&twice).unwrap_err().contains("another label has the same port"));
+    }
+
+    #[test]
+    fn a_dropped_host_mode_port_keeps_its_sources() {
+        for (mode, now, expected) in [
+            (PublishMode::Host, "8331:80", Some("10.0.0.0/8")),
+            (PublishMode::Host, "8330:80", None),
+            (PublishMode::Ingress, "8331:80", Some("")),
+        ] {
+            let mut previous = spec(&["8330:80"], &[("8330:80", "10.0.0.0/8")]);
+            previous.endpoint.ports[0].mode = mode;
+            let old = previous.endpoint.ports[0];
+            let service = Service {
+                spec: spec(&[now], &[]),
+                previous_spec: Some(Box::new(previous)),
+                ..Service::default()
+            };
+            let sources = PortSources::of_service(&service);
+            let nets = sources.admitted(&old, &service.spec.endpoint.ports).map(|nets| join(nets, ","));
+            assert_eq!(nets.as_deref(), expected, "{mode:?} {now}");
+        }
     }
 
     #[test]

@@ -24,7 +24,8 @@ pub(super) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) -> Resu
     mark(spec);
     let has_sources = |spec: &ServiceSpec| spec.endpoint.ports.iter().any(|port| port.is_restricted);
     let had_sources = view.service(id).is_some_and(|stored| {
-        has_sources(&stored.spec) || PortSources::of_service(stored) != PortSources::default()
+        let sources = PortSources::from_labels(&stored.spec.annotations.labels).unwrap_or_default();
+        has_sources(&stored.spec) || sources != PortSources::default()
     });
     if !has_sources(spec) || had_sources {
         return Ok(());
