@@ -135,7 +135,7 @@ pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
     domain_rule::sites(draft, rights)
 }
 
-/// Checks that an automatic rollback to the admitted spec `previous` takes no name, port or certificate from another stack. It runs
+/// Checks that an automatic rollback to the admitted spec `previous` takes no name, port or credential from another stack. It runs
 /// without a user, but a user who is limited to the stack can cause it at any time.
 ///
 /// # Errors
@@ -152,8 +152,13 @@ pub fn check_rollback(draft: &Draft, service: &Service, previous: &ServiceSpec) 
     after.put_service(Service { spec: previous.clone(), ..service.clone() });
     label_domain::follow(&mut after);
     let old = Some(&service.spec);
+    // Admission has read its labels again, perhaps with other middlewares.
+    let stored = || old.into_iter().chain(service.previous_spec.as_deref());
+    let mut added =
+        previous.domains.iter().filter(|domain| stored().all(|spec| !spec.domains.contains(domain)));
     let taken = domain_rule::name(&after, &rights, old, previous)
-        .or_else(|| domain_rule::port(&after, &rights, old, &previous.endpoint.ports));
+        .or_else(|| domain_rule::port(&after, &rights, old, &previous.endpoint.ports))
+        .or_else(|| added.find_map(|domain| domain_rule::secret(&after, &rights, domain)));
     refuse("service", &previous.annotations, taken)
         .and_then(|()| domain_rule::certificates(&after, &rights))
         .map_err(Denied::Precondition)

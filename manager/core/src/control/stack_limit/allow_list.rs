@@ -130,17 +130,17 @@ fn domain(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
         redirect: _,
         compress: _,
         sticky: _,
-        users,
+        // `domain_rule::secret` checks users, request headers and the query of the login URL.
+        users: _,
         user_header: _,
-        request_headers,
+        request_headers: _,
         response_headers: _,
         sources: _,
         login,
         task_tls: _,
     } = rules;
-    let may_be_copied = *is_from_label && !(users.is_empty() && request_headers.is_empty());
     let login = login.as_ref().and_then(|login| domain_rule::login(view, rights, &login.url, *is_from_label));
-    login.or_else(|| may_be_copied.then(|| domain_rule::secret(view, rights, domain))?)
+    login.or_else(|| domain_rule::secret(view, rights, domain))
 }
 
 fn outside(kind: &str, name: &str) -> String {

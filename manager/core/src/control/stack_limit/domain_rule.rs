@@ -226,14 +226,26 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
 
 /// The rules of a middleware are copied into the spec, which the user can read.
 pub(super) fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
+    let rules = &domain.rules;
+    let headers = rules.request_headers.iter().filter(|(name, _)| !name.starts_with("x-forwarded-"));
+    let query =
+        rules.login.as_ref().and_then(|login| login.url.target.split_once('?')).map(|(_, query)| query);
+    let credentials: Vec<&str> =
+        headers.map(|(_, value)| value).chain(&rules.users).map(String::as_str).chain(query).collect();
+    if !domain.is_from_label || credentials.is_empty() {
+        return None;
+    }
     let (own, others) = (middlewares(view, rights, true), middlewares(view, rights, false));
-    let is_foreign = |text: &&String| {
-        let has_it = |(_, value): &(String, &str)| value.contains(text.as_str());
+    let is_foreign = |text: &str| {
+        let has_it = |(_, value): &(String, &str)| value.contains(text);
         !text.is_empty() && others.iter().any(has_it) && !own.iter().any(has_it)
     };
-    let headers = domain.rules.request_headers.iter().filter(|(name, _)| !name.starts_with("x-forwarded-"));
-    headers.map(|(_, value)| value).chain(&domain.rules.users).find(is_foreign)?;
-    Some(format!("passwords or request headers from a middleware of another stack, for {}", domain.name))
+    credentials.into_iter().any(is_foreign).then(|| {
+        format!(
+            "passwords, request headers or a URL query from a middleware of another stack, for {}",
+            domain.name
+        )
+    })
 }
 
 /// Returns the labels that describe middlewares, in the user's stacks or outside of them. Keys are in lower case.

@@ -231,6 +231,27 @@ fn a_domain_gets_no_passwords_of_another_stack() {
 }
 
 #[test]
+fn a_domain_gets_no_query_of_the_authentication_service_of_another_stack() {
+    for (url, is_refused) in
+        [("http://shop_sso:80/verify?t=token", true), ("http://shop_sso:80/verify", false)]
+    {
+        let wiki = with_middleware(web("wiki", |_| {}), "forwardauth.address", &url.replace("shop_", ""));
+        let domain: Domain = format!("shop.example,forward-auth={url}").parse().unwrap();
+        let mut site = web("shop", |_| {});
+        site.spec.domains = vec![Domain { is_from_label: true, ..domain }];
+        let refusal = verdict(Some(wiki.clone()), |draft| draft.put_service(site.clone()));
+        assert_eq!(refusal.contains("a middleware of another stack"), is_refused, "{refusal}");
+
+        // The same, if the managers restore the labels.
+        let mut world = Draft::new(View::default(), Timestamp(1));
+        let now = Service { is_stack_scoped: true, ..web("shop", |_| {}) };
+        world.put_service(wiki);
+        world.put_service(now.clone());
+        assert_eq!(check_rollback(&world, &now, &site.spec).is_err(), is_refused, "{url}");
+    }
+}
+
+#[test]
 fn a_service_does_not_take_the_ports_of_the_domains_of_others() {
     let publishing = |published| {
         let mut service = web("shop", |task| task.container.image = "my-traefik".into());
