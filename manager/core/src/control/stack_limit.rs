@@ -131,8 +131,26 @@ pub fn pull_refusal(view: &View, rights: &Rights, image: &str) -> Option<String>
 /// The reason for the user, if one of them is outside of the stacks.
 pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
     draft.changes().iter().try_for_each(|change| changed(draft, rights, change.key()))?;
+    draft.changes().iter().try_for_each(|change| copied_credentials(draft, rights, change))?;
     domain_rule::certificates(draft, rights)?;
     domain_rule::sites(draft, rights)
+}
+
+/// Checks each spec that the command has written, not only the last: labels are first read before [`mark`] has confined the
+/// service, and a pending release keeps that result.
+fn copied_credentials(draft: &Draft, rights: &Rights, change: &Change) -> Result<(), String> {
+    fn domains(service: &Service) -> impl Iterator<Item = &Domain> {
+        let pending = service.pending.iter().flat_map(|pending| &pending.spec.domains);
+        service.spec.domains.iter().chain(pending)
+    }
+    let Change::PutService(new, _) = change else { return Ok(()) };
+    if !rights.owns(&new.spec.annotations.labels) {
+        return Ok(());
+    }
+    let old = draft.base().service(&new.id);
+    let mut added =
+        domains(new).filter(|domain| old.is_none_or(|old| domains(old).all(|had| had != *domain)));
+    refuse("service", &new.spec.annotations, added.find_map(|one| domain_rule::secret(draft, rights, one)))
 }
 
 /// Checks that an automatic rollback to the admitted spec `previous` takes no name, port or credential from another stack. It runs

@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::domain::Domain;
 use swarm_types::meta::{Labels, STACK_LABEL};
+use swarm_types::redact;
 use swarm_types::service::ServiceSpec;
 
 use guard::Guard;
@@ -144,7 +145,22 @@ impl<'a> Shared<'a> {
     /// Returns the middleware that a site gets by this name, if the labels of the services describe it in one way.
     fn middleware(&self, site: &ServiceSpec, name: &str) -> Option<&Options<'a>> {
         let of_stack = self.scoped.iter().find(|(own, _)| **own == stack(site));
-        of_stack.and_then(|(_, described)| described.get(name)).or(self.global.get(name))?.as_ref()
+        if let Some(own) = of_stack.and_then(|(_, described)| described.get(name)) {
+            return own.as_ref();
+        }
+        let options = self.global.get(name)?.as_ref()?;
+        // A limited user reads the rules of their sites, and may have named the middleware before it had credentials.
+        let is_credential = |label: &Label<'_>| redact::label(label.key, label.value) != label.value;
+        let is_own = |other: &&ServiceSpec| {
+            let labels = [&other.annotations.labels, &other.task.container.labels];
+            stack(other) == stack(site)
+                && labels
+                    .into_iter()
+                    .any(|labels| middlewares(labels).get(name).is_some_and(|own| is_same(own, options)))
+        };
+        let is_withheld =
+            self.is_scoped(site) && options.values().any(is_credential) && !self.services.iter().any(is_own);
+        (!is_withheld).then_some(options)
     }
 
     /// True if a site gets a middleware by this name.

@@ -130,7 +130,7 @@ fn domain(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
         redirect: _,
         compress: _,
         sticky: _,
-        // `domain_rule::secret` checks users, request headers and the query of the login URL.
+        // `domain_rule::secret` checks users, headers and the query of the login URL.
         users: _,
         user_header: _,
         request_headers: _,

@@ -12,6 +12,7 @@ use swarm_types::domain::middleware::{MIDDLEWARES, PROVIDER};
 use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::endpoint::Port;
 use swarm_types::meta::STACK_LABEL;
+use swarm_types::redact;
 use swarm_types::rights::Rights;
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -228,6 +229,10 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
 pub(super) fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
     let rules = &domain.rules;
     let headers = rules.request_headers.iter().filter(|(name, _)| !name.starts_with("x-forwarded-"));
+    let is_hidden = |name: &str, value: &str| {
+        redact::label(&format!("{MIDDLEWARES}any.headers.customresponseheaders.{name}"), value) != value
+    };
+    let headers = headers.chain(rules.response_headers.iter().filter(|(name, value)| is_hidden(name, value)));
     let query =
         rules.login.as_ref().and_then(|login| login.url.target.split_once('?')).map(|(_, query)| query);
     let credentials: Vec<&str> =
@@ -241,10 +246,7 @@ pub(super) fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<St
         !text.is_empty() && others.iter().any(has_it) && !own.iter().any(has_it)
     };
     credentials.into_iter().any(is_foreign).then(|| {
-        format!(
-            "passwords, request headers or a URL query from a middleware of another stack, for {}",
-            domain.name
-        )
+        format!("passwords, headers or a URL query from a middleware of another stack, for {}", domain.name)
     })
 }
 

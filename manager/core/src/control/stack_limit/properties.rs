@@ -641,3 +641,30 @@ fn only_an_admin_can_make_another_stack_depend_on_a_middleware_of_the_user() {
         assert_eq!(world.office()["office_next"].1.len(), usize::from(by_admin));
     }
 }
+
+#[test]
+fn a_site_of_the_user_gets_no_credentials_of_another_stack_in_any_order() {
+    let site: Setting = |spec, _| router(spec, "shop.test", "key");
+    for (option, value, is_shared) in [
+        ("headers.customrequestheaders.K", "MARK", false),
+        ("headers.customresponseheaders.Set-Cookie", "s=MARK", false),
+        ("basicauth.users", "ann:$apr1$salt$MARK", false),
+        ("compress", "true", true),
+    ] {
+        let mut labels = spec("office", "labels", []);
+        label(&mut labels, &format!("traefik.http.middlewares.key.{option}"), value);
+        for is_user_first in [true, false] {
+            let mut world = World::new();
+            if is_user_first {
+                world.deploy(true, spec("shop", "web", [site])).unwrap();
+            }
+            world.deploy(false, labels.clone()).unwrap();
+            let result = world.deploy(true, spec("shop", "web", [site, OWN[6]]));
+            assert!(result.is_ok() || !is_shared, "{result:?}");
+            let web = world.store.view().service_by_name("shop_web").cloned();
+            assert!(!format!("{web:?}").contains("MARK"), "{option}, {is_user_first}");
+            let is_served = web.is_some_and(|web| !web.spec.domains.is_empty());
+            assert_eq!(is_served, is_shared, "{option}, {is_user_first}");
+        }
+    }
+}
