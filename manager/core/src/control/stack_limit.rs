@@ -3,7 +3,7 @@
 //! Reads:   the changes of a command, and the objects that they refer to.
 //! Writes:  `Service.is_stack_scoped`, and the user namespace in templates.
 //! Never:   looks at the command: the result counts, also that of a rollback or of a new version of a secret.
-//! Start:   [`mark`], [`check`].
+//! Start:   [`mark`], [`check`], [`check_rollback`].
 
 mod allow_list;
 mod domain_rule;
@@ -17,7 +17,7 @@ use swarm_types::domain::Domain;
 use swarm_types::image_name::ImageName;
 use swarm_types::meta::{Annotations, STACK_LABEL, removal_record, stack_of_removal_record};
 use swarm_types::network::Network;
-use swarm_types::rights::Rights;
+use swarm_types::rights::{Right, Rights, UserRole};
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
 use swarm_types::user_namespace::REQUIRED_LEVEL;
 use swarm_types::volume::Volume;
@@ -94,7 +94,11 @@ pub fn mark(draft: &mut Draft) {
         for (spec, waiting) in [(&mut new.spec, None)].into_iter().chain(pending) {
             let known = || stored.into_iter().chain(waiting);
             new.is_stack_scoped |= !known().any(|old| domain_rule::shares_the_same(old, spec));
-            let is_restart = known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
+            // A rollback can undo the restart with which the tasks got their namespace.
+            let has_own = |spec: &ServiceSpec| spec.task.container.privileges.userns.is_own();
+            let loses_namespace = stored.is_some_and(has_own) && !has_own(spec);
+            let is_restart =
+                !loses_namespace && known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
             // A step runs with the settings of the tasks.
             let has_new_step = spec.pre_deploy.is_some()
                 && known().chain(running.map(AsRef::as_ref)).all(|old| old.pre_deploy != spec.pre_deploy);
@@ -127,8 +131,55 @@ pub fn pull_refusal(view: &View, rights: &Rights, image: &str) -> Option<String>
 /// The reason for the user, if one of them is outside of the stacks.
 pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
     draft.changes().iter().try_for_each(|change| changed(draft, rights, change.key()))?;
+    draft.changes().iter().try_for_each(|change| copied_credentials(draft, rights, change))?;
     domain_rule::certificates(draft, rights)?;
     domain_rule::sites(draft, rights)
+}
+
+/// Checks each spec that the command has written, not only the last: labels are first read before [`mark`] has confined the
+/// service, and a pending release keeps that result.
+fn copied_credentials(draft: &Draft, rights: &Rights, change: &Change) -> Result<(), String> {
+    fn domains(service: &Service) -> impl Iterator<Item = &Domain> {
+        let pending = service.pending.iter().flat_map(|pending| &pending.spec.domains);
+        service.spec.domains.iter().chain(pending)
+    }
+    let Change::PutService(new, _) = change else { return Ok(()) };
+    if !rights.owns(&new.spec.annotations.labels) {
+        return Ok(());
+    }
+    let old = draft.base().service(&new.id);
+    let mut added =
+        domains(new).filter(|domain| old.is_none_or(|old| domains(old).all(|had| had != *domain)));
+    refuse("service", &new.spec.annotations, added.find_map(|one| domain_rule::secret(draft, rights, one)))
+}
+
+/// Checks that an automatic rollback to the admitted spec `previous` takes no name, port or credential from another stack. It runs
+/// without a user, but a user who is limited to the stack can cause it at any time.
+///
+/// # Errors
+/// Fails if it would, and the stack has such a user.
+pub fn check_rollback(draft: &Draft, service: &Service, previous: &ServiceSpec) -> Result<(), Denied> {
+    let labels = &service.spec.annotations.labels;
+    let certificates = draft.cluster().into_iter().flat_map(|cluster| cluster.admin_certificates.values());
+    let mut users = certificates.filter_map(|certificate| certificate.rights.parse::<Rights>().ok());
+    let has_user = service.is_stack_scoped || users.any(|user| user.has(Right::Operate) && user.owns(labels));
+    let stack = labels.get(STACK_LABEL).filter(|_| has_user);
+    let rights = stack.and_then(|stack| Rights::new(UserRole::Operator, false, [stack.clone()].into()).ok());
+    let Some(rights) = rights else { return Ok(()) };
+    let mut after = Draft::new(View::clone(draft), draft.now());
+    after.put_service(Service { spec: previous.clone(), ..service.clone() });
+    label_domain::follow(&mut after);
+    let old = Some(&service.spec);
+    // Admission has read its labels again, perhaps with other middlewares.
+    let stored = || old.into_iter().chain(service.previous_spec.as_deref());
+    let mut added =
+        previous.domains.iter().filter(|domain| stored().all(|spec| !spec.domains.contains(domain)));
+    let taken = domain_rule::name(&after, &rights, old, previous)
+        .or_else(|| domain_rule::port(&after, &rights, old, &previous.endpoint.ports))
+        .or_else(|| added.find_map(|domain| domain_rule::secret(&after, &rights, domain)));
+    refuse("service", &previous.annotations, taken)
+        .and_then(|()| domain_rule::certificates(&after, &rights))
+        .map_err(Denied::Precondition)
 }
 
 fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
@@ -147,7 +198,7 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
                 service(draft, rights, old.map(|old| &old.spec), &new.spec)?;
                 pending_release(draft, rights, new)?;
             }
-            is_own || old.zip(new).is_some_and(|(old, new)| only_gains_freed_domains(base, rights, old, new))
+            is_own || old.zip(new).is_some_and(|(old, new)| only_follows_labels(base, rights, old, new))
         }
         Key::Network(id) => match (base.network(&id), draft.network(&id)) {
             (None, Some(new)) => return network(draft, rights, new),
@@ -182,8 +233,9 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         .into())
 }
 
-/// True if a service of another stack stays as it is, except that its labels get domains that the user has given up.
-fn only_gains_freed_domains(base: &View, rights: &Rights, old: &Service, new: &Service) -> bool {
+/// True if a service of another stack stays as it is, except that its labels get domains that the user has given up, or lose
+/// those for which it has borrowed a middleware of the user.
+fn only_follows_labels(base: &View, rights: &Rights, old: &Service, new: &Service) -> bool {
     let was_own = |domain: &Domain| {
         let holder = base.other_with_domain(&old.id, domain);
         holder.is_some_and(|holder| rights.owns(&holder.spec.annotations.labels))
@@ -196,7 +248,11 @@ fn only_gains_freed_domains(base: &View, rights: &Rights, old: &Service, new: &S
         ..new.clone()
     };
     same.spec.domains.retain(|domain| !was_own(domain));
-    same == *old
+    let mut expected = old.clone();
+    if domain_rule::borrows_middleware(base, rights, old) {
+        expected.spec.domains.retain(|domain| !domain.is_from_label || new.spec.domains.contains(domain));
+    }
+    same == expected
 }
 
 fn all<T>(old: Option<&Arc<T>>, new: Option<&Arc<T>>, is_own: impl Fn(&T) -> bool) -> bool {

@@ -8,9 +8,11 @@
 use std::collections::BTreeSet;
 
 use swarm_types::domain::login::Url;
-use swarm_types::domain::middleware::MIDDLEWARES;
+use swarm_types::domain::middleware::{MIDDLEWARES, PROVIDER};
 use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::endpoint::Port;
+use swarm_types::meta::STACK_LABEL;
+use swarm_types::redact;
 use swarm_types::rights::Rights;
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -125,7 +127,11 @@ pub(super) fn sites(draft: &Draft, rights: &Rights) -> Result<(), String> {
         lost.filter(|(service, ..)| is_foreign(service)).map(|(_, domain, _)| domain).collect();
     let after = label_domain::middleware::served(draft);
     for (id, mut domains) in label_domain::middleware::served(draft.base()) {
-        if draft.service(&id).is_some_and(|service| is_foreign(service)) {
+        if let Some(service) = draft.service(&id).filter(|service| is_foreign(service)) {
+            if borrows_middleware(draft.base(), rights, service) {
+                let remaining = &service.spec.domains;
+                domains.retain(|old| !old.is_from_label || remaining.iter().any(|now| now.clashes(old)));
+            }
             domains.retain(|domain| after.get(&id).is_none_or(|now| !now.contains(domain)));
             affected.append(&mut domains);
         }
@@ -138,9 +144,45 @@ pub(super) fn sites(draft: &Draft, rights: &Rights) -> Result<(), String> {
     })
 }
 
-/// True if two specs have the same middlewares and aliases, to which the labels of other services may refer.
-pub(super) fn shares_the_same(a: &ServiceSpec, b: &ServiceSpec) -> bool {
-    a.task.networks == b.task.networks && middlewares_of(a).eq(middlewares_of(b))
+/// True if two specs have the same middlewares and aliases, to which the labels of other services may refer, and `new` refers to no
+/// further middleware.
+pub(super) fn shares_the_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.task.networks == new.task.networks
+        && middlewares_of(old).eq(middlewares_of(new))
+        && references(new).is_subset(&references(old))
+}
+
+/// True if a limited user of another stack may have made `service` depend on a middleware in this user's labels. That must not keep
+/// this user from changing the middleware, so the sites in its labels may close.
+pub(super) fn borrows_middleware(view: &View, rights: &Rights, service: &Service) -> bool {
+    if !service.is_stack_scoped {
+        return false;
+    }
+    // A chain may be on another service of its stack.
+    let stack = service.spec.annotations.labels.get(STACK_LABEL);
+    let of_stack = view.services().filter(|one| one.spec.annotations.labels.get(STACK_LABEL) == stack);
+    let used: BTreeSet<String> = of_stack.flat_map(|one| references(&one.spec)).collect();
+    middlewares(view, rights, true).iter().any(|(key, _)| {
+        let name = key.strip_prefix(MIDDLEWARES).and_then(|rest| rest.split('.').next());
+        name.is_some_and(|name| used.contains(name))
+    })
+}
+
+/// Returns the middlewares that the routers and chains of a spec name, except those of the cluster. Names are in lower case.
+fn references(spec: &ServiceSpec) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for (key, value) in spec.annotations.labels.iter().chain(&spec.task.container.labels) {
+        let key = key.trim().to_ascii_lowercase();
+        if key.starts_with("traefik.http.")
+            && key.rsplit('.').next().is_some_and(|last| last.starts_with("middlewares"))
+        {
+            let list = value.to_ascii_lowercase();
+            let words = list.split(|c: char| c.is_whitespace() || matches!(c, ',' | '"' | '\''));
+            let of_labels = words.filter(|word| !word.is_empty() && !word.ends_with(PROVIDER));
+            names.extend(of_labels.filter_map(|word| word.split('@').next()).map(str::to_owned));
+        }
+    }
+    names
 }
 
 /// Returns a new port that another stack publishes, or that its domains depend on. Admission lets services share a host-mode port, and
@@ -185,14 +227,27 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
 
 /// The rules of a middleware are copied into the spec, which the user can read.
 pub(super) fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
+    let rules = &domain.rules;
+    let headers = rules.request_headers.iter().filter(|(name, _)| !name.starts_with("x-forwarded-"));
+    let is_hidden = |name: &str, value: &str| {
+        redact::label(&format!("{MIDDLEWARES}any.headers.customresponseheaders.{name}"), value) != value
+    };
+    let headers = headers.chain(rules.response_headers.iter().filter(|(name, value)| is_hidden(name, value)));
+    let query =
+        rules.login.as_ref().and_then(|login| login.url.target.split_once('?')).map(|(_, query)| query);
+    let credentials: Vec<&str> =
+        headers.map(|(_, value)| value).chain(&rules.users).map(String::as_str).chain(query).collect();
+    if !domain.is_from_label || credentials.is_empty() {
+        return None;
+    }
     let (own, others) = (middlewares(view, rights, true), middlewares(view, rights, false));
-    let is_foreign = |text: &&String| {
-        let has_it = |(_, value): &(String, &str)| value.contains(text.as_str());
+    let is_foreign = |text: &str| {
+        let has_it = |(_, value): &(String, &str)| value.contains(text);
         !text.is_empty() && others.iter().any(has_it) && !own.iter().any(has_it)
     };
-    let headers = domain.rules.request_headers.iter().filter(|(name, _)| !name.starts_with("x-forwarded-"));
-    headers.map(|(_, value)| value).chain(&domain.rules.users).find(is_foreign)?;
-    Some(format!("passwords or request headers from a middleware of another stack, for {}", domain.name))
+    credentials.into_iter().any(is_foreign).then(|| {
+        format!("passwords, headers or a URL query from a middleware of another stack, for {}", domain.name)
+    })
 }
 
 /// Returns the labels that describe middlewares, in the user's stacks or outside of them. Keys are in lower case.

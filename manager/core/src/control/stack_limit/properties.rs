@@ -101,6 +101,12 @@ struct World {
 
 impl World {
     fn new() -> World {
+        let mut world = World::without_office();
+        world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
+        world
+    }
+
+    fn without_office() -> World {
         let mut world = World { store: Store::default(), ids: IdSource::new(Seed(1)) };
         let mut cluster =
             Cluster { id: "c".into(), acme: Some(AcmeAccount::default()), ..Cluster::default() };
@@ -120,7 +126,6 @@ impl World {
         };
         world.run(false, set_up).unwrap();
         world.secret(true, "shop_cert", None).unwrap();
-        world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
         world
     }
 
@@ -427,6 +432,39 @@ fn the_user_can_undo_a_paused_update_but_not_a_finished_one_without_a_user_names
     }
 }
 
+/// Tries all sequences of four restarts and rollbacks, for a service from before user namespaces were on.
+#[test]
+fn no_finished_command_of_the_user_takes_a_user_namespace_away() {
+    let turn = |world: &mut World, is_on: bool| {
+        let set = |draft: &mut Draft, _: &mut Context<'_>| {
+            let mut cluster = Cluster::clone(draft.cluster().unwrap());
+            cluster.spec.user_namespaces = Some(is_on);
+            draft.put_cluster(cluster);
+            Ok(())
+        };
+        world.run(false, set).unwrap();
+    };
+    for rollbacks in 0..16_u8 {
+        let (mut world, mut web) = (World::without_office(), spec("shop", "web", []));
+        turn(&mut world, false);
+        world.deploy(false, web.clone()).unwrap();
+        assert_eq!(world.userns("shop_web"), Some(Userns::Unset));
+        turn(&mut world, true);
+        Arc::make_mut(&mut web.task).force_update += 1;
+        world.deploy(false, web.clone()).unwrap();
+        for step in 0..4 {
+            if (rollbacks >> step) & 1 == 1 {
+                let old = world.store.view().service_by_name("shop_web").unwrap().clone();
+                world.run(true, |draft, _| service::rollback(draft, &old.id, old.meta.version)).unwrap();
+            } else {
+                Arc::make_mut(&mut web.task).force_update += 1;
+                world.deploy(true, web.clone()).unwrap();
+            }
+            assert!(world.userns("shop_web").unwrap().is_own(), "{rollbacks:04b}, step {step}");
+        }
+    }
+}
+
 #[test]
 fn a_restored_service_keeps_its_safeguards() {
     let mut world = World::new();
@@ -556,5 +594,77 @@ fn the_subnets_of_the_user_take_at_most_a_quarter_of_the_pool() {
         let refusal =
             result.as_ref().err().map(|why| why.contains("a quarter of the address pool 10.0.0.0/8"));
         assert_eq!(refusal, (!is_allowed).then_some(true), "{net}: {result:?}");
+    }
+}
+
+/// The user had each setting before `office` came, and has dropped it in the update that fails.
+#[test]
+fn an_automatic_rollback_restores_only_what_concerns_no_other_stack() {
+    let foreign = [0, 1, 2, 3, 5, 6].map(|n| (FOREIGN[n], false));
+    for (number, (setting, is_allowed)) in foreign.into_iter().chain(OWN.map(|own| (own, true))).enumerate() {
+        let mut world = World::without_office();
+        world.deploy(true, spec("shop", "web", [setting])).unwrap();
+        world.deploy(true, spec("shop", "web", [])).unwrap();
+        world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
+        let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+        let previous = web.previous_spec.as_deref().unwrap();
+        let result = world.run(false, |draft, _| check_rollback(draft, &web, previous));
+        let refusal = result.as_ref().err().map(|why| why.contains("another stack"));
+        assert_eq!(refusal, (!is_allowed).then_some(true), "{number}: {result:?}");
+    }
+}
+
+#[test]
+fn only_an_admin_can_make_another_stack_depend_on_a_middleware_of_the_user() {
+    const LIST: &str = "traefik.http.middlewares.guard.ipallowlist.sourcerange";
+    let (wide, narrow): (Setting, Setting) =
+        (|spec, _| label(spec, LIST, "10.0.0.0/8"), |spec, _| label(spec, LIST, "10.1.0.0/16"));
+    let site: Setting = |spec, _| router(spec, "next.test", "guard");
+    for (by_admin, is_removed) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut world = World::new();
+        world.deploy(false, spec("shop", "guard", [wide])).unwrap();
+        world.deploy(false, spec("office", "next", [])).unwrap();
+        let next = world.store.view().service_by_name("office_next").unwrap().clone();
+        let refer = |draft: &mut Draft, _: &mut Context<'_>| {
+            if !by_admin {
+                draft.set_by_stack_user(0);
+            }
+            service::update(draft, &next.id, next.meta.version, spec("office", "next", [site]))
+        };
+        world.run(false, refer).unwrap();
+        assert_eq!(world.office()["office_next"].1.len(), 1);
+        let result = match is_removed {
+            true => world.remove(true, "shop_guard"),
+            false => world.deploy(true, spec("shop", "guard", [narrow])),
+        };
+        assert_eq!(result.is_err(), by_admin, "{is_removed}: {result:?}");
+        assert_eq!(world.office()["office_next"].1.len(), usize::from(by_admin));
+    }
+}
+
+#[test]
+fn a_site_of_the_user_gets_no_credentials_of_another_stack_in_any_order() {
+    let site: Setting = |spec, _| router(spec, "shop.test", "key");
+    for (option, value, is_shared) in [
+        ("headers.customrequestheaders.K", "MARK", false),
+        ("headers.customresponseheaders.Set-Cookie", "s=MARK", false),
+        ("basicauth.users", "ann:$apr1$salt$MARK", false),
+        ("compress", "true", true),
+    ] {
+        let mut labels = spec("office", "labels", []);
+        label(&mut labels, &format!("traefik.http.middlewares.key.{option}"), value);
+        for is_user_first in [true, false] {
+            let mut world = World::new();
+            if is_user_first {
+                world.deploy(true, spec("shop", "web", [site])).unwrap();
+            }
+            world.deploy(false, labels.clone()).unwrap();
+            let result = world.deploy(true, spec("shop", "web", [site, OWN[6]]));
+            assert!(result.is_ok() || !is_shared, "{result:?}");
+            let web = world.store.view().service_by_name("shop_web").cloned();
+            assert!(!format!("{web:?}").contains("MARK"), "{option}, {is_user_first}");
+            let is_served = web.is_some_and(|web| !web.spec.domains.is_empty());
+            assert_eq!(is_served, is_shared, "{option}, {is_user_first}");
+        }
     }
 }
