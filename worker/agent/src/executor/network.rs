@@ -185,6 +185,9 @@ pub trait TaskNetworks: NetworkService {
     fn links(&self, task: TaskId) -> TaskLinks;
     /// Returns the ports that a service publishes on all nodes (ingress mode), and those of its domains.
     fn published(&self, service: ServiceId) -> Vec<Port>;
+    /// Starts the IPv6 relays that the task's program needs. Called before the task is reported as running, from when on it
+    /// gets clients.
+    fn start_relays(&self, task: TaskId, service: ServiceId) -> BoxFuture<'_, ()>;
     /// Removes the connections of all other tasks. Called once, before any other operation on tasks.
     fn keep_only<'a>(&'a self, tasks: &'a BTreeSet<TaskId>) -> BoxFuture<'a, Result<(), ExecError>>;
 }
@@ -246,6 +249,9 @@ impl TaskNetworks for NoNetworks {
     }
     fn links(&self, _: TaskId) -> TaskLinks {
         TaskLinks::default()
+    }
+    fn start_relays(&self, _: TaskId, _: ServiceId) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
     }
     fn published(&self, _: ServiceId) -> Vec<Port> {
         Vec::new()

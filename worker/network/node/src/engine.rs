@@ -206,7 +206,7 @@ impl Engine {
                         self.take(next, &mut waiting);
                     }
                     self.avoid_ended();
-                    if waiting.iter().any(|w| !matches!(w, Waiting::Check(..))) {
+                    if waiting.iter().any(|w| !matches!(w, Waiting::Check(..) | Waiting::StartRelays(..))) {
                         self.pass().await;
                     }
                     // The status must be up to date before the callers get their answers.
@@ -269,6 +269,7 @@ impl Engine {
                 waiting.push(Waiting::Kept(gone, done));
             }
             Command::Check(network, done) => waiting.push(Waiting::Check(network, done)),
+            Command::StartRelays(id, service, done) => waiting.push(Waiting::StartRelays(id, service, done)),
             Command::Connect(container, done) => self.connect(container, done),
             Command::Disconnect(network, container, done) => match self.disconnect(&network, &container) {
                 Ok(()) => waiting.push(Waiting::Done(done)),

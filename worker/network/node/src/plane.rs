@@ -342,6 +342,16 @@ impl TaskNetworks for DataPlane {
         found.iter().flat_map(|service| &service.ports).copied().chain(of_domains).collect()
     }
 
+    fn start_relays(&self, task: TaskId, service: ServiceId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let has_own_ports = self.tasks.borrow().get(&task).is_some_and(|local| !local.ports.is_empty());
+            if has_own_ports || !self.published(service).is_empty() {
+                // The engine ends only with the daemon.
+                drop(self.run(|reply| Command::StartRelays(task, service, reply)).await);
+            }
+        })
+    }
+
     fn keep_only<'a>(&'a self, tasks: &'a BTreeSet<TaskId>) -> BoxFuture<'a, Result<(), ExecError>> {
         Box::pin(async move { self.run(|reply| Command::KeepOnly(tasks.clone(), reply)).await? })
     }

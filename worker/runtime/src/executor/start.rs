@@ -28,7 +28,9 @@ impl RuntimeExecutor {
                     Some(check) => self.health.until_healthy(task.id, check, container).await,
                     None => task.attachments.is_empty() || self.until_serves(task, container).await,
                 };
-                if !is_ready {
+                if is_ready {
+                    self.networks.service.start_relays(task.id, task.service).await;
+                } else {
                     container.pid = 0;
                 }
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarm_types::id::{NetworkId, TaskId};
+use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::network_set::{NetworkDifference, NetworkSet};
 use swarm_types::time::Timestamp;
@@ -27,6 +27,7 @@ pub(crate) enum Command {
     Detach(TaskId, Done<()>),
     KeepOnly(BTreeSet<TaskId>, Done<()>),
     Check(Option<NetworkId>, Done<Vec<NetworkDifference>>),
+    StartRelays(TaskId, ServiceId, oneshot::Sender<()>),
     Connect(Connect, Done<Connected>),
     /// Name or id of the network (empty: all networks), and of the container.
     Disconnect(String, String, Done<()>),
@@ -55,6 +56,7 @@ pub(super) enum Waiting {
     Detached(TaskId, Done<()>),
     Kept(Vec<TaskId>, Done<()>),
     Check(Option<NetworkId>, Done<Vec<NetworkDifference>>),
+    StartRelays(TaskId, ServiceId, oneshot::Sender<()>),
     Done(Done<()>),
 }
 
@@ -89,6 +91,10 @@ impl Engine {
             Waiting::Detached(id, done) => drop(done.send(self.forget(&[id]))),
             Waiting::Kept(gone, done) => drop(done.send(self.forget(&gone))),
             Waiting::Check(network, done) => drop(done.send(self.check(network).await)),
+            Waiting::StartRelays(id, service, done) => {
+                self.start_relays(id, service).await;
+                done.send(()).unwrap_or_default();
+            }
         }
     }
 }

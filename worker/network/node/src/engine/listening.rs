@@ -1,6 +1,6 @@
 //! Checks that the programs of this node's tasks listen on the ports to which published ones are redirected.
 //!
-//! A task is checked when it begins to get new connections, again every [`SHORT_REST`] while a port has no
+//! A task is checked before it is reported as running, when it begins to get new connections, again every [`SHORT_REST`] while a port has no
 //! listener, and every [`REST`] otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use swarm_types::endpoint::{Listener, Port, Protocol, PublishMode};
-use swarm_types::id::TaskId;
+use swarm_types::id::{ServiceId, TaskId};
 use swarm_types::network_set::NetworkProblem;
 use swarm_worker_network_kernel::all_listeners;
 use swarm_worker_network_plan::listening::unanswered;
@@ -41,15 +41,7 @@ impl Engine {
         let due: Vec<_> = serving.into_iter().filter(|(task, _)| is_due(task)).take(AT_ONCE).collect();
         let mut has_other_relays = false;
         for (task, (ports, addrs)) in due {
-            let Some(place) = self.tasks.get(&task).map(|task| task.place()) else { continue };
-            let look = || {
-                let mut all = all_listeners(Protocol::Tcp)?;
-                all.append(&mut all_listeners(Protocol::Udp)?);
-                Ok(all)
-            };
-            let found: Result<std::io::Result<BTreeSet<Listener>>, _> = self.kernel.enter(place, look).await;
-            // A task whose namespace cannot be entered may be about to end.
-            let listeners = found.ok().and_then(Result::ok);
+            let listeners = self.listeners_of(task).await;
             if let Some(listeners) = &listeners {
                 has_other_relays |= self.update_relays(task, Target::all(&addrs, &ports), listeners).await;
             }
@@ -63,15 +55,48 @@ impl Engine {
         }
     }
 
+    /// Starts the relays of a task that gets no connections yet: other nodes may learn that it does before this one.
+    pub(super) async fn start_relays(&mut self, id: TaskId, service: ServiceId) {
+        let (Some(entry), Some(task)) = (self.set.ingress(), self.tasks.get(&id)) else { return };
+        let Some(place) = task.attachments.iter().find(|place| place.network == entry.network.id) else {
+            return;
+        };
+        let targets = Target::all(&place.addrs, &self.ports_of(id, service));
+        if targets.is_empty() {
+            return;
+        }
+        let Some(listeners) = self.listeners_of(id).await else { return };
+        if self.update_relays(id, targets, &listeners).await {
+            self.pass().await;
+        }
+    }
+
+    /// Returns the listening sockets of a task; none if its namespace cannot be entered, as when it is about to end.
+    async fn listeners_of(&mut self, task: TaskId) -> Option<BTreeSet<Listener>> {
+        let place = self.tasks.get(&task)?.place();
+        let look = || {
+            let mut all = all_listeners(Protocol::Tcp)?;
+            all.append(&mut all_listeners(Protocol::Udp)?);
+            Ok(all)
+        };
+        let found: Result<std::io::Result<BTreeSet<Listener>>, _> = self.kernel.enter(place, look).await;
+        found.ok().and_then(Result::ok)
+    }
+
+    /// Returns the published ports that lead to a task of a service.
+    fn ports_of(&self, task: TaskId, service: ServiceId) -> Vec<Port> {
+        let service = self.set.ingress().and_then(|entry| entry.services.get(&service));
+        let everywhere = service.into_iter().flat_map(|service| &service.ports);
+        let own = self.tasks.get(&task).into_iter().flat_map(|task| &task.ports);
+        everywhere.filter(|port| port.mode == PublishMode::Ingress).chain(own).copied().collect()
+    }
+
     /// Returns the published ports of each task of this node that gets new connections, with the task's addresses.
     fn serving_ports(&self) -> BTreeMap<TaskId, (Vec<Port>, Vec<IpAddr>)> {
         let Some(entry) = self.set.ingress() else { return BTreeMap::new() };
         let ports = |id: &TaskId| {
             let (task, endpoint) = (self.tasks.get(id)?, entry.endpoints.get(id)?);
-            let service = entry.services.get(&endpoint.service);
-            let everywhere = service.iter().flat_map(|service| &service.ports);
-            let everywhere = everywhere.filter(|port| port.mode == PublishMode::Ingress);
-            let ports: Vec<Port> = everywhere.chain(&task.ports).copied().collect();
+            let ports = self.ports_of(*id, endpoint.service);
             let is_meant = endpoint.serving && !task.standalone && !ports.is_empty();
             is_meant.then(|| (*id, (ports, endpoint.addrs.clone())))
         };
