@@ -38,7 +38,7 @@ pub trait Stored: Message + Default {
 macro_rules! stored {
     ($($name:ident)*) => { $(impl Stored for v1::$name { const NAME: &'static str = stringify!($name); })* };
 }
-stored!(Transaction SnapshotChunk Object ServiceSpec ClusterSpec VolumeSpec);
+stored!(Transaction SnapshotChunk Object ServiceSpec TaskSpec ClusterSpec VolumeSpec);
 
 /// Returns the lowest level of a manager that can store an encoded message without losing a setting.
 pub fn needed<M: Stored>(bytes: &[u8]) -> u32 {

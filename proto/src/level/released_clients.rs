@@ -81,6 +81,16 @@ pub fn complete_cluster(stored: &v1::ClusterSpec, sent: &mut v1::ClusterSpec) ->
     complete(stored, sent, level)
 }
 
+/// Completes the spec of a standalone container that an earlier daemon has rewritten with the settings that it dropped.
+///
+/// # Errors
+/// As [`complete_service`].
+pub fn complete_container(stored: &v1::TaskSpec, rewritten: &mut v1::TaskSpec) -> Result<(), String> {
+    // The daemon knew at least the settings that are left. Standalone containers exist since level 1.
+    let level = needed::<v1::TaskSpec>(&rewritten.encode_to_vec()).max(1);
+    complete(stored, rewritten, level)
+}
+
 fn complete<M: Stored>(stored: &M, sent: &mut M, level: u32) -> Result<(), String> {
     if level < CURRENT {
         let merged = merge(schema::message(M::NAME), &stored.encode_to_vec(), &sent.encode_to_vec(), level);
