@@ -80,6 +80,7 @@ impl RuntimeExecutor {
             ));
         }
         let (needed, in_layers) = self.needed_ids(task, image, process, volumes, in_binds).await?;
+        let groups = groups_of(task, plan).await;
         let failed =
             |e: std::io::Error| ExecError::Temporary(format!("record the container's ID range: {e}"));
         let (ids, new) = match shared {
@@ -87,7 +88,7 @@ impl RuntimeExecutor {
                 self.ranges.share(id, ids.range).map_err(failed)?;
                 (ids, network_in(move || of_process(first)))
             }
-            None => match self.ranges.take(id, &Groups::of(task, &plan.mounts)).map_err(failed)? {
+            None => match self.ranges.take(id, &groups).map_err(failed)? {
                 Some(range) => {
                     let all = needed.iter().copied().chain(in_layers);
                     let extra = match is_complete {
@@ -159,6 +160,17 @@ async fn owners_in_binds(plan: &ContainerPlan) -> (BTreeSet<u32>, bool) {
         Ok((ids, is_complete))
     });
     tokio::time::timeout(SEARCH, search).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// Returns the groups of a container. Bind sources on a disk that does not respond in time count as they are written.
+async fn groups_of(task: &Task, plan: &ContainerPlan) -> Groups {
+    if !plan.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Bind { .. })) {
+        return Groups::of(task, &plan.mounts);
+    }
+    let mounts = plan.mounts.clone();
+    let resolved = tokio::time::timeout(SEARCH, blocking(move || Ok(Groups::resolve(mounts)))).await;
+    let resolved = resolved.ok().and_then(Result::ok);
+    Groups::of(task, resolved.as_ref().unwrap_or(&plan.mounts))
 }
 
 /// Returns the containers whose network, PID or IPC namespace a container joins.

@@ -40,6 +40,16 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
+    /// Returns the mounts with canonical bind sources, so that all paths to a directory give the same group. It may block.
+    pub(crate) fn resolve(mut mounts: Vec<Mount>) -> Vec<Mount> {
+        for mount in mounts.iter_mut().filter(|mount| matches!(mount.kind, MountKind::Bind { .. })) {
+            if let Ok(path) = std::fs::canonicalize(&mount.source) {
+                mount.source = path.to_string_lossy().into_owned();
+            }
+        }
+        mounts
+    }
+
     /// Returns the groups of a container with these mounts.
     pub(crate) fn of(task: &Task, mounts: &[Mount]) -> Self {
         let of_mount = |mount: &Mount| match mount.kind {
@@ -70,7 +80,7 @@ impl Groups {
 mod tests {
     use std::sync::Arc;
 
-    use swarm_types::container::VolumeMount;
+    use swarm_types::container::{Propagation, VolumeMount};
 
     use super::*;
     use crate::user_namespace::Ranges;
@@ -104,5 +114,34 @@ mod tests {
         assert_eq!(take("next", Some("shop"), &["socket"]), db);
         ["web", "next"].into_iter().for_each(|holder| open().release(holder).unwrap());
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn all_paths_to_a_bind_source_share_a_range() {
+        let (state, host) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        for name in ["sock", "other"] {
+            std::fs::create_dir(host.path().join(name)).unwrap();
+        }
+        std::os::unix::fs::symlink("sock", host.path().join("link")).unwrap();
+        let take = |holder: &str, path: &str| {
+            let mount = Mount {
+                kind: MountKind::Bind {
+                    propagation: Propagation::default(),
+                    recursive: true,
+                    writable_below: false,
+                    make_source: false,
+                },
+                source: format!("{}/{path}", host.path().display()),
+                target: "/m".into(),
+                read_only: false,
+            };
+            let groups = Groups::of(&Task::default(), &Groups::resolve(vec![mount]));
+            Ranges::open(state.path().to_owned(), 0..10).take(holder, &groups).unwrap().unwrap()
+        };
+        let server = take("server", "link");
+        for (number, path) in ["sock", "sock/", "./sock", "/sock", "other/../sock"].into_iter().enumerate() {
+            assert_eq!(take(&format!("client{number}"), path), server, "{path}");
+        }
+        assert_ne!(take("stranger", "other"), server);
     }
 }
