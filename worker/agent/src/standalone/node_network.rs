@@ -181,7 +181,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let executor = FakeExecutor::new("n");
         let daemon =
-            StandaloneContainers::open(dir.path().into(), executor, Arc::new(Still), Seed(7)).unwrap();
+            StandaloneContainers::open(dir.path().join("records"), executor, Arc::new(Still), Seed(7))
+                .unwrap();
         daemon.restore().await;
         let mut events = daemon.events();
         let first = daemon.create_network(NetworkSpec::default()).await.unwrap();
