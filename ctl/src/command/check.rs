@@ -19,7 +19,7 @@ use crate::flags::duration;
 use crate::output;
 use crate::output::listing::{Column, Format, Listing, Row};
 pub(crate) use finding::of_trouble;
-use finding::{Finding, Verdict};
+use finding::{Cluster, Finding, Verdict};
 pub(crate) use open_port::open_ports;
 
 #[derive(Debug, clap::Args)]
@@ -48,8 +48,10 @@ const COLUMNS: &[Column] = &[
 const RESULT: usize = 1;
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
-    let client = Client::connect_to_any(globals).await?;
-    let (cluster, others) = Box::pin(gather::gather(&client, args.timeout)).await?;
+    let (client, cluster, others) = match Box::pin(gather::connect_and_gather(globals, args.timeout)).await? {
+        Some((client, cluster, others)) => (Some(client), cluster, others),
+        None => (None, Cluster::unanswered(), Vec::new()),
+    };
     let findings = finding::all(&cluster, others);
     let listing = Listing { columns: COLUMNS, rows: findings.iter().map(row).collect() };
     let is_default = args.format.is_none();
@@ -61,7 +63,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     }
     if cluster.is_limited {
         output::note("Note: your certificate is limited to stacks, so the other cluster checks are skipped.");
-    } else if !cluster.has_outage() {
+    } else if let Some(client) = client.filter(|_| !cluster.has_outage()) {
         super::task::user_namespace::print_all(&client).await;
         super::volume::unchosen::print(&client).await?;
         super::domain::closing::print(&client).await?;

@@ -4,6 +4,7 @@ mod alert;
 mod certificate;
 mod manager;
 mod network;
+mod unanswered;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,6 +69,8 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<NodeFacts>,
     /// True if a leader has responded. Otherwise `nodes` is the last known state, and nothing else is measured.
     pub(super) has_leader: bool,
+    /// True if the leader was elected during the check.
+    pub(super) has_new_leader: bool,
     /// Feature level that a manager must support.
     pub(super) level: u32,
     /// True if the user is limited to stacks.
@@ -275,6 +278,13 @@ fn nodes(cluster: &Cluster) -> Vec<Finding> {
             );
             found.push(wrong("nodes", name, why, remedy));
         } else if let Err(NoMachine::Silent(why)) = machine {
+            if manager::may_be_reconnecting(cluster, manager.as_ref()) {
+                found.push(Finding {
+                    result: Verdict::Unknown,
+                    ..wrong("nodes", name, "not connected to the leader yet", "")
+                });
+                continue;
+            }
             let remedy = "if it is down, start it; otherwise see its log: journalctl -u swarmd; if it is slow: swarmctl check --timeout 30s";
             found.push(wrong("nodes", name, format!("not responding: {why}"), remedy));
         }

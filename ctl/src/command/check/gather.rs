@@ -17,6 +17,7 @@ use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, Node
 use super::{balancer, image, level};
 use crate::client::Client;
 use crate::command::{backup, domain, node};
+use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 
 /// Time limit for slow checks, such as that of the backup target, while all nodes respond.
@@ -25,6 +26,10 @@ const LONGEST: Duration = Duration::from_secs(40);
 const AGAIN: Duration = Duration::from_millis(500);
 /// Time in which nodes repair differences of their networks by themselves.
 const REPAIR: Duration = Duration::from_secs(3);
+/// Least time for the connected manager to respond, and the most by which its delay extends the command.
+const GRACE: Duration = Duration::from_secs(1);
+/// Time between calls to a node that the leader cannot reach.
+const RETRY: Duration = Duration::from_millis(200);
 const LATE: &str = "no response in time";
 
 /// End of the time for the checks, which an outage moves forward.
@@ -67,22 +72,34 @@ fn failure(status: tonic::Status) -> Failure {
     ))
 }
 
-/// Returns the facts, and the findings of the checks that have none unless something is wrong. `limit`: time for nodes to respond.
-pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster, Vec<Finding>)> {
+/// Returns the connection with the results of [`gather`]; none if the manager does not respond. `limit`: time for it and the
+/// nodes to respond.
+pub(super) async fn connect_and_gather(
+    globals: &Globals,
+    limit: Duration,
+) -> Outcome<Option<(Client, Cluster, Vec<Finding>)>> {
+    let limit = limit.min(LONGEST * 100);
+    let due = Instant::now() + limit.max(GRACE);
+    let Ok(client) = timeout_at(due, Client::connect_to_any(globals)).await else { return Ok(None) };
+    let client = client?;
+    let found = Box::pin(gather(&client, due, limit)).await?;
+    Ok(found.map(|(cluster, others)| (client, cluster, others)))
+}
+
+/// Returns the facts, and the findings of the checks that have none unless something is wrong; none if the connected manager
+/// has not responded by `due`.
+async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Option<(Cluster, Vec<Finding>)>> {
     // A manager has its own view of the cluster, also without a leader.
     let own = client.stale();
     let mut control = own.control();
     let first = async { tokio::try_join!(entries(&own), control.get_cluster(v1::GetClusterRequest {})) };
-    let late = |_| {
-        Failure::Refused(format!(
-            "check the cluster: {LATE} from this manager: try another manager with --host"
-        ))
-    };
-    let (known, cluster) = timeout(limit.max(LONGEST / 4), first).await.map_err(late)?.map_err(failure)?;
+    let Ok(first) = timeout_at(due, first).await else { return Ok(None) };
+    let (known, cluster) = first.map_err(failure)?;
     let response = cluster.into_inner();
     let (known, cluster) = (read(known)?, response.cluster.unwrap_or_default());
     let is_key_unseen = backup::is_key_unseen(&cluster, &known);
-    let end = Instant::now() + limit.min(LONGEST * 100);
+    let former_leader = known.iter().find(|(_, manager)| leads(manager.as_ref())).map(|(node, _)| node.id);
+    let end = (Instant::now() + limit).min(due + GRACE);
     let deadline = Deadline(watch::Sender::new(end + LONGEST));
     let nodes = async {
         let found = nodes(client, known, end).await;
@@ -103,12 +120,15 @@ pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster
         deadline.limit(image::findings(client)),
     );
     let (nodes, has_leader) = nodes?;
+    let has_new_leader =
+        nodes.iter().any(|facts| leads(facts.manager.as_ref()) && Some(facts.node.id) != former_leader);
     let (alerts, is_limited) = alerts.unwrap_or_else(|| (Err(LATE.to_owned()), false));
     let spec = cluster.spec.unwrap_or_default();
     let cluster = Cluster {
         closed: closed.unwrap_or_else(|| Err(LATE.to_owned())),
         nodes,
         has_leader,
+        has_new_leader,
         level: response.level.map_or(0, |level| level.level),
         is_limited,
         networks,
@@ -118,23 +138,45 @@ pub(super) async fn gather(client: &Client, limit: Duration) -> Outcome<(Cluster
         alerts,
         place,
     };
-    Ok((cluster, [balancers, levels, images].into_iter().flatten().flatten().collect()))
+    Ok(Some((cluster, [balancers, levels, images].into_iter().flatten().flatten().collect())))
+}
+
+fn leads(manager: Option<&v1::ManagerStatus>) -> bool {
+    manager.is_some_and(|status| status.leader)
+}
+
+/// Calls a node until it responds or the time is over: calls fail during an election, and until the node has reconnected.
+async fn persist<T, F>(end: Instant, call: impl Fn() -> F) -> Result<T, NoMachine>
+where
+    F: Future<Output = Result<T, NoMachine>>,
+{
+    let mut why = LATE.to_owned();
+    loop {
+        match timeout_at(end, call()).await {
+            Ok(Err(NoMachine::Silent(last))) => why = last,
+            Ok(found) => return found,
+            Err(_) => break,
+        }
+        if Instant::now() + RETRY >= end {
+            break;
+        }
+        sleep(RETRY).await;
+    }
+    Err(NoMachine::Silent(why))
 }
 
 /// Returns the nodes with their machines, and true if a leader has listed them.
 async fn nodes(client: &Client, known: Entries, end: Instant) -> Outcome<(Vec<NodeFacts>, bool)> {
     let ready = known.iter().filter(|(node, _)| node.status.state == NodeState::Ready);
-    let machines = ready.map(|(node, _)| async move {
-        let found = timeout_at(end, machine(client, node.id.as_str())).await;
-        (node.id, found.unwrap_or_else(|_| Err(NoMachine::Silent(LATE.into()))))
-    });
+    let machines = ready
+        .map(|(node, _)| async move { (node.id, persist(end, || machine(client, node.id.as_str())).await) });
     let (machines, listed) = tokio::join!(join_all(machines), timeout_at(end, entries(client)));
     let mut machines: BTreeMap<_, _> = machines.into_iter().collect();
     let (entries, has_leader) = match listed {
         Ok(Ok(listed)) => {
             let listed = read(listed)?;
             // With `--stale`, the list does not come from a leader.
-            let has_leader = listed.iter().any(|(_, manager)| manager.as_ref().is_some_and(|one| one.leader));
+            let has_leader = listed.iter().any(|(_, manager)| leads(manager.as_ref()));
             (listed, has_leader)
         }
         Ok(Err(e)) if !matches!(e.code(), Code::Unavailable | Code::DeadlineExceeded) => return Err(e.into()),
@@ -237,4 +279,41 @@ async fn check_networks(client: &Client, nodes: &mut Checked) -> Result<(), Stri
         nodes.insert(node.node_id.clone(), node);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_called_until_it_has_reconnected_or_the_time_is_over() {
+        let back_after = async |seconds: u64| {
+            let began = Instant::now();
+            let call = || {
+                let is_back = began.elapsed() >= Duration::from_secs(seconds);
+                std::future::ready(if is_back {
+                    Ok(())
+                } else {
+                    Err(NoMachine::Silent("not connected".into()))
+                })
+            };
+            let found = persist(began + Duration::from_secs(3), call).await;
+            assert!(began.elapsed() <= Duration::from_secs(3));
+            found
+        };
+        assert!(back_after(2).await.is_ok());
+        assert!(matches!(back_after(4).await, Err(NoMachine::Silent(why)) if why == "not connected"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_manager_that_hangs_is_given_up_at_the_time_limit() {
+        let (dir, limit) = (tempfile::tempdir().unwrap(), Duration::from_secs(3));
+        let path = dir.path().join("s");
+        let _never_accepts = std::os::unix::net::UnixListener::bind(&path).unwrap();
+        let client =
+            Client::through("test", move || tokio::net::UnixStream::connect(path.clone())).await.unwrap();
+        let began = Instant::now();
+        assert!(Box::pin(gather(&client, began + limit, limit)).await.unwrap().is_none());
+        assert!(began.elapsed() < Duration::from_secs(5));
+    }
 }

@@ -6,7 +6,7 @@ use swarm_proto::level;
 use swarm_proto::v1::ManagerStatus;
 use swarm_types::node::{Node, Role};
 
-use super::{Cluster, Finding, NodeFacts, count, wrong};
+use super::{Cluster, Finding, NoMachine, NodeFacts, count, wrong};
 
 fn all_managers(cluster: &Cluster) -> impl Iterator<Item = (&Node, &ManagerStatus)> {
     cluster.nodes.iter().filter_map(|facts| Some((&facts.node, facts.manager.as_ref()?)))
@@ -35,10 +35,34 @@ fn has_other_addr(facts: &NodeFacts) -> bool {
     is_known && addr.is_some_and(|addr| !facts.node.has_addr(addr.ip()))
 }
 
+/// True if silent nodes say nothing about their health: the leader is new, or does not reach any node, not even its own.
+fn is_settling(cluster: &Cluster) -> bool {
+    let is_silent = |facts: &NodeFacts| matches!(facts.machine, Err(NoMachine::Silent(_)));
+    cluster.nodes.iter().any(is_silent)
+        && (cluster.has_new_leader || !cluster.nodes.iter().any(NodeFacts::responds))
+}
+
+/// True if an election explains why a node is silent. It does not for a manager that the leader cannot reach either.
+pub(super) fn may_be_reconnecting(cluster: &Cluster, manager: Option<&ManagerStatus>) -> bool {
+    is_settling(cluster) && manager.is_none_or(|status| status.leader || status.reachable)
+}
+
 /// Returns a fault of the managers that explains what the other checks find.
 pub(super) fn root_cause(cluster: &Cluster) -> Option<Finding> {
+    if cluster.nodes.is_empty() {
+        let remedy = "try another manager with --host; see its log: journalctl -u swarmd; if it is slow: swarmctl check --timeout 30s";
+        return Some(wrong("managers", "", "the manager did not respond in time", remedy));
+    }
     if !cluster.has_leader {
         return Some(no_leader(cluster));
+    }
+    let is_pending = |facts: &NodeFacts| {
+        matches!(facts.machine, Err(NoMachine::Silent(_)))
+            && may_be_reconnecting(cluster, facts.manager.as_ref())
+    };
+    if cluster.nodes.iter().any(is_pending) {
+        let why = "nodes have not connected to the leader yet, as after an election";
+        return Some(wrong("managers", "", why, "wait for them: swarmctl check --timeout 30s"));
     }
     let (own, others): (Vec<&NodeFacts>, Vec<&NodeFacts>) =
         cluster.nodes.iter().partition(|facts| facts.manager.is_some());

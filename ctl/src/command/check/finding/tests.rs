@@ -41,6 +41,7 @@ fn cluster(names: &[&str]) -> Cluster {
     Cluster {
         closed: Ok(Vec::new()),
         has_leader: true,
+        has_new_leader: false,
         level: 0,
         is_limited: false,
         nodes,
@@ -478,4 +479,31 @@ fn a_failing_disk_and_a_failed_control_loop() {
     let all = [alert(AlertKind::ControlLoopFailed, "n", "m1", "a control loop has panicked")].into();
     let panicked = Cluster { alerts: Ok(Alerts { all, ..Alerts::default() }), ..five() };
     assert!(only_complaint(&panicked).starts_with("alerts : m1: a control loop has panicked (journalctl"));
+}
+
+#[test]
+fn an_election_does_not_blame_healthy_nodes() {
+    // The former leader `m3` is lost. Without a new leader, the quorum has just returned.
+    for (has_new_leader, connected) in [(true, 0), (true, 2), (false, 0)] {
+        let mut cluster = Cluster { has_new_leader, ..five() };
+        cluster.nodes[2].manager.as_mut().unwrap().reachable = false;
+        for facts in &mut cluster.nodes[connected..] {
+            facts.machine = Err(NoMachine::Silent("not connected".into()));
+        }
+        let lines = all(&cluster, Vec::new());
+        let failed = lines.iter().filter(|line| line.result == Verdict::Wrong);
+        let failed: Vec<_> = failed.map(|line| (line.check, line.node.as_str())).collect();
+        assert_eq!(failed, [("managers", ""), ("nodes", "m3")]);
+        assert!(unknown(&cluster).contains(&"nodes w1: not connected to the leader yet".to_owned()));
+    }
+}
+
+#[test]
+fn a_manager_that_hangs_is_the_only_failure() {
+    let lines = all(&Cluster::unanswered(), Vec::new());
+    assert_eq!(
+        (lines[0].result, lines[0].found.as_str()),
+        (Verdict::Wrong, "the manager did not respond in time")
+    );
+    assert!(lines.len() > 1 && lines[1..].iter().all(|line| line.result == Verdict::Unknown));
 }
