@@ -189,6 +189,7 @@ pub static TABLE: &[Row] = &[
     // 0.3.0
     setting(4, "ClusterSpec.user_namespaces_required"),
     setting(4, "Privileges.userns_required"),
+    setting(4, "Service.login_routes"),
     setting(4, "Service.stack_scoped"),
     value(4, "AlertReceiver.format", is_heartbeat),
     harmless(4, "Alerts.outage_began_ms"),
@@ -197,7 +198,6 @@ pub static TABLE: &[Row] = &[
     harmless(4, "Node.outdated_tags"),
     harmless(4, "NodeDescription.disk_error"),
     harmless(4, "NodeDescription.is_shutting_down"),
-    harmless(4, "Service.login_routes"),
     harmless(4, "Service.opened_by_rollback"),
     harmless(4, "ServiceSpec.sender_level"),
     harmless(4, "SnapshotChunk.level"),

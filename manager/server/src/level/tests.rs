@@ -53,6 +53,16 @@ fn a_new_setting_needs_all_managers() {
 }
 
 #[test]
+fn a_site_with_a_login_route_needs_managers_that_keep_it() {
+    let route = swarm_types::service::LoginRoute { service: "auth".into(), path: "/auth".into() };
+    let site = Service { login_routes: [("home.test/auth".to_owned(), route)].into(), ..with_cpu_shares() };
+    let mut draft = Draft::new(with_manager(3), Timestamp(2));
+    draft.put_service(site);
+    let refused = check_changes(&draft, 3).unwrap_err().to_string();
+    assert!(refused.contains("Service.login_routes needs swarmd 0.3.0"), "{refused}");
+}
+
+#[test]
 fn the_settings_of_the_cluster_count_only_when_they_are_on() {
     type Setting = fn(&mut Cluster);
     let settings: [(u32, Setting); 5] = [
