@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::client::Client;
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 use crate::flags::duration;
