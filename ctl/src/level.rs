@@ -33,7 +33,16 @@ pub(crate) async fn check(client: &Client, settings: Vec<&'static Row>) -> Outco
     };
     let nodes: Vec<Node> = entries.into_iter().filter_map(|entry| entry.node?.try_into().ok()).collect();
     let Some((manager, level)) = level::oldest_manager(nodes.iter()) else { return Ok(()) };
-    level::check(&settings, manager, level).map_err(Failure::Refused)
+    let Err(advice) = level::check(&settings, manager, level) else { return Ok(()) };
+    Err(Failure::Refused(Box::pin(with_demotions(client, advice)).await))
+}
+
+/// Completes the advice to upgrade the managers with those that have to be demoted first.
+pub(crate) async fn with_demotions(client: &Client, advice: String) -> String {
+    let older = list_older_managers(client).await.unwrap_or_default();
+    older.iter().fold(advice, |advice, old| {
+        level::with_demotion(advice, old.node.display_name(), old.level, old.needed)
+    })
 }
 
 /// Fails if the leader is of a release before 0.3.0, which would ignore a part of the request.

@@ -108,3 +108,14 @@ pub fn check(settings: &[&Row], manager: &Node, level: u32) -> Result<(), String
         )),
     }
 }
+
+/// Completes the advice to upgrade a manager at `level`. If the stored settings need more, an upgrade alone can lose them.
+pub fn with_demotion(advice: String, name: &str, level: u32, stored: u32) -> String {
+    if level >= stored {
+        return advice;
+    }
+    format!(
+        "{advice}; demote {name} before you upgrade it, and promote it afterwards, because its copy of the state may \
+         lack settings: swarmctl node demote {name}"
+    )
+}

@@ -37,7 +37,15 @@ pub(crate) fn check_changes(draft: &Draft, needed: u32) -> Result<(), Denied> {
         let before = draft.base().get(&change.key());
         let mut added = level::added(before.as_ref().map(encode).as_ref(), &encode(&after));
         added.retain(|row| row.level > needed);
-        level::check(&added, manager, level).map_err(Denied::Precondition)?;
+        level::check(&added, manager, level).map_err(|advice| {
+            // The level of the cluster is lower if a released leader has admitted this manager.
+            let services = draft.base().services().map(|service| Object::Service(Arc::clone(service)));
+            let rows = services.flat_map(|object| level::added(None, &encode(&object)));
+            let settings = draft.base().cluster().map(|cluster| v1::ClusterSpec::from(&cluster.spec));
+            let rows = rows.chain(settings.map(|spec| level::added(None, &spec)).unwrap_or_default());
+            let stored = rows.map(|row| row.level).fold(needed, u32::max);
+            Denied::Precondition(level::with_demotion(advice, manager.display_name(), level, stored))
+        })?;
     }
     Ok(())
 }

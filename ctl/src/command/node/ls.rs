@@ -44,7 +44,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let own = client.own_node().await;
     let mut warnings = shared_names(&nodes);
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
-    warnings.extend(answer.level.as_ref().and_then(crate::level::held_back));
+    if let Some(advice) = answer.level.as_ref().and_then(crate::level::held_back) {
+        warnings.push(Box::pin(crate::level::with_demotions(client, advice)).await);
+    }
     let cluster = answer.cluster.unwrap_or_default();
     if backup::is_key_unseen(&cluster, &nodes) {
         warnings.push(backup::UNSEEN_KEY.into());

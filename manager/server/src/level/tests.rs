@@ -53,6 +53,18 @@ fn a_new_setting_needs_all_managers() {
 }
 
 #[test]
+fn a_manager_below_the_stored_settings_is_to_be_demoted_before_its_upgrade() {
+    let mut admitted = Draft::new(with_manager(2), Timestamp(2));
+    admitted.put_service(with_cpu_shares());
+    let mut other = Service { id: "t".into(), ..with_cpu_shares() };
+    other.spec.annotations.name = "other".into();
+    let mut draft = Draft::new(View::clone(&admitted), Timestamp(3));
+    draft.put_service(other);
+    let refused = check_changes(&draft, 2).unwrap_err().to_string();
+    assert!(refused.ends_with("swarmctl node demote m2"), "{refused}");
+}
+
+#[test]
 fn a_site_with_a_login_route_needs_managers_that_keep_it() {
     let route = swarm_types::service::LoginRoute { service: "auth".into(), path: "/auth".into() };
     let site = Service { login_routes: [("home.test/auth".to_owned(), route)].into(), ..with_cpu_shares() };
