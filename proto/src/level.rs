@@ -38,7 +38,7 @@ pub trait Stored: Message + Default {
 macro_rules! stored {
     ($($name:ident)*) => { $(impl Stored for v1::$name { const NAME: &'static str = stringify!($name); })* };
 }
-stored!(Transaction SnapshotChunk Object ServiceSpec ClusterSpec VolumeSpec);
+stored!(Transaction SnapshotChunk Object ServiceSpec TaskSpec ClusterSpec VolumeSpec);
 
 /// Returns the lowest level of a manager that can store an encoded message without losing a setting.
 pub fn needed<M: Stored>(bytes: &[u8]) -> u32 {
@@ -107,4 +107,15 @@ pub fn check(settings: &[&Row], manager: &Node, level: u32) -> Result<(), String
             release(level)
         )),
     }
+}
+
+/// Completes the advice to upgrade a manager at `level`. If the stored settings need more, an upgrade alone can lose them.
+pub fn with_demotion(advice: String, name: &str, level: u32, stored: u32) -> String {
+    if level >= stored {
+        return advice;
+    }
+    format!(
+        "{advice}; demote {name} before you upgrade it, and promote it afterwards, because its copy of the state may \
+         lack settings: swarmctl node demote {name}"
+    )
 }
