@@ -476,6 +476,20 @@ fn a_successor_that_is_to_run_does_not_take_the_place_of_the_old_task() {
     assert_eq!(placed, dumb_twin(&world.view(), world.now));
 }
 
+#[test]
+fn a_global_task_that_starts_first_needs_its_own_resources() {
+    let service = |reach| Op::Service { name: 2, replicas: 0, image: 0, shape: 4, reach };
+    for passes in 1..=2 {
+        let mut world = world(&["n0", "n1", "n2"]);
+        for op in [service(0), Op::Pass, Op::Agents, service(1), Op::Pass] {
+            perform(&mut world, &op);
+        }
+        (0..passes).for_each(|_| perform(&mut world, &Op::Pass));
+        unplace(&mut world);
+        assert_eq!(scheduler_of(&world), dumb_twin(&world.view(), world.now));
+    }
+}
+
 /// The update order changes while a task waits for the one that it relieves.
 #[test]
 fn a_new_update_order_counts_for_tasks_that_wait() {

@@ -21,9 +21,11 @@ pub fn takes_place(view: &View, task: &Task) -> bool {
         && view.task(&task.relieves).is_some_and(|old| is_here(old))
 }
 
-/// True if the task has a node on which it can run together with `old`, the task that it relieves.
+/// True if the task has a node on which it can run together with `old`, the task that it relieves. The task of a global
+/// service has a node from the start, but another task may take its resources until it is assigned.
 pub(crate) fn has_room_beside(view: &View, old: &Task, task: &Task) -> bool {
-    !task.node.is_empty() && (task.node != old.node || has_room(view, task))
+    let is_assigned = !task.node.is_empty() && task.status.state >= TaskState::Assigned;
+    is_assigned && (task.node != old.node || has_room(view, task))
 }
 
 /// True if the other tasks of its node leave enough resources and ports to the task, or it has no node yet.

@@ -256,6 +256,11 @@ fn overlapped_tasks(view: &View, service: &ServiceId) -> BTreeSet<TaskId> {
     relieved.filter(|old| old.is_wanted()).map(|old| old.id).collect()
 }
 
+/// True if the task is only prepared for now. One that starts immediately cannot use the resources of its predecessor.
+fn is_held(task: &Task) -> bool {
+    task.desired_state == TaskState::Ready
+}
+
 fn waits(task: &Task) -> bool {
     task.status.state == TaskState::Pending && task.is_wanted()
 }
@@ -348,10 +353,8 @@ impl Scheduler {
         key: GroupKey,
         overlapped: &mut BTreeMap<ServiceId, BTreeSet<TaskId>>,
     ) -> bool {
-        // One that is to run at once needs a place of its own.
         let is_prepared_only = self.waiting.get(&key).is_some_and(|group| {
-            let is_held = |task: &Arc<Task>| task.desired_state == TaskState::Ready;
-            group.tasks.iter().all(|(_, id)| plan.task(id).is_some_and(is_held))
+            group.tasks.iter().all(|(_, id)| plan.task(id).is_some_and(|task| is_held(task)))
         });
         let Some(old) = plan.task(&key.predecessor).filter(|old| is_prepared_only && old.is_live()).cloned()
         else {
@@ -483,7 +486,8 @@ impl Scheduler {
     /// Returns the filter that a node fails for a task of a global service, which may take the place of its predecessor.
     fn obstacle(&mut self, view: &View, task: &Task, index: usize) -> Option<Kind> {
         let needs = Needs::of(view, task);
-        let old = view.task(&GroupKey::waiting(task).predecessor).filter(|old| old.is_live()).cloned();
+        let old = view.task(&GroupKey::waiting(task).predecessor);
+        let old = old.filter(|old| is_held(task) && old.is_live()).cloned();
         old.iter().for_each(|old| self.table.set_aside(old));
         let reason = check(&task.spec, &needs, &task.service, &self.table.infos()[index]);
         old.iter().for_each(|old| self.table.put_back(old));
