@@ -102,6 +102,8 @@ pub const DYNAMIC_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 /// Lowest VXLAN network identifier.
 pub const FIRST_VNI: u32 = 4096;
 /// Longest time that a stopping task waits until every node has removed it from its rules.
+pub const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same limit for nodes that have no session with the leader.
 pub const WITHDRAW_PATIENCE: Duration = Duration::from_secs(2);
 /// TTL of DNS answers for names of a network, in seconds, negative answers included. Another query costs some 50 µs.
 pub const NAME_TTL: u32 = 1;

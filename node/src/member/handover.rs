@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::defaults::{SHUTDOWN_HANDOVER, STOP_GRACE_PERIOD, WITHDRAW_PATIENCE};
+use swarm_types::defaults::{SHUTDOWN_HANDOVER, STOP_GRACE_PERIOD, WITHDRAW_TIMEOUT};
 use swarm_types::id::ServiceId;
 use swarm_types::task::Task;
 use swarm_types::task_state::TaskState;
@@ -42,7 +42,7 @@ impl Member {
         }
         tracing::info!("system is shutting down: moving tasks to other nodes");
         let tasks = || self.live_tasks();
-        let limit = SHUTDOWN_HANDOVER + WITHDRAW_PATIENCE + MANAGER_TIMEOUT;
+        let limit = SHUTDOWN_HANDOVER + WITHDRAW_TIMEOUT + MANAGER_TIMEOUT;
         // Without a session, as when the other managers shut down too, no further decision can arrive.
         let mut connected_at = tokio::time::Instant::now();
         let mut is_cut_off = || {

@@ -136,18 +136,18 @@ fn who_is_found_by_name_goes_on_for_as_long_as_an_answer_is_kept() {
 }
 
 #[test]
-fn a_node_that_confirms_nothing_is_waited_for_two_seconds() {
+fn a_node_that_confirms_nothing_is_waited_for_five_seconds() {
     let (mut cluster, web) = served();
     (cluster.kernels, cluster.obedient) = (false, false);
     scale_down(&mut cluster, web);
-    cluster.pass_time(2, &["n1", "n2"]);
+    cluster.pass_time(5, &["n1", "n2"]);
     assert_eq!(stopping(&cluster), 0);
     cluster.pass_time(1, &["n1", "n2"]);
     assert_eq!(stopping(&cluster), 1);
 }
 
 #[test]
-fn a_node_whose_session_breaks_is_waited_for_as_any_other() {
+fn a_node_whose_session_breaks_is_waited_for_two_seconds() {
     let (mut cluster, web) = served();
     (cluster.kernels, cluster.obedient) = (false, false);
     let view = cluster.store.view();

@@ -3,7 +3,7 @@
 //!
 //! Reads:   acknowledgements of nodes.
 //! Writes:  nothing in the store.
-//! Never:   waits longer than [`defaults::WITHDRAW_PATIENCE`] for a node, nor for one that is Down.
+//! Never:   waits longer than [`defaults::WITHDRAW_TIMEOUT`] for a node, nor for one that is Down.
 //! Start:   [`Withdrawals::hold`].
 
 use std::collections::BTreeMap;
@@ -25,13 +25,21 @@ struct Held {
     task: Option<Arc<Task>>,
     /// Nodes that have not confirmed the removal yet, and the number of the set that contains it.
     waiting: BTreeMap<NodeId, u64>,
-    until: Timestamp,
+    since: Timestamp,
     /// True if the task has ended by itself, and gets no more connections.
     ended: bool,
     /// Time for which the task continues after all nodes have removed it, for clients that found it before.
     settle: Duration,
     /// End of that time.
     settled: Option<Timestamp>,
+}
+
+impl Held {
+    /// Returns the end of the wait for confirmations. A node with a session is probably only busy, and will confirm.
+    fn deadline(&self) -> Timestamp {
+        let has_session = self.waiting.values().any(|version| *version != u64::MAX);
+        self.since.plus(if has_session { defaults::WITHDRAW_TIMEOUT } else { defaults::WITHDRAW_PATIENCE })
+    }
 }
 
 /// Tasks that are being withdrawn.
@@ -60,8 +68,7 @@ impl Withdrawals {
         settle: Duration,
         now: Timestamp,
     ) {
-        let until = now.plus(defaults::WITHDRAW_PATIENCE);
-        let held = Held { task: None, waiting, until, ended: false, settle, settled: None };
+        let held = Held { task: None, waiting, since: now, ended: false, settle, settled: None };
         self.0.entry(task).or_insert(held);
     }
 
@@ -112,7 +119,7 @@ impl Withdrawals {
 
     pub(super) fn take_released(&mut self, now: Timestamp) -> Vec<Arc<Task>> {
         for held in self.0.values_mut() {
-            if held.settled.is_none() && (held.waiting.is_empty() || held.until <= now) {
+            if held.settled.is_none() && (held.waiting.is_empty() || held.deadline() <= now) {
                 held.settled = Some(now.plus(held.settle));
             }
         }
@@ -122,6 +129,6 @@ impl Withdrawals {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
-        self.0.values().map(|held| held.settled.unwrap_or(held.until)).min()
+        self.0.values().map(|held| held.settled.unwrap_or_else(|| held.deadline())).min()
     }
 }
