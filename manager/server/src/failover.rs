@@ -72,10 +72,13 @@ fn work(shared: &Shared) -> (Vec<FailoverJob>, Vec<Returned>, Duration) {
         view.node(&job.from).is_none_or(|node| node.status.state == NodeState::Down)
             || lease::with(shared, |leases, view, uptime| leases.have_ended(view, job, uptime)) == Some(true)
     };
-    let now = shared.now();
-    let is_lost = |job: &FailoverJob| !failover::expects_holder(&view, job, now);
+    let is_lost = |job: &FailoverJob| !expects_holder(shared, job);
     let jobs = failover::due(&view).into_iter().filter(is_lost).filter(may_begin).collect();
     (jobs, failover::returned(&view), check_every(shared))
+}
+
+fn expects_holder(shared: &Shared, job: &FailoverJob) -> bool {
+    failover::expects_holder(job, shared.sessions.connected_for(&job.to))
 }
 
 fn has_standby(shared: &Shared) -> bool {
@@ -163,7 +166,10 @@ async fn fail_over(shared: &Shared, job: &FailoverJob) {
 async fn change_holder(shared: &Shared, job: &FailoverJob) -> Result<bool, Status> {
     while failover::due(&shared.state.view()).contains(job) {
         let written = shared.write(|draft, _| {
-            Ok(lease::with(shared, |leases, _, uptime| leases.fail_over(draft, job, uptime)) == Some(true))
+            // The standby node may have reconnected since the failover began.
+            Ok(!expects_holder(shared, job)
+                && lease::with(shared, |leases, _, uptime| leases.fail_over(draft, job, uptime))
+                    == Some(true))
         });
         if written.await? {
             return Ok(true);

@@ -1,11 +1,13 @@
 //! The sessions of agents with this manager, while it leads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, SessionId};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use v1::session_message::Message;
 
 /// Channel to one agent.
@@ -15,15 +17,15 @@ pub(crate) type SessionSender = mpsc::UnboundedSender<v1::SessionMessage>;
 #[derive(Default)]
 pub(crate) struct Sessions {
     by_node: Mutex<BTreeMap<NodeId, (SessionId, SessionSender)>>,
-    /// Nodes that have had a session since this manager leads.
-    registered: Mutex<BTreeSet<NodeId>>,
+    /// Nodes that have had a session since this manager leads, with the start of the last one.
+    registered: Mutex<BTreeMap<NodeId, Instant>>,
     /// Nodes that were refused a session, with the reason.
     refused: Mutex<BTreeMap<NodeId, String>>,
 }
 
 impl Sessions {
     pub(crate) fn open(&self, node: NodeId, session: SessionId, sender: SessionSender) {
-        self.registered.lock().expect("no code panics while it holds the nodes").insert(node);
+        self.registered.lock().expect("no code panics while it holds the nodes").insert(node, Instant::now());
         self.refused.lock().expect("no code panics while it holds the reasons").remove(&node);
         if let Some((_, old)) = self.lock().insert(node, (session, sender)) {
             send(&old, Message::Close("the node has registered again".into()));
@@ -32,7 +34,13 @@ impl Sessions {
 
     /// True if the node has registered since this manager leads.
     pub(crate) fn has_registered(&self, node: &NodeId) -> bool {
-        self.registered.lock().expect("no code panics while it holds the nodes").contains(node)
+        self.registered.lock().expect("no code panics while it holds the nodes").contains_key(node)
+    }
+
+    /// Returns the time since the node last registered; zero if it has not since this manager leads.
+    pub(crate) fn connected_for(&self, node: &NodeId) -> Duration {
+        let registered = self.registered.lock().expect("no code panics while it holds the nodes");
+        registered.get(node).map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// Records that a node was refused a session. True if the reason is a new one.

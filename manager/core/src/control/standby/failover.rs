@@ -23,7 +23,7 @@ use crate::control::volume::users;
 use crate::control::volume_move::choose;
 use crate::store::{Draft, View};
 
-/// Time that the holder gets to reconnect after the standby node has. Nodes retry at least every 2 s.
+/// Time that the holder gets to reconnect after the standby node has. An attempt and the pause after it take 2 s each.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// Volumes of a lost or leaving node whose tasks can continue with the standby copy.
@@ -57,14 +57,10 @@ pub fn due(view: &View) -> Vec<FailoverJob> {
 }
 
 /// True if the standby node has only just reconnected. The leader may then have been the one that was cut off, and the holder
-/// is about to return with all data.
-pub fn expects_holder(view: &View, job: &FailoverJob, now: Timestamp) -> bool {
-    let (Some(from), Some(to)) = (view.node(&job.from), view.node(&job.to)) else { return false };
-    let back_at = to.status.since;
-    !job.is_planned
-        && !job.is_holder_stopped
-        && back_at > from.status.since
-        && (back_at..back_at.plus(RECONNECT_WITHIN)).contains(&now)
+/// is about to return with all data. `connected_for`: the age of the standby node's session. Its stored state does not show
+/// this: silent nodes are marked as down one by one, so it may have stayed ready.
+pub fn expects_holder(job: &FailoverJob, connected_for: Duration) -> bool {
+    !job.is_planned && !job.is_holder_stopped && connected_for < RECONNECT_WITHIN
 }
 
 /// Returns the failover of a group, or the reason why there can be none; none if the group needs none.

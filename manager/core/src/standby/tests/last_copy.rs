@@ -266,15 +266,9 @@ fn a_holder_gets_time_to_reconnect_after_the_standby_node_has() {
     let mut world = World::new(&[("data", 1)]);
     world.copy();
     world.lose("w1");
-    let (job, now) = (failover::due(&world.bed.view()).remove(0), world.bed.now);
-    let lost_at = now.minus(SECOND);
-    world.bed.edit_node("w1", |node| node.status.since = lost_at);
-    world.bed.edit_node("w2", |node| node.status.since = lost_at.minus(SECOND));
-    assert!(!failover::expects_holder(&world.bed.view(), &job, now), "only the holder was lost");
-    world.bed.edit_node("w2", |node| node.status.since = now);
-    let view = world.bed.view();
-    assert!(failover::expects_holder(&view, &job, now.plus(4 * SECOND)));
-    assert!(!failover::expects_holder(&view, &job, now.plus(5 * SECOND)));
+    let job = failover::due(&world.bed.view()).remove(0);
+    assert!(failover::expects_holder(&job, 4 * SECOND), "although the standby node has stayed ready");
+    assert!(!failover::expects_holder(&job, 5 * SECOND));
     let forced = failover::FailoverJob { is_holder_stopped: true, ..job };
-    assert!(!failover::expects_holder(&view, &forced, now));
+    assert!(!failover::expects_holder(&forced, Duration::ZERO));
 }
