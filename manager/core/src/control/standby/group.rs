@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_types::container::MountKind;
-use swarm_types::id::NodeId;
+use swarm_types::id::{NodeId, SnapshotId};
 use swarm_types::node::{Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::standby::{Standby, StandbyCopy};
@@ -41,6 +41,9 @@ pub(crate) fn all(view: &View) -> Vec<Group> {
         for names in view.services().flat_map(|service| used_together(view, service)) {
             groups = merged(groups, &names);
         }
+        for names in copied_together(view, &groups) {
+            groups = merged(groups, &names);
+        }
     }
     for group in &mut groups {
         group.volumes.sort_by(|a, b| name_of(a).cmp(name_of(b)));
@@ -65,6 +68,27 @@ fn used_together(view: &View, service: &Service) -> Vec<Vec<String>> {
     let tasks = view.tasks_of_service(&service.id).filter(|task| task.is_live());
     let specs = tasks.map(|task| (&task.spec, Owner::of(task))).chain([(&service.spec.task, owner)]);
     specs.map(|(spec, owner)| volumes(spec, owner).map(|volume| volume.name.into_owned()).collect()).collect()
+}
+
+/// Returns the names of volumes that have the same snapshot and no tasks any more, as after `stack rm`. With separate
+/// snapshots they could not fail over when a task needs them together again.
+fn copied_together(view: &View, groups: &[Group]) -> Vec<Vec<String>> {
+    let mut by_snapshot: BTreeMap<SnapshotId, Vec<&Group>> = BTreeMap::new();
+    for group in groups.iter().filter(|group| group.volumes.len() == 1) {
+        let copy = group.states().find_map(|standby| standby.copy.or(standby.previous.map(|(_, copy)| copy)));
+        if let Some(copy) = copy {
+            by_snapshot.entry(copy.snapshot).or_default().push(group);
+        }
+    }
+    let mut sets: Vec<Vec<String>> = Vec::new();
+    for mut same in by_snapshot.into_values().filter(|same| same.len() > 1) {
+        same.retain(|group| {
+            let mut tasks = group.services(view).flat_map(|service| view.tasks_of_service(&service.id));
+            !tasks.any(|task| task.is_wanted() && group.is_used_by(task))
+        });
+        sets.push(same.into_iter().flat_map(Group::names).map(str::to_owned).collect());
+    }
+    sets
 }
 
 /// Joins the groups that have one of these volumes and the same holder.

@@ -119,3 +119,19 @@ fn one_volume_of_a_task_does_not_fail_over_to_the_newer_data_of_another() {
         assert!(world.state().error.contains("another time than volume logs"), "{}", world.state().error);
     }
 }
+
+#[test]
+fn volumes_are_still_copied_together_after_their_service_was_removed() {
+    let mut world = World::new(&[("data", 1), ("logs", 1)]);
+    let jobs = |world: &World| -> Vec<String> {
+        standby::due(&world.bed.view()).iter().map(|job| job.volumes.join("+")).collect()
+    };
+    world.copy();
+    let db = world.db;
+    world.bed.change(|draft| crate::control::service::remove(draft, &db).unwrap());
+    world.bed.settle(SECOND);
+    assert_eq!(jobs(&world), ["data+logs"]);
+    world.bed.service(with_volumes("other", &["logs"]).build());
+    world.bed.settle(SECOND);
+    assert_eq!(jobs(&world), ["data", "logs"]);
+}
