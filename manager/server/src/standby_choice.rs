@@ -127,7 +127,8 @@ pub(crate) async fn keep_unless_on(
     let name = &volume.spec.annotations.name;
     let chosen_at = match node {
         Some(node) if check_node(&shared.state.view(), &node).is_ok() => {
-            Box::pin(holdings_on(shared, node, name)).await.ok().and_then(|holdings| holdings.written_at)
+            let holdings = Box::pin(holdings_on(shared, node, name)).await.unwrap_or_default();
+            unrecorded::data_time(&shared.state.view(), volume, &node, &holdings)
         }
         // The tasks wait for that node, and no copy is replaced until it is back.
         Some(node) if volume.newest().is_some_and(|(newest, _)| newest == node) => return Ok(Vec::new()),
@@ -223,7 +224,7 @@ fn restore_request(
 async fn holdings_on(shared: &Shared, node: NodeId, name: &str) -> Result<Holdings, Status> {
     let written_at = find_volume_on(shared, node, name)
         .await?
-        .map(|own| Timestamp(if is_open(&own) { u64::MAX } else { own.written_at_ms }));
+        .map(|own| if is_open(&own) { unrecorded::UNKNOWN_END } else { Timestamp(own.written_at_ms) });
     let (snapshots, _) = list_on(shared, node, name, None).await.map_err(Status::failed_precondition)?;
     Ok(Holdings { written_at, snapshots })
 }

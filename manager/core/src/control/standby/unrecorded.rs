@@ -5,13 +5,18 @@
 //! Never:   prefers a snapshot to data that was written after it.
 //! Start:   [`candidates`], [`choose`], [`last_copy`].
 
+use swarm_types::id::NodeId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 
 use super::{group, is_ready, name_of, newest_node, restored};
+use crate::control::volume_move::may_be_unrecorded;
 use crate::control::volume_snapshot::Located;
 use crate::store::View;
+
+/// Time of the last write by a container that still runs, or ran until its host lost power.
+pub const UNKNOWN_END: Timestamp = Timestamp(u64::MAX);
 
 /// What one node has of a volume.
 #[derive(Debug, Clone, Default)]
@@ -49,6 +54,12 @@ pub fn choose(holdings: &[Holdings]) -> Vec<VolumeSnapshot> {
     };
     let newer = || first.snapshots.iter().filter(is_newer);
     newer().find_map(of_all).unwrap_or_else(|| newer().take(1).cloned().collect())
+}
+
+/// Returns the time of a node's data for [`last_copy`], if it shows that the data has the writes of earlier standby copies. That
+/// takes a failover that the store does not know of: an older copy gets a recent time from any container that mounts it.
+pub fn data_time(view: &View, volume: &Volume, node: &NodeId, holdings: &Holdings) -> Option<Timestamp> {
+    holdings.written_at.filter(|at| *at != UNKNOWN_END && may_be_unrecorded(view, volume, node))
 }
 
 /// Returns the standby copy that must be kept when a user continues with other data: the newest one, unless the chosen data was

@@ -272,3 +272,18 @@ fn a_holder_gets_time_to_reconnect_after_the_standby_node_has() {
     let forced = failover::FailoverJob { is_holder_stopped: true, ..job };
     assert!(!failover::expects_holder(&forced, Duration::ZERO));
 }
+
+#[test]
+fn a_recent_time_of_an_older_copy_is_no_reason_to_give_up_the_standby_copy() {
+    let mut world = World::new(&[("data", 1)]);
+    let time = |world: &World, at: Timestamp| {
+        let holdings = unrecorded::Holdings { written_at: Some(at), snapshots: Vec::new() };
+        unrecorded::data_time(&world.bed.view(), &world.volume(), &"w3".into(), &holdings)
+    };
+    let now = world.bed.now;
+    assert_eq!(time(&world, now), None);
+    world.bed.change(|draft| {
+        draft.put_cluster(Cluster { restored_at: draft.now(), ..Cluster::default() });
+    });
+    assert_eq!([time(&world, now), time(&world, unrecorded::UNKNOWN_END)], [Some(now), None]);
+}
