@@ -50,6 +50,13 @@ fn former(volume: &Volume) -> Option<NodeId> {
 
 /// Returns the node to which a group returns now.
 pub(crate) fn due(view: &View, group: &Group) -> Option<NodeId> {
+    let (to, since) = wanted(view, group)?;
+    let after = group.volumes.iter().map(|volume| Arc::new(returned_to(volume, to, since))).collect();
+    misfit(view, &Group { holder: to, volumes: after }, view.node(&to)?).is_none().then_some(to)
+}
+
+/// Returns the node to which a group returns as soon as that can take its tasks, and the time at which the group left it.
+fn wanted(view: &View, group: &Group) -> Option<(NodeId, Timestamp)> {
     let first = group.volumes.first()?;
     let (to, since) = (former(first)?, first.newest()?.1.started_at);
     let is_idle = |volume: &Arc<Volume>| {
@@ -69,11 +76,9 @@ pub(crate) fn due(view: &View, group: &Group) -> Option<NodeId> {
     if ended.is_empty() || ended.iter().any(|task| task.status.state != TaskState::Rejected) {
         return None;
     }
-    let after = group.volumes.iter().map(|volume| Arc::new(returned_to(volume, to, since))).collect();
-    let fits = misfit(view, &Group { holder: to, volumes: after }, view.node(&to)?).is_none();
     // A rejected task stays wanted until its restart delay has ended.
     let mut tasks = group.services(view).flat_map(|service| view.tasks_of_service(&service.id));
-    (fits && tasks.any(|task| task.is_wanted() && group.is_used_by(task))).then_some(to)
+    tasks.any(|task| task.is_wanted() && group.is_used_by(task)).then_some((to, since))
 }
 
 /// True if the volume may still return to `node`, which must therefore not rename its data yet.
@@ -86,7 +91,7 @@ pub(super) fn is_possible(view: &View, volume: &Volume, node: &NodeId) -> bool {
     };
     let is_starting = |task: &Arc<Task>| task.is_wanted() && task.status.state < TaskState::Running;
     let users = users(view, name_of(volume));
-    (!users.is_empty() && users.iter().all(is_starting)) || due(view, &group).is_some()
+    (!users.is_empty() && users.iter().all(is_starting)) || wanted(view, &group).is_some()
 }
 
 /// Returns the volume with the data on `node` as its newest. The leases follow when the tasks of the holder have ended.

@@ -97,7 +97,10 @@ fn a_volume_returns_to_its_former_node_if_its_task_is_rejected_on_the_new_one() 
         world.bed.settle(SECOND);
         assert_eq!(world.volume().newest().unwrap().0, "w2".into());
 
+        world.bed.edit_node("w1", |node| node.spec.availability = Availability::Drain);
         world.bed.set_state("w1", NodeState::Ready);
+        world.bed.settle_now();
+        assert!(failover::returned(&world.bed.view()).is_empty(), "it may become active again");
         world.set_availability("w1", Availability::Active);
         assert!(failover::returned(&world.bed.view()).is_empty(), "its data is not set aside");
         world.bed.broken.clear();
