@@ -97,7 +97,10 @@ fn a_volume_returns_to_its_former_node_if_its_task_is_rejected_on_the_new_one() 
         world.bed.settle(SECOND);
         assert_eq!(world.volume().newest().unwrap().0, "w2".into());
 
+        world.bed.edit_node("w1", |node| node.spec.availability = Availability::Drain);
         world.bed.set_state("w1", NodeState::Ready);
+        world.bed.settle_now();
+        assert!(failover::returned(&world.bed.view()).is_empty(), "it may become active again");
         world.set_availability("w1", Availability::Active);
         assert!(failover::returned(&world.bed.view()).is_empty(), "its data is not set aside");
         world.bed.broken.clear();
@@ -266,15 +269,24 @@ fn a_holder_gets_time_to_reconnect_after_the_standby_node_has() {
     let mut world = World::new(&[("data", 1)]);
     world.copy();
     world.lose("w1");
-    let (job, now) = (failover::due(&world.bed.view()).remove(0), world.bed.now);
-    let lost_at = now.minus(SECOND);
-    world.bed.edit_node("w1", |node| node.status.since = lost_at);
-    world.bed.edit_node("w2", |node| node.status.since = lost_at.minus(SECOND));
-    assert!(!failover::expects_holder(&world.bed.view(), &job, now), "only the holder was lost");
-    world.bed.edit_node("w2", |node| node.status.since = now);
-    let view = world.bed.view();
-    assert!(failover::expects_holder(&view, &job, now.plus(4 * SECOND)));
-    assert!(!failover::expects_holder(&view, &job, now.plus(5 * SECOND)));
+    let job = failover::due(&world.bed.view()).remove(0);
+    assert!(failover::expects_holder(&job, 4 * SECOND), "although the standby node has stayed ready");
+    assert!(!failover::expects_holder(&job, 5 * SECOND));
     let forced = failover::FailoverJob { is_holder_stopped: true, ..job };
-    assert!(!failover::expects_holder(&view, &forced, now));
+    assert!(!failover::expects_holder(&forced, Duration::ZERO));
+}
+
+#[test]
+fn a_recent_time_of_an_older_copy_is_no_reason_to_give_up_the_standby_copy() {
+    let mut world = World::new(&[("data", 1)]);
+    let time = |world: &World, at: Timestamp| {
+        let holdings = unrecorded::Holdings { written_at: Some(at), snapshots: Vec::new() };
+        unrecorded::data_time(&world.bed.view(), &world.volume(), &"w3".into(), &holdings)
+    };
+    let now = world.bed.now;
+    assert_eq!(time(&world, now), None);
+    world.bed.change(|draft| {
+        draft.put_cluster(Cluster { restored_at: draft.now(), ..Cluster::default() });
+    });
+    assert_eq!([time(&world, now), time(&world, unrecorded::UNKNOWN_END)], [Some(now), None]);
 }
