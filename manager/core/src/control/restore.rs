@@ -26,7 +26,7 @@ use crate::store::{Draft, View};
 /// since, and `swarmctl init --force-new-cluster` skips 2^32 each time. Nodes ignore leaders of earlier terms.
 const TERMS_AHEAD: u64 = 1 << 40;
 /// The same for versions: clients and nodes must never see a version again with another content.
-const VERSIONS_AHEAD: u64 = 1 << 32;
+pub(crate) const VERSIONS_AHEAD: u64 = 1 << 32;
 
 /// The machine on which a cluster is restored.
 #[derive(Debug, Clone, Default)]

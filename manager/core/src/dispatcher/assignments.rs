@@ -26,7 +26,11 @@ use swarm_types::task::Task;
 use swarm_types::task_state::TaskState;
 use swarm_types::template::task as template;
 
+use crate::control::restore::VERSIONS_AHEAD;
 use crate::store::{Event, Object, View};
+
+/// Feature level of the first release whose nodes keep the data of a volume that a restored cluster creates again.
+const KEEPS_DATA_LEVEL: u32 = 4;
 
 /// A message for one session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -243,17 +247,28 @@ fn as_sent(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc<Task> {
     {
         Arc::make_mut(&mut task).desired_state = TaskState::Shutdown;
     }
-    with_generations(view, task)
+    with_generations(view, level, task)
+}
+
+/// Returns the generation of a volume for a node at `level`; 0 deletes nothing.
+///
+/// Earlier releases delete all data of a lower generation. After a restore of the cluster, that includes the data of volumes that
+/// are only missing from the backup. A pending removal needs the generation, or it would also delete the new data.
+fn generation_for(view: &View, node: &NodeId, level: Option<u32>, name: &str) -> u64 {
+    let generation = view.volume_by_name(name).map_or(0, |known| known.generation);
+    let would_delete = generation >= VERSIONS_AHEAD && level.is_some_and(|level| level < KEEPS_DATA_LEVEL);
+    let is_removed = view.node(node).is_some_and(|node| node.removed_volumes.contains_key(name));
+    if would_delete && !is_removed { 0 } else { generation }
 }
 
 /// Adds the generations of its volumes to a task: they show a node which data should have been removed while it was
 /// away. Also sets whether the volumes need reflinks and leases.
-fn with_generations(view: &View, mut task: Arc<Task>) -> Arc<Task> {
+fn with_generations(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc<Task> {
     let has_pool = view.cluster().is_some_and(|cluster| cluster.spec.volume_pool == Some(true));
     for at in 0..task.spec.container.mounts.len() {
         let mount = &task.spec.container.mounts[at];
         let MountKind::Volume(volume) = &mount.kind else { continue };
-        let generation = view.volume_by_name(&mount.source).map_or(0, |known| known.generation);
+        let generation = generation_for(view, &task.node, level, &mount.source);
         let name = template::name(&mount.source, &task.service, &task.service_annotations, task.slot);
         let known = name.and_then(|name| view.volume_by_name(&name));
         let by_default = has_pool && !mount.source.is_empty() && volume.options.is_empty();
@@ -278,6 +293,8 @@ fn concerns_agent(old: &Task, new: &Task) -> bool {
 #[cfg(test)]
 mod tests {
     use swarm_types::container::VolumeMount;
+    use swarm_types::node::Node;
+    use swarm_types::testing;
     use swarm_types::time::Timestamp;
     use swarm_types::user_namespace::Userns;
     use swarm_types::volume::Volume;
@@ -302,6 +319,35 @@ mod tests {
             let (all, _) = assignments.register(&draft, "n".into(), "s".into(), |_| false);
             let [AssignmentChange::Update(sent)] = &all.message.changes[..] else { panic!("{all:?}") };
             assert_eq!(sent.desired_state, desired, "{state:?} at level {level}");
+        }
+    }
+
+    /// Returns a task with a mount of `volume`, as a node at `level` gets it.
+    fn sent_with(mut volume: Volume, mut node: Node, level: u32) -> Arc<Task> {
+        let mut draft = Draft::new(View::default(), Timestamp(1));
+        (volume.id, node.id) = ("v".into(), "n".into());
+        volume.spec.annotations.name = "data".into();
+        draft.put_volume(volume);
+        draft.put_node(node);
+        let mut task = Task { id: "t".into(), node: "n".into(), ..Task::default() };
+        (task.status.state, task.desired_state) = (TaskState::Assigned, TaskState::Running);
+        let kind = MountKind::Volume(VolumeMount::default());
+        Arc::make_mut(&mut task.spec).container.mounts =
+            vec![Mount { kind, source: "data".into(), ..Mount::default() }];
+        as_sent(&draft, Some(level), Arc::new(task))
+    }
+
+    #[test]
+    fn an_older_node_keeps_the_data_of_a_volume_that_a_restored_cluster_creates_again() {
+        let late = VERSIONS_AHEAD + 7;
+        for (generation, level, is_removed, expected) in
+            [(late, 3, false, 0), (late, 3, true, late), (late, 4, false, late), (7, 3, false, 7)]
+        {
+            let mut node = testing::node("n");
+            node.removed_volumes.extend(is_removed.then(|| ("data".to_owned(), 5)));
+            let sent = sent_with(Volume { generation, ..Volume::default() }, node, level);
+            let MountKind::Volume(mount) = &sent.spec.container.mounts[0].kind else { panic!("{sent:?}") };
+            assert_eq!(mount.generation, expected, "{generation} at level {level}");
         }
     }
 
