@@ -22,9 +22,10 @@ use swarm_types::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMess
 use swarm_types::container::{CONTAINER_LEVEL, Mount, MountKind};
 use swarm_types::data::{DataObject, DataReference};
 use swarm_types::id::{DataId, NodeId, SessionId, TaskId};
-use swarm_types::task::Task;
+use swarm_types::task::{Task, TaskSpec};
 use swarm_types::task_state::TaskState;
 use swarm_types::template::task as template;
+use swarm_types::volume_snapshot;
 
 use crate::control::restore::VERSIONS_AHEAD;
 use crate::store::{Event, Object, View};
@@ -239,15 +240,19 @@ impl Assignments {
 
 /// Returns a task as its node gets it. A node that was downgraded after the task was scheduled would ignore its newer settings,
 /// such as a required user namespace. It is to end the task instead of starting it, and the restart policy replaces it.
-fn as_sent(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc<Task> {
+fn as_sent(view: &View, level: Option<u32>, task: Arc<Task>) -> Arc<Task> {
+    let mut task = with_generations(view, level, task);
+    let needs_lease = |mount: &Mount| matches!(&mount.kind, MountKind::Volume(volume) if volume.needs_lease);
+    let needed = |spec: &TaskSpec| {
+        let of_volumes =
+            if spec.container.mounts.iter().any(needs_lease) { volume_snapshot::LEVEL } else { 0 };
+        crate::rules::needed_level(spec).max(of_volumes)
+    };
     let may_start = task.desired_state <= TaskState::Running && task.status.state < TaskState::Running;
-    if may_start
-        && level
-            .is_some_and(|level| level < CONTAINER_LEVEL && level < crate::rules::needed_level(&task.spec))
-    {
+    if may_start && level.is_some_and(|level| level < CONTAINER_LEVEL && level < needed(&task.spec)) {
         Arc::make_mut(&mut task).desired_state = TaskState::Shutdown;
     }
-    with_generations(view, level, task)
+    task
 }
 
 /// Returns the generation of a volume for a node at `level`; 0 deletes nothing.
@@ -335,6 +340,14 @@ mod tests {
         Arc::make_mut(&mut task.spec).container.mounts =
             vec![Mount { kind, source: "data".into(), ..Mount::default() }];
         as_sent(&draft, Some(level), Arc::new(task))
+    }
+
+    #[test]
+    fn a_node_without_leases_does_not_start_a_task_with_a_standby_copy() {
+        for (level, desired) in [(2, TaskState::Shutdown), (3, TaskState::Running)] {
+            let volume = Volume { standby: Some(Box::default()), ..Volume::default() };
+            assert_eq!(sent_with(volume, testing::node("n"), level).desired_state, desired, "{level}");
+        }
     }
 
     #[test]
