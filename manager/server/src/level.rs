@@ -55,8 +55,8 @@ pub(crate) fn hide_from_releases(mut object: Object) -> Object {
     if let Object::Service(service) = &mut object {
         let used = level::added(None, &v1::ServiceSpec::from(&service.spec));
         let is_newer = used.iter().any(|row| row.kind == Kind::Setting && row.level >= LAST_UNREPORTED);
-        // Releases restore only the spec, and the confinement to a stack is not in it.
-        if is_newer || service.is_stack_scoped {
+        // Releases restore only the spec, which has neither the confinement to a stack nor the login routes.
+        if is_newer || service.is_stack_scoped || !service.login_routes.is_empty() {
             Arc::make_mut(service).spec.annotations.name += swarm_backup::NEWER_SERVICE_SUFFIX;
         }
     }

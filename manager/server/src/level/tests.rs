@@ -178,7 +178,11 @@ fn the_level_rises_with_the_last_manager_and_outlasts_the_setting() {
 fn releases_cannot_read_a_backup_with_settings_that_one_of_them_lacks() {
     let plain = Service { id: "s".into(), ..Service::default() };
     let confined = Service { is_stack_scoped: true, ..plain.clone() };
-    for (service, is_readable) in [(plain, true), (with_cpu_shares(), false), (confined, false)] {
+    let route = swarm_types::service::LoginRoute { service: "auth".into(), path: "/auth".into() };
+    let site = Service { login_routes: [("home.test/auth".to_owned(), route)].into(), ..plain.clone() };
+    for (service, is_readable) in
+        [(plain, true), (with_cpu_shares(), false), (confined, false), (site, false)]
+    {
         let mut draft = Draft::new(View::default(), Timestamp(1));
         draft.put_service(service);
         let (mut bytes, (state, mut machine)) = (Vec::new(), ClusterState::new());
