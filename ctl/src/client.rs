@@ -229,7 +229,8 @@ impl From<Status> for Failure {
             )),
             Code::DeadlineExceeded => Failure::Refused(format!("request timed out: {text}")),
             _ if Refusal::of(&status) == Some(Refusal::UnknownCall) => Failure::Refused(format!(
-                "a manager runs an earlier release without this command: upgrade all managers first ({text})"
+                "a manager runs an earlier release without this command ({text}): {}",
+                crate::level::UPGRADE_MANAGERS
             )),
             Code::PermissionDenied | Code::Unauthenticated => Failure::Refused(format!("not allowed: {text}")),
             Code::Internal | Code::Unknown | Code::DataLoss => {

@@ -83,7 +83,10 @@ impl Failure {
             return status.into();
         }
         let why = status.message();
-        Failure::Refused(format!("{attempt}: {why}. If a manager runs an older release, upgrade it first"))
+        Failure::Refused(format!(
+            "{attempt}: {why}. If a manager runs an older release, {}",
+            crate::level::UPGRADE_MANAGERS
+        ))
     }
     /// Returns the error for a failed operation on a file or the terminal.
     pub(crate) fn io(attempt: impl std::fmt::Display, source: &std::io::Error) -> Self {

@@ -9,6 +9,10 @@ use tonic::Code;
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
 
+/// Remedy for a manager of an earlier release. An upgrade alone can lose settings: see [`OlderManager::is_too_old`].
+pub(crate) const UPGRADE_MANAGERS: &str =
+    "upgrade all managers first; `swarmctl check` reports any that you must demote before their upgrade";
+
 /// Returns the settings that a request adds to an object.
 pub(crate) fn added<M: Stored>(before: Option<&M>, after: &M) -> Vec<&'static Row> {
     level::added(before, after).into_iter().filter(|row| row.kind == Kind::Setting).collect()
@@ -49,7 +53,7 @@ pub(crate) async fn with_demotions(client: &Client, advice: String) -> String {
 pub(crate) async fn check_leader(client: &Client, feature: &str) -> Outcome {
     match client.control().get_cluster(v1::GetClusterRequest {}).await?.into_inner().level {
         Some(_) => Ok(()),
-        None => Err(Failure::Refused(format!("{feature} needs swarmd 0.3.0 or later: upgrade the managers"))),
+        None => Err(Failure::Refused(format!("{feature} needs swarmd 0.3.0 or later: {UPGRADE_MANAGERS}"))),
     }
 }
 
@@ -57,12 +61,17 @@ pub(crate) async fn check_leader(client: &Client, feature: &str) -> Outcome {
 async fn needed(client: &Client) -> Outcome<u32> {
     let mut control = client.control();
     let answer = control.get_cluster(v1::GetClusterRequest {}).await?.into_inner();
-    let settings = answer.cluster.and_then(|cluster| cluster.spec).unwrap_or_default();
+    let cluster = v1::Object { object: answer.cluster.map(v1::object::Object::Cluster) };
+    let of_cluster = level::needed::<v1::Object>(&cluster.encode_to_vec());
+    // 80a0fc7 has no volumes, and refuses the call.
+    let volumes = control.list_volumes(v1::ListVolumesRequest {}).await.map(|list| list.into_inner().volumes);
+    let volumes = volumes.unwrap_or_default().into_iter().filter_map(|entry| entry.volume?.spec);
+    let of_volumes = volumes.map(|spec| level::needed::<v1::VolumeSpec>(&spec.encode_to_vec()));
+    let of_others = of_volumes.fold(of_cluster, u32::max);
     let services = control.list_services(v1::ListServicesRequest::default()).await?.into_inner().services;
     let specs = services.into_iter().filter_map(|entry| entry.service?.spec);
     let of_services = specs.map(|spec| level::needed::<v1::ServiceSpec>(&spec.encode_to_vec()));
-    let of_cluster = level::needed::<v1::ClusterSpec>(&settings.encode_to_vec());
-    Ok(of_services.fold(of_cluster, u32::max).max(answer.level.map_or(0, |cluster| cluster.level)))
+    Ok(of_services.fold(of_others, u32::max).max(answer.level.map_or(0, |cluster| cluster.level)))
 }
 
 /// A manager of an earlier release.

@@ -120,7 +120,8 @@ async fn check_managers(client: &Client) -> Outcome {
 
 fn too_old(manager: &str) -> Failure {
     Failure::Refused(format!(
-        "create a certificate with a role: {manager} runs a release that does not support roles: upgrade all managers first"
+        "create a certificate with a role: {manager} runs a release that does not support roles: {}",
+        crate::level::UPGRADE_MANAGERS
     ))
 }
 

@@ -38,9 +38,11 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     let findings = match get(&client, &args.kind.unwrap_or_default(), &args.reference).await {
         Err(status) if status.code() == Code::Unimplemented => {
-            let text = "the manager runs an older version that does not report reasons: upgrade the managers, or see \
-                        `swarmctl service ps --no-trunc SERVICE`";
-            return Err(Failure::Refused(text.to_owned()));
+            return Err(Failure::Refused(format!(
+                "the manager runs an older version that does not report reasons: see `swarmctl service ps --no-trunc \
+                 SERVICE`, or {}",
+                crate::level::UPGRADE_MANAGERS
+            )));
         }
         other => other?,
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control::Denied;
-use swarm_manager_core::store::{Draft, Event, Object, View};
+use swarm_manager_core::store::{Draft, Event, Object, View, records};
 use swarm_proto::level::{self, CURRENT, Kind, LAST_UNREPORTED, release};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
@@ -28,7 +28,6 @@ pub(crate) fn check_changes(draft: &Draft, needed: u32) -> Result<(), Denied> {
     let Some((manager, level)) = oldest_manager(draft).filter(|(_, level)| *level < CURRENT) else {
         return Ok(());
     };
-    let encode = |object: &Object| SnapshotWriter::default().object(object);
     for change in draft.changes() {
         // The settings of a task are those of its service.
         let Some(after) = change.object().filter(|object| !matches!(object, Object::Task(_))) else {
@@ -37,17 +36,37 @@ pub(crate) fn check_changes(draft: &Draft, needed: u32) -> Result<(), Denied> {
         let before = draft.base().get(&change.key());
         let mut added = level::added(before.as_ref().map(encode).as_ref(), &encode(&after));
         added.retain(|row| row.level > needed);
-        level::check(&added, manager, level).map_err(|advice| {
-            // The level of the cluster is lower if a released leader has admitted this manager.
-            let services = draft.base().services().map(|service| Object::Service(Arc::clone(service)));
-            let rows = services.flat_map(|object| level::added(None, &encode(&object)));
-            let settings = draft.base().cluster().map(|cluster| v1::ClusterSpec::from(&cluster.spec));
-            let rows = rows.chain(settings.map(|spec| level::added(None, &spec)).unwrap_or_default());
-            let stored = rows.map(|row| row.level).fold(needed, u32::max);
-            Denied::Precondition(level::with_demotion(advice, manager.display_name(), level, stored))
-        })?;
+        level::check(&added, manager, level)
+            .map_err(|advice| with_demotions(draft.base(), needed, Denied::Precondition(advice)))?;
     }
     Ok(())
+}
+
+/// Adds to a refusal the managers that have to be demoted before their upgrade: many refusals advise an upgrade. `needed`, the
+/// level of the cluster, is lower than that of the settings if a released leader has admitted such a manager.
+pub(crate) fn with_demotions(view: &View, needed: u32, denied: Denied) -> Denied {
+    match denied {
+        Denied::Precondition(advice) if supported(view) < CURRENT => {
+            let objects =
+                records(view).map(|record| record.object).filter(|object| !matches!(object, Object::Task(_)));
+            let rows = objects.flat_map(|object| level::added(None, &encode(&object)));
+            let stored = rows.map(|row| row.level).fold(needed, u32::max);
+            let managers = view.nodes().filter(|node| node.role == Role::Manager);
+            Denied::Precondition(managers.fold(advice, |advice, node| {
+                level::with_demotion(
+                    advice,
+                    node.display_name(),
+                    level::of_node(node).unwrap_or(CURRENT),
+                    stored,
+                )
+            }))
+        }
+        other => other,
+    }
+}
+
+fn encode(object: &Object) -> v1::Object {
+    SnapshotWriter::default().object(object)
 }
 
 /// Renames a service for a backup if the `swarmctl restore service` of a release would drop one of its settings.

@@ -129,7 +129,9 @@ impl Shared {
             let mut draft = crate::user_rights::draft(&self.state, self.now());
             let mut ids = IdSource::new(self.new_seed());
             let mut context = Context { now: draft.now(), ids: &mut ids };
-            let answer = decide(&mut draft, &mut context).map_err(|e| status::denied(&e))?;
+            let answer = decide(&mut draft, &mut context).map_err(|e| {
+                status::denied(&crate::level::with_demotions(draft.base(), self.state.level(), e))
+            })?;
             crate::user_rights::check_changes(&mut draft)?;
             if draft.is_empty() {
                 return Ok(answer);

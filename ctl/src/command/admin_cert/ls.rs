@@ -28,10 +28,10 @@ pub(super) async fn run(filters: &[String], format: &Format, client: &Client) ->
     filters.one_of("client", CLIENTS)?;
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
     if !answer.lists_admin_certificates {
-        return Err(Failure::Refused(
-            "list admin certificates: the leader runs an older release that cannot list them: upgrade all managers first"
-                .into(),
-        ));
+        return Err(Failure::Refused(format!(
+            "list admin certificates: the leader runs an older release that cannot list them: {}",
+            crate::level::UPGRADE_MANAGERS
+        )));
     }
     let all = answer.cluster.unwrap_or_default().admin_certificates;
     output::text(&listing(all, &filters, crate::system::now()).render(format)?);

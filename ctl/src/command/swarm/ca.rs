@@ -52,7 +52,9 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         let begun = client.control().update_cluster(request).await?.into_inner().cluster.unwrap_or_default();
         if begun.next_root.is_none() && begun.root_cert_pem == before.root_cert_pem {
             return Err(Failure::Refused(
-                "rotate the CA: the leader runs an older version that does not support this. Upgrade all nodes first".into(),
+                "rotate the CA: the leader runs an older version that does not support this. Upgrade all nodes first; \
+                 `swarmctl check` reports any manager that you must demote before its upgrade"
+                    .into(),
             ));
         }
         renew_own(globals, &client).await?;

@@ -65,6 +65,21 @@ fn a_manager_below_the_stored_settings_is_to_be_demoted_before_its_upgrade() {
 }
 
 #[test]
+fn a_refusal_names_every_manager_below_the_stored_settings() {
+    let refusal =
+        |view: &View| with_demotions(view, 2, Denied::Precondition("upgrade it".into())).to_string();
+    let mut draft = Draft::new(with_manager(2), Timestamp(2));
+    draft.put_node(at_level(testing::manager("m3"), 2));
+    assert_eq!(refusal(&draft), "upgrade it");
+    let mut volume = swarm_types::volume::Volume { id: "v".into(), ..Default::default() };
+    volume.spec.snapshots = true;
+    draft.put_volume(volume);
+    let refused = refusal(&draft);
+    let named = ["m1", "m2", "m3"].map(|name| refused.contains(&format!("swarmctl node demote {name}")));
+    assert_eq!(named, [false, true, true], "{refused}");
+}
+
+#[test]
 fn a_site_with_a_login_route_needs_managers_that_keep_it() {
     let route = swarm_types::service::LoginRoute { service: "auth".into(), path: "/auth".into() };
     let site = Service { login_routes: [("home.test/auth".to_owned(), route)].into(), ..with_cpu_shares() };
