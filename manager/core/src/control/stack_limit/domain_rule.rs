@@ -33,8 +33,17 @@ pub(super) fn name(
         .certificates
         .iter()
         .filter(|(name, secret)| old.is_none_or(|old| old.certificates.get(*name) != Some(secret)));
-    let added: Vec<&String> =
-        now.difference(&before).map(|(name, _)| name).chain(certificates.map(|(name, _)| name)).collect();
+    // Another stack may have got the name while the router had no effect.
+    let opened = new
+        .domains
+        .iter()
+        .filter(|one| old.is_none_or(|old| !old.domains.iter().any(|had| had.clashes(one))));
+    let added: Vec<&String> = now
+        .difference(&before)
+        .map(|(name, _)| name)
+        .chain(opened.map(|domain| &domain.name))
+        .chain(certificates.map(|(name, _)| name))
+        .collect();
     if added.is_empty() {
         return None;
     }

@@ -668,3 +668,22 @@ fn a_site_of_the_user_gets_no_credentials_of_another_stack_in_any_order() {
         }
     }
 }
+
+#[test]
+fn a_router_without_effect_does_not_open_on_a_name_that_another_stack_has_got() {
+    let site: Setting = |spec, _| {
+        router(spec, "blog.test", "login");
+        label(spec, "traefik.http.routers.blog-test.rule", "Host(`blog.test`) && PathPrefix(`/x`)");
+    };
+    for has_office in [false, true] {
+        let mut world = World::without_office();
+        world.deploy(true, spec("shop", "web", [site])).unwrap();
+        if has_office {
+            world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
+        }
+        let result = world.deploy(true, spec("shop", "labels", [OWN[3]]));
+        let refusal =
+            result.as_ref().err().map(|why| why.contains("blog.test, which belongs to another stack"));
+        assert_eq!(refusal, has_office.then_some(true), "{result:?}");
+    }
+}
