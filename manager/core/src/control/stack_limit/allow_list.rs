@@ -117,6 +117,7 @@ pub(super) fn service(
         .or_else(|| certificates.values().find(is_foreign).map(|name| outside("secret", name)))
         .or_else(|| domain_rule::name(draft, rights, old, new))
         .or_else(|| changed.find_map(|one| domain(draft, rights, one)))
+        .or_else(|| domain_rule::login_label(draft, rights, old, new))
         .or_else(|| domain_rule::port(draft, rights, old, ports))
 }
 

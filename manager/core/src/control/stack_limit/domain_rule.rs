@@ -231,7 +231,37 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
         address(label).is_some_and(|one| one.ok().is_none_or(|one| one.port == url.port))
     };
     let is_chosen = !is_from_label || middlewares(view, rights, true).iter().any(is_its_label);
-    (is_chosen && !is_own).then(|| format!("the authentication service {url}, whose host is not the name of a service in its stack: use http://SERVICE:PORT"))
+    (is_chosen && !is_own).then(|| foreign_login(url))
+}
+
+/// Returns a new label with the address of an authentication service outside of the user's stacks. It counts before a site uses it:
+/// that may begin without a command of the user, and the label alone reserves its host and port.
+pub(super) fn login_label(
+    view: &View,
+    rights: &Rights,
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Option<String> {
+    let is_own = |url: &Url| {
+        let host = url.host.strip_prefix("tasks.").unwrap_or(&url.host);
+        let has_name = |spec: &ServiceSpec| {
+            let aliases = spec.task.networks.iter().flat_map(|network| &network.aliases);
+            aliases.chain([&spec.annotations.name]).any(|name| name.eq_ignore_ascii_case(host))
+        };
+        let mut own = view.services().filter(|one| rights.owns(&one.spec.annotations.labels));
+        !host.contains('.')
+            && (rights.owns_name(host) || own.any(|one| has_name(&one.spec) || has_name(one.newest_spec())))
+    };
+    let before: Vec<(String, &str)> = old.into_iter().flat_map(middlewares_of).collect();
+    let added = middlewares_of(new).filter(|label| !before.contains(label));
+    let url = added.filter_map(|label| address(&label)?.ok()).find(|url| !is_own(url))?;
+    Some(foreign_login(&url))
+}
+
+fn foreign_login(url: &Url) -> String {
+    format!(
+        "the authentication service {url}, whose host is not the name of a service in its stack: use http://SERVICE:PORT"
+    )
 }
 
 /// The rules of a middleware are copied into the spec, which the user can read.

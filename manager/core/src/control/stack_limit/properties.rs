@@ -57,7 +57,7 @@ const OWN: [Setting; 7] = [
     |_, task| task.container.image = "image:2".into(),
 ];
 /// Settings that would take something from `office`.
-const FOREIGN: [Setting; 7] = [
+const FOREIGN: [Setting; 8] = [
     |spec, _| router(spec, "blog.test", ""),
     |spec, _| router(spec, "wiki.test", "missing"),
     |spec, _| domain(spec, "blog.test/admin"),
@@ -68,6 +68,7 @@ const FOREIGN: [Setting; 7] = [
         spec.certificates.insert("blog.test".into(), "shop_cert".into());
     },
     |spec, _| host_port(spec, 7000),
+    |spec, _| label(spec, LOGIN, "https://blog.test/verify"),
 ];
 /// Services of `office`. The first one stays, so that its names are never free.
 const OFFICE: [(&str, Setting); 3] = [
@@ -685,5 +686,27 @@ fn a_router_without_effect_does_not_open_on_a_name_that_another_stack_has_got() 
         let refusal =
             result.as_ref().err().map(|why| why.contains("blog.test, which belongs to another stack"));
         assert_eq!(refusal, has_office.then_some(true), "{result:?}");
+    }
+}
+
+#[test]
+fn the_address_of_an_authentication_service_is_checked_before_a_site_uses_it() {
+    for (url, is_allowed) in [
+        ("http://shop_later:9091/", true),
+        ("http://tasks.authelia:9091/", true),
+        ("http://office_later:9091/", false),
+        ("https://blog.test/", false),
+        ("http://192.0.2.1:9091/", false),
+    ] {
+        let mut world = World::new();
+        let mut web = spec("shop", "web", [OWN[2]]);
+        label(&mut web, LOGIN, url);
+        let result = world.deploy(true, web.clone());
+        let refusal = result.as_ref().err().map(|why| why.contains("a service in its stack"));
+        assert_eq!(refusal, (!is_allowed).then_some(true), "{url}: {result:?}");
+
+        world.deploy(false, web.clone()).unwrap();
+        Arc::make_mut(&mut web.task).container.image = "image:2".into();
+        assert_eq!(world.deploy(true, web), Ok(()), "an admin has set {url}");
     }
 }
