@@ -153,7 +153,7 @@ fn copied_credentials(draft: &Draft, rights: &Rights, change: &Change) -> Result
     refuse("service", &new.spec.annotations, added.find_map(|one| domain_rule::secret(draft, rights, one)))
 }
 
-/// Checks that an automatic rollback to the admitted spec `previous` takes no name, port or credential from another stack. It runs
+/// Checks that an automatic rollback to the admitted spec `previous` takes nothing from another stack. It runs
 /// without a user, but a user who is limited to the stack can cause it at any time.
 ///
 /// # Errors
@@ -174,11 +174,22 @@ pub fn check_rollback(draft: &Draft, service: &Service, previous: &ServiceSpec) 
     let stored = || old.into_iter().chain(service.previous_spec.as_deref());
     let mut added =
         previous.domains.iter().filter(|domain| stored().all(|spec| !spec.domains.contains(domain)));
+    // Admission finds a secret or config that was removed by its name, so this is not the template that was authorized.
+    let has_other_data = service
+        .previous_spec
+        .as_deref()
+        .is_some_and(|spec| spec.task.container.data != previous.task.container.data);
     let taken = domain_rule::name(&after, &rights, old, previous)
         .or_else(|| domain_rule::port(&after, &rights, old, &previous.endpoint.ports))
-        .or_else(|| added.find_map(|domain| domain_rule::secret(&after, &rights, domain)));
+        .or_else(|| added.find_map(|domain| allow_list::domain(&after, &rights, domain)))
+        .or_else(|| forbidden(&after, &rights, &previous.task).filter(|_| has_other_data));
+    let others = draft.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
+    let mut followed =
+        others.filter(|other| after.service(&other.id).is_some_and(|now| now.spec != other.spec));
     refuse("service", &previous.annotations, taken)
         .and_then(|()| domain_rule::certificates(&after, &rights))
+        .and_then(|()| domain_rule::sites(&after, &rights))
+        .and_then(|()| followed.try_for_each(|other| changed(&after, &rights, Key::Service(other.id))))
         .map_err(Denied::Precondition)
 }
 

@@ -121,7 +121,8 @@ pub(super) fn service(
         .or_else(|| domain_rule::port(draft, rights, old, ports))
 }
 
-fn domain(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
+/// Returns a rule of a new domain that the user may not have.
+pub(super) fn domain(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
     // `domain_rule::name` checks name and path.
     let Domain { name: _, path: _, port: _, rules, is_from_label, ends_within_word: _ } = domain;
     let Rules {

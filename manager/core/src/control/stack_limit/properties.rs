@@ -19,7 +19,7 @@ use crate::certificate;
 use crate::context::Context;
 use crate::control::apply::{self, NamedNetworks, Safeguards};
 use crate::control::label_domain::middleware;
-use crate::control::{data, service};
+use crate::control::{admission, data, service};
 use crate::store::Store;
 
 const LOGIN: &str = "traefik.http.middlewares.login.forwardauth.address";
@@ -170,6 +170,19 @@ impl World {
         self.run(is_limited, |draft, _| service::remove(draft, &id))
     }
 
+    /// Rolls `shop_web` back as the leader does after a failed update; none if it has no previous spec.
+    fn fail_update(&mut self) -> Option<Result<(), String>> {
+        let web = Service::clone(self.store.view().service_by_name("shop_web")?);
+        let mut spec = web.previous_spec.as_deref()?.clone();
+        Some(self.run(false, |draft, _| {
+            admission::admit(draft, &web.id, &mut spec)?;
+            check_rollback(draft, &web, &spec)?;
+            draft.put_service(Service { spec, previous_spec: None, ..web });
+            label_domain::follow(draft);
+            Ok(())
+        }))
+    }
+
     fn secret(&mut self, is_limited: bool, name: &str, label: Option<&str>) -> Result<(), String> {
         let more = label.map(|key| (key.to_owned(), "blog.test".to_owned()));
         let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into_iter().chain(more).collect();
@@ -210,6 +223,8 @@ enum Command {
     /// With those of [`OWN`], and perhaps one of [`FOREIGN`].
     Deploy([bool; OWN.len()], Option<usize>),
     RollBack,
+    FailUpdate,
+    Restart,
     Remove,
     Secret(&'static str),
     /// The admin deploys or removes one of [`OFFICE`].
@@ -222,6 +237,8 @@ fn command() -> impl Strategy<Value = Command> {
         4 => (any::<[bool; OWN.len()]>(), prop::option::weighted(0.4, 0..FOREIGN.len()))
             .prop_map(|(own, foreign)| Command::Deploy(own, foreign)),
         1 => Just(Command::RollBack),
+        1 => Just(Command::FailUpdate),
+        1 => Just(Command::Restart),
         1 => Just(Command::Remove),
         1 => prop::sample::select(labels).prop_map(Command::Secret),
         4 => (1..OFFICE.len(), prop::bool::weighted(0.7)).prop_map(|(n, is_there)| Command::Office(n, is_there)),
@@ -252,6 +269,16 @@ proptest! {
                     let Some(web) = web.filter(|web| web.previous_spec.is_some()) else { continue };
                     let result = world.run(true, |draft, _| service::rollback(draft, &web.id, web.meta.version));
                     prop_assert_eq!(result, Ok(()));
+                }
+                Command::FailUpdate => {
+                    let Some(result) = world.fail_update() else { continue };
+                    prop_assert_eq!(result, Ok(()));
+                }
+                Command::Restart => {
+                    let Some(mut web) = world.store.view().service_by_name("shop_web").map(|web| web.spec.clone()) else { continue };
+                    web.domains.retain(|domain| !domain.is_from_label);
+                    Arc::make_mut(&mut web.task).force_update += 1;
+                    prop_assert_eq!(world.deploy(true, web), Ok(()));
                 }
                 Command::Remove => prop_assert_eq!(world.remove(true, "shop_web"), Ok(())),
                 Command::Secret(label) => prop_assert!(world.secret(true, "shop_other", Some(label)).is_err()),
@@ -708,5 +735,32 @@ fn the_address_of_an_authentication_service_is_checked_before_a_site_uses_it() {
         world.deploy(false, web.clone()).unwrap();
         Arc::make_mut(&mut web.task).container.image = "image:2".into();
         assert_eq!(world.deploy(true, web), Ok(()), "an admin has set {url}");
+    }
+}
+
+#[test]
+fn an_automatic_rollback_keeps_what_the_sites_of_another_stack_need() {
+    let cases: [(bool, Setting, Setting); 2] = [
+        (true, OWN[0], |spec, _| domain(spec, "next.test,forward-auth=http://shop_web/verify")),
+        (false, OWN[3], |spec, _| router(spec, "next.test", "login")),
+    ];
+    for (by_user, needed, site) in cases {
+        let mut world = World::new();
+        world.deploy(by_user, spec("shop", "web", [])).unwrap();
+        world.deploy(by_user, spec("shop", "web", [needed])).unwrap();
+        world.deploy(false, spec("office", "next", [site])).unwrap();
+        let user = swarm_types::admin_certificate::AdminCertificate {
+            rights: "operator,stack=shop".into(),
+            ..Default::default()
+        };
+        let issue = |draft: &mut Draft, _: &mut Context<'_>| {
+            let mut cluster = Cluster::clone(draft.cluster().unwrap());
+            cluster.admin_certificates.insert("1".into(), user);
+            draft.put_cluster(cluster);
+            Ok(())
+        };
+        world.run(false, issue).unwrap();
+        let refusal = world.fail_update().unwrap().unwrap_err();
+        assert!(refusal.contains("another stack"), "{by_user}: {refusal}");
     }
 }

@@ -252,6 +252,24 @@ fn a_domain_gets_no_query_of_the_authentication_service_of_another_stack() {
 }
 
 #[test]
+fn an_automatic_rollback_gives_no_recreated_secret_to_a_service_with_privileges() {
+    let with = |id: &str| {
+        let service = web("shop", |task| {
+            task.container.privileges.host_pid = true;
+            task.container.data.push(DataReference { id: id.into(), ..DataReference::default() });
+        });
+        service.spec
+    };
+    let previous_spec = Some(Box::new(with("first")));
+    let now = Service { is_stack_scoped: true, previous_spec, ..web("shop", |_| {}) };
+    let mut world = Draft::new(View::default(), Timestamp(1));
+    world.put_service(now.clone());
+    assert_eq!(check_rollback(&world, &now, &with("first")), Ok(()));
+    let refusal = check_rollback(&world, &now, &with("second")).unwrap_err().to_string();
+    assert!(refusal.contains("a host namespace"), "{refusal}");
+}
+
+#[test]
 fn a_service_does_not_take_the_ports_of_the_domains_of_others() {
     let publishing = |published| {
         let mut service = web("shop", |task| task.container.image = "my-traefik".into());
