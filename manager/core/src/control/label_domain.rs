@@ -143,6 +143,11 @@ pub(super) fn places<'a>(
     places
 }
 
+/// Returns the values of the middleware labels that are kept of removed Traefiks.
+pub(super) fn kept_middleware_values(view: &View) -> Vec<String> {
+    Kept::all(view).into_iter().flat_map(|kept| kept.labels.into_values()).collect()
+}
+
 /// True if labels may connect a service without networks to clients, now or when another service changes.
 pub(super) fn may_be_served(view: &View, id: &ServiceId, spec: &ServiceSpec) -> bool {
     let has_router = |labels: &Labels| {

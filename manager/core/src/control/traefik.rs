@@ -158,8 +158,15 @@ impl<'a> Shared<'a> {
                     .into_iter()
                     .any(|labels| middlewares(labels).get(name).is_some_and(|own| is_same(own, options)))
         };
+        // A chain of that user also reaches the sites in the stack that an admin has configured.
+        let is_in_chain = |(option, label): (&String, &Label<'_>)| {
+            let mut names = label.value.split(',').filter_map(|one| one.trim().split('@').next());
+            option.starts_with("chain") && names.any(|one| one.eq_ignore_ascii_case(name))
+        };
+        let is_chosen = self.is_scoped(site)
+            || of_stack.is_some_and(|(_, described)| described.values().flatten().flatten().any(is_in_chain));
         let is_withheld =
-            self.is_scoped(site) && options.values().any(is_credential) && !self.services.iter().any(is_own);
+            is_chosen && options.values().any(is_credential) && !self.services.iter().any(is_own);
         (!is_withheld).then_some(options)
     }
 

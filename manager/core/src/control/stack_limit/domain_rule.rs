@@ -280,9 +280,11 @@ pub(super) fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<St
         return None;
     }
     let (own, others) = (middlewares(view, rights, true), middlewares(view, rights, false));
+    let kept = label_domain::kept_middleware_values(view);
     let is_foreign = |text: &str| {
         let has_it = |(_, value): &(String, &str)| value.contains(text);
-        !text.is_empty() && others.iter().any(has_it) && !own.iter().any(has_it)
+        let is_outside = others.iter().any(has_it) || kept.iter().any(|value| value.contains(text));
+        !text.is_empty() && is_outside && !own.iter().any(has_it)
     };
     credentials.into_iter().any(is_foreign).then(|| {
         format!("passwords, headers or a URL query from a middleware of another stack, for {}", domain.name)

@@ -764,3 +764,19 @@ fn an_automatic_rollback_keeps_what_the_sites_of_another_stack_need() {
         assert!(refusal.contains("another stack"), "{by_user}: {refusal}");
     }
 }
+
+#[test]
+fn a_chain_of_the_user_gets_no_credentials_of_another_stack() {
+    let site: Setting = |spec, _| router(spec, "shop.test", "outer");
+    let chain: Setting = |spec, _| label(spec, "traefik.http.middlewares.outer.chain.middlewares", "key");
+    for by_user in [true, false] {
+        let mut world = World::new();
+        world.deploy(false, spec("shop", "web", [site])).unwrap();
+        world.deploy(by_user, spec("shop", "chain", [chain])).unwrap();
+        let mut labels = spec("office", "labels", []);
+        label(&mut labels, "traefik.http.middlewares.key.headers.customrequestheaders.K", "MARK");
+        world.deploy(false, labels).unwrap();
+        let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+        assert_eq!(format!("{:?}", web.spec.domains).contains("MARK"), !by_user);
+    }
+}

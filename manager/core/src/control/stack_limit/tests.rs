@@ -231,6 +231,24 @@ fn a_domain_gets_no_passwords_of_another_stack() {
 }
 
 #[test]
+fn a_domain_gets_no_passwords_of_a_removed_traefik() {
+    const USER: &str = "bob:$apr1$salt$hash";
+    let mut domain = Domain { name: "shop.example".into(), is_from_label: true, ..Domain::default() };
+    domain.rules.users.push(USER.into());
+    let rights: Rights = "operator,stack=shop".parse().unwrap();
+    let mut world = Draft::new(View::default(), Timestamp(1));
+    assert_eq!(domain_rule::secret(&world, &rights, &domain), None);
+    let labels = [(label_domain::LABEL.to_owned(), "proxy".to_owned())].into();
+    let spec = DataSpec {
+        annotations: Annotations { name: "traefik.proxy".into(), labels },
+        content: format!("traefik.http.middlewares.guard.basicauth.users={USER}").into_bytes().into(),
+        is_template: false,
+    };
+    world.put_data(DataObject { id: "kept".into(), kind: DataKind::Config, spec, ..DataObject::default() });
+    assert!(domain_rule::secret(&world, &rights, &domain).is_some());
+}
+
+#[test]
 fn a_domain_gets_no_query_of_the_authentication_service_of_another_stack() {
     for (url, is_refused) in
         [("http://shop_sso:80/verify?t=token", true), ("http://shop_sso:80/verify", false)]
