@@ -1,6 +1,6 @@
 //! Domain rules: those with which a user who is limited to stacks would reach a node or another stack.
 //!
-//! Reads:   the domains, ports and labels of services.
+//! Reads:   the domains, ports and labels of services; the ports of tasks.
 //! Writes:  nothing.
 //! Never:   refuses a domain that the service has already.
 //! Start:   [`name`], [`port`], [`certificates`], [`sites`].
@@ -198,9 +198,18 @@ fn references(spec: &ServiceSpec) -> BTreeSet<String> {
 /// leaves those of the nodes' proxy to any service that may be a Traefik, which the user decides by the name of its image.
 pub(super) fn port(view: &View, rights: &Rights, old: Option<&ServiceSpec>, new: &[Port]) -> Option<String> {
     let before = old.map(|old| old.endpoint.ports.as_slice()).unwrap_or_default();
+    if new == before {
+        return None;
+    }
     // A task that waits for a host-mode port gets it as soon as the other stack's task is replaced.
     let collides = |ports: &[Port], theirs: &Port| ports.iter().any(|port| port.collides_with(theirs));
-    let mut taken = specs_of_others(view, rights).into_iter().flat_map(|spec| &spec.endpoint.ports);
+    // Specs have neither the ports of old tasks during an update, nor the numbers that nodes choose.
+    let tasks = view
+        .tasks()
+        .filter(|task| task.is_live() && task.is_wanted() && !rights.owns(&task.service_annotations.labels));
+    let open = tasks.filter_map(|task| task.status.container.as_ref()).flat_map(|container| &container.ports);
+    let mut taken =
+        specs_of_others(view, rights).into_iter().flat_map(|spec| &spec.endpoint.ports).chain(open);
     if let Some(port) = taken.find(|theirs| collides(new, theirs) && !collides(before, theirs)) {
         return Some(format!("port {}, which another stack publishes", port.published));
     }

@@ -780,3 +780,25 @@ fn a_chain_of_the_user_gets_no_credentials_of_another_stack() {
         assert_eq!(format!("{:?}", web.spec.domains).contains("MARK"), !by_user);
     }
 }
+
+#[test]
+fn a_port_that_a_task_of_another_stack_serves_is_not_free() {
+    use swarm_types::task::{ContainerStatus, Task};
+    use swarm_types::task_state::TaskState;
+    let publishing: Setting = |spec, _| host_port(spec, 7001);
+    for (desired_state, is_free) in [(TaskState::Running, false), (TaskState::Shutdown, true)] {
+        let mut world = World::new();
+        let service = world.store.view().service_by_name("office_sites").unwrap().id;
+        let mut task = Task { id: "old".into(), service, desired_state, ..Task::default() };
+        let ports = vec![Port { published: 7001, target: 81, mode: PublishMode::Host, ..Port::default() }];
+        task.status.state = TaskState::Running;
+        task.status.container = Some(ContainerStatus { ports, ..ContainerStatus::default() });
+        let put = |draft: &mut Draft, _: &mut Context<'_>| {
+            draft.put_task(task);
+            Ok(())
+        };
+        world.run(false, put).unwrap();
+        let result = world.deploy(true, spec("shop", "web", [publishing]));
+        assert_eq!(result.is_ok(), is_free, "{result:?}");
+    }
+}
