@@ -117,10 +117,12 @@ pub(super) fn service(
         .or_else(|| certificates.values().find(is_foreign).map(|name| outside("secret", name)))
         .or_else(|| domain_rule::name(draft, rights, old, new))
         .or_else(|| changed.find_map(|one| domain(draft, rights, one)))
+        .or_else(|| domain_rule::login_label(draft, rights, old, new))
         .or_else(|| domain_rule::port(draft, rights, old, ports))
 }
 
-fn domain(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
+/// Returns a rule of a new domain that the user may not have.
+pub(super) fn domain(view: &View, rights: &Rights, domain: &Domain) -> Option<String> {
     // `domain_rule::name` checks name and path.
     let Domain { name: _, path: _, port: _, rules, is_from_label, ends_within_word: _ } = domain;
     let Rules {

@@ -1,6 +1,6 @@
 //! Domain rules: those with which a user who is limited to stacks would reach a node or another stack.
 //!
-//! Reads:   the domains, ports and labels of services.
+//! Reads:   the domains, ports and labels of services; the ports of tasks.
 //! Writes:  nothing.
 //! Never:   refuses a domain that the service has already.
 //! Start:   [`name`], [`port`], [`certificates`], [`sites`].
@@ -33,8 +33,17 @@ pub(super) fn name(
         .certificates
         .iter()
         .filter(|(name, secret)| old.is_none_or(|old| old.certificates.get(*name) != Some(secret)));
-    let added: Vec<&String> =
-        now.difference(&before).map(|(name, _)| name).chain(certificates.map(|(name, _)| name)).collect();
+    // Another stack may have got the name while the router had no effect.
+    let opened = new
+        .domains
+        .iter()
+        .filter(|one| old.is_none_or(|old| !old.domains.iter().any(|had| had.clashes(one))));
+    let added: Vec<&String> = now
+        .difference(&before)
+        .map(|(name, _)| name)
+        .chain(opened.map(|domain| &domain.name))
+        .chain(certificates.map(|(name, _)| name))
+        .collect();
     if added.is_empty() {
         return None;
     }
@@ -189,9 +198,18 @@ fn references(spec: &ServiceSpec) -> BTreeSet<String> {
 /// leaves those of the nodes' proxy to any service that may be a Traefik, which the user decides by the name of its image.
 pub(super) fn port(view: &View, rights: &Rights, old: Option<&ServiceSpec>, new: &[Port]) -> Option<String> {
     let before = old.map(|old| old.endpoint.ports.as_slice()).unwrap_or_default();
+    if new == before {
+        return None;
+    }
     // A task that waits for a host-mode port gets it as soon as the other stack's task is replaced.
     let collides = |ports: &[Port], theirs: &Port| ports.iter().any(|port| port.collides_with(theirs));
-    let mut taken = specs_of_others(view, rights).into_iter().flat_map(|spec| &spec.endpoint.ports);
+    // Specs have neither the ports of old tasks during an update, nor the numbers that nodes choose.
+    let tasks = view
+        .tasks()
+        .filter(|task| task.is_live() && task.is_wanted() && !rights.owns(&task.service_annotations.labels));
+    let open = tasks.filter_map(|task| task.status.container.as_ref()).flat_map(|container| &container.ports);
+    let mut taken =
+        specs_of_others(view, rights).into_iter().flat_map(|spec| &spec.endpoint.ports).chain(open);
     if let Some(port) = taken.find(|theirs| collides(new, theirs) && !collides(before, theirs)) {
         return Some(format!("port {}, which another stack publishes", port.published));
     }
@@ -222,7 +240,37 @@ pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool
         address(label).is_some_and(|one| one.ok().is_none_or(|one| one.port == url.port))
     };
     let is_chosen = !is_from_label || middlewares(view, rights, true).iter().any(is_its_label);
-    (is_chosen && !is_own).then(|| format!("the authentication service {url}, whose host is not the name of a service in its stack: use http://SERVICE:PORT"))
+    (is_chosen && !is_own).then(|| foreign_login(url))
+}
+
+/// Returns a new label with the address of an authentication service outside of the user's stacks. It counts before a site uses it:
+/// that may begin without a command of the user, and the label alone reserves its host and port.
+pub(super) fn login_label(
+    view: &View,
+    rights: &Rights,
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Option<String> {
+    let is_own = |url: &Url| {
+        let host = url.host.strip_prefix("tasks.").unwrap_or(&url.host);
+        let has_name = |spec: &ServiceSpec| {
+            let aliases = spec.task.networks.iter().flat_map(|network| &network.aliases);
+            aliases.chain([&spec.annotations.name]).any(|name| name.eq_ignore_ascii_case(host))
+        };
+        let mut own = view.services().filter(|one| rights.owns(&one.spec.annotations.labels));
+        !host.contains('.')
+            && (rights.owns_name(host) || own.any(|one| has_name(&one.spec) || has_name(one.newest_spec())))
+    };
+    let before: Vec<(String, &str)> = old.into_iter().flat_map(middlewares_of).collect();
+    let added = middlewares_of(new).filter(|label| !before.contains(label));
+    let url = added.filter_map(|label| address(&label)?.ok()).find(|url| !is_own(url))?;
+    Some(foreign_login(&url))
+}
+
+fn foreign_login(url: &Url) -> String {
+    format!(
+        "the authentication service {url}, whose host is not the name of a service in its stack: use http://SERVICE:PORT"
+    )
 }
 
 /// The rules of a middleware are copied into the spec, which the user can read.
@@ -241,9 +289,11 @@ pub(super) fn secret(view: &View, rights: &Rights, domain: &Domain) -> Option<St
         return None;
     }
     let (own, others) = (middlewares(view, rights, true), middlewares(view, rights, false));
+    let kept = label_domain::kept_middleware_values(view);
     let is_foreign = |text: &str| {
         let has_it = |(_, value): &(String, &str)| value.contains(text);
-        !text.is_empty() && others.iter().any(has_it) && !own.iter().any(has_it)
+        let is_outside = others.iter().any(has_it) || kept.iter().any(|value| value.contains(text));
+        !text.is_empty() && is_outside && !own.iter().any(has_it)
     };
     credentials.into_iter().any(is_foreign).then(|| {
         format!("passwords, headers or a URL query from a middleware of another stack, for {}", domain.name)

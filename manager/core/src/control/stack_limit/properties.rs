@@ -19,7 +19,7 @@ use crate::certificate;
 use crate::context::Context;
 use crate::control::apply::{self, NamedNetworks, Safeguards};
 use crate::control::label_domain::middleware;
-use crate::control::{data, service};
+use crate::control::{admission, data, service};
 use crate::store::Store;
 
 const LOGIN: &str = "traefik.http.middlewares.login.forwardauth.address";
@@ -57,7 +57,7 @@ const OWN: [Setting; 7] = [
     |_, task| task.container.image = "image:2".into(),
 ];
 /// Settings that would take something from `office`.
-const FOREIGN: [Setting; 7] = [
+const FOREIGN: [Setting; 8] = [
     |spec, _| router(spec, "blog.test", ""),
     |spec, _| router(spec, "wiki.test", "missing"),
     |spec, _| domain(spec, "blog.test/admin"),
@@ -68,6 +68,7 @@ const FOREIGN: [Setting; 7] = [
         spec.certificates.insert("blog.test".into(), "shop_cert".into());
     },
     |spec, _| host_port(spec, 7000),
+    |spec, _| label(spec, LOGIN, "https://blog.test/verify"),
 ];
 /// Services of `office`. The first one stays, so that its names are never free.
 const OFFICE: [(&str, Setting); 3] = [
@@ -169,6 +170,19 @@ impl World {
         self.run(is_limited, |draft, _| service::remove(draft, &id))
     }
 
+    /// Rolls `shop_web` back as the leader does after a failed update; none if it has no previous spec.
+    fn fail_update(&mut self) -> Option<Result<(), String>> {
+        let web = Service::clone(self.store.view().service_by_name("shop_web")?);
+        let mut spec = web.previous_spec.as_deref()?.clone();
+        Some(self.run(false, |draft, _| {
+            admission::admit(draft, &web.id, &mut spec)?;
+            check_rollback(draft, &web, &spec)?;
+            draft.put_service(Service { spec, previous_spec: None, ..web });
+            label_domain::follow(draft);
+            Ok(())
+        }))
+    }
+
     fn secret(&mut self, is_limited: bool, name: &str, label: Option<&str>) -> Result<(), String> {
         let more = label.map(|key| (key.to_owned(), "blog.test".to_owned()));
         let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into_iter().chain(more).collect();
@@ -209,6 +223,8 @@ enum Command {
     /// With those of [`OWN`], and perhaps one of [`FOREIGN`].
     Deploy([bool; OWN.len()], Option<usize>),
     RollBack,
+    FailUpdate,
+    Restart,
     Remove,
     Secret(&'static str),
     /// The admin deploys or removes one of [`OFFICE`].
@@ -221,6 +237,8 @@ fn command() -> impl Strategy<Value = Command> {
         4 => (any::<[bool; OWN.len()]>(), prop::option::weighted(0.4, 0..FOREIGN.len()))
             .prop_map(|(own, foreign)| Command::Deploy(own, foreign)),
         1 => Just(Command::RollBack),
+        1 => Just(Command::FailUpdate),
+        1 => Just(Command::Restart),
         1 => Just(Command::Remove),
         1 => prop::sample::select(labels).prop_map(Command::Secret),
         4 => (1..OFFICE.len(), prop::bool::weighted(0.7)).prop_map(|(n, is_there)| Command::Office(n, is_there)),
@@ -251,6 +269,16 @@ proptest! {
                     let Some(web) = web.filter(|web| web.previous_spec.is_some()) else { continue };
                     let result = world.run(true, |draft, _| service::rollback(draft, &web.id, web.meta.version));
                     prop_assert_eq!(result, Ok(()));
+                }
+                Command::FailUpdate => {
+                    let Some(result) = world.fail_update() else { continue };
+                    prop_assert_eq!(result, Ok(()));
+                }
+                Command::Restart => {
+                    let Some(mut web) = world.store.view().service_by_name("shop_web").map(|web| web.spec.clone()) else { continue };
+                    web.domains.retain(|domain| !domain.is_from_label);
+                    Arc::make_mut(&mut web.task).force_update += 1;
+                    prop_assert_eq!(world.deploy(true, web), Ok(()));
                 }
                 Command::Remove => prop_assert_eq!(world.remove(true, "shop_web"), Ok(())),
                 Command::Secret(label) => prop_assert!(world.secret(true, "shop_other", Some(label)).is_err()),
@@ -666,5 +694,111 @@ fn a_site_of_the_user_gets_no_credentials_of_another_stack_in_any_order() {
             let is_served = web.is_some_and(|web| !web.spec.domains.is_empty());
             assert_eq!(is_served, is_shared, "{option}, {is_user_first}");
         }
+    }
+}
+
+#[test]
+fn a_router_without_effect_does_not_open_on_a_name_that_another_stack_has_got() {
+    let site: Setting = |spec, _| {
+        router(spec, "blog.test", "login");
+        label(spec, "traefik.http.routers.blog-test.rule", "Host(`blog.test`) && PathPrefix(`/x`)");
+    };
+    for has_office in [false, true] {
+        let mut world = World::without_office();
+        world.deploy(true, spec("shop", "web", [site])).unwrap();
+        if has_office {
+            world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
+        }
+        let result = world.deploy(true, spec("shop", "labels", [OWN[3]]));
+        let refusal =
+            result.as_ref().err().map(|why| why.contains("blog.test, which belongs to another stack"));
+        assert_eq!(refusal, has_office.then_some(true), "{result:?}");
+    }
+}
+
+#[test]
+fn the_address_of_an_authentication_service_is_checked_before_a_site_uses_it() {
+    for (url, is_allowed) in [
+        ("http://shop_later:9091/", true),
+        ("http://tasks.authelia:9091/", true),
+        ("http://office_later:9091/", false),
+        ("https://blog.test/", false),
+        ("http://192.0.2.1:9091/", false),
+    ] {
+        let mut world = World::new();
+        let mut web = spec("shop", "web", [OWN[2]]);
+        label(&mut web, LOGIN, url);
+        let result = world.deploy(true, web.clone());
+        let refusal = result.as_ref().err().map(|why| why.contains("a service in its stack"));
+        assert_eq!(refusal, (!is_allowed).then_some(true), "{url}: {result:?}");
+
+        world.deploy(false, web.clone()).unwrap();
+        Arc::make_mut(&mut web.task).container.image = "image:2".into();
+        assert_eq!(world.deploy(true, web), Ok(()), "an admin has set {url}");
+    }
+}
+
+#[test]
+fn an_automatic_rollback_keeps_what_the_sites_of_another_stack_need() {
+    let cases: [(bool, Setting, Setting); 2] = [
+        (true, OWN[0], |spec, _| domain(spec, "next.test,forward-auth=http://shop_web/verify")),
+        (false, OWN[3], |spec, _| router(spec, "next.test", "login")),
+    ];
+    for (by_user, needed, site) in cases {
+        let mut world = World::new();
+        world.deploy(by_user, spec("shop", "web", [])).unwrap();
+        world.deploy(by_user, spec("shop", "web", [needed])).unwrap();
+        world.deploy(false, spec("office", "next", [site])).unwrap();
+        let user = swarm_types::admin_certificate::AdminCertificate {
+            rights: "operator,stack=shop".into(),
+            ..Default::default()
+        };
+        let issue = |draft: &mut Draft, _: &mut Context<'_>| {
+            let mut cluster = Cluster::clone(draft.cluster().unwrap());
+            cluster.admin_certificates.insert("1".into(), user);
+            draft.put_cluster(cluster);
+            Ok(())
+        };
+        world.run(false, issue).unwrap();
+        let refusal = world.fail_update().unwrap().unwrap_err();
+        assert!(refusal.contains("another stack"), "{by_user}: {refusal}");
+    }
+}
+
+#[test]
+fn a_chain_of_the_user_gets_no_credentials_of_another_stack() {
+    let site: Setting = |spec, _| router(spec, "shop.test", "outer");
+    let chain: Setting = |spec, _| label(spec, "traefik.http.middlewares.outer.chain.middlewares", "key");
+    for by_user in [true, false] {
+        let mut world = World::new();
+        world.deploy(false, spec("shop", "web", [site])).unwrap();
+        world.deploy(by_user, spec("shop", "chain", [chain])).unwrap();
+        let mut labels = spec("office", "labels", []);
+        label(&mut labels, "traefik.http.middlewares.key.headers.customrequestheaders.K", "MARK");
+        world.deploy(false, labels).unwrap();
+        let web = world.store.view().service_by_name("shop_web").unwrap().clone();
+        assert_eq!(format!("{:?}", web.spec.domains).contains("MARK"), !by_user);
+    }
+}
+
+#[test]
+fn a_port_that_a_task_of_another_stack_serves_is_not_free() {
+    use swarm_types::task::{ContainerStatus, Task};
+    use swarm_types::task_state::TaskState;
+    let publishing: Setting = |spec, _| host_port(spec, 7001);
+    for (desired_state, is_free) in [(TaskState::Running, false), (TaskState::Shutdown, true)] {
+        let mut world = World::new();
+        let service = world.store.view().service_by_name("office_sites").unwrap().id;
+        let mut task = Task { id: "old".into(), service, desired_state, ..Task::default() };
+        let ports = vec![Port { published: 7001, target: 81, mode: PublishMode::Host, ..Port::default() }];
+        task.status.state = TaskState::Running;
+        task.status.container = Some(ContainerStatus { ports, ..ContainerStatus::default() });
+        let put = |draft: &mut Draft, _: &mut Context<'_>| {
+            draft.put_task(task);
+            Ok(())
+        };
+        world.run(false, put).unwrap();
+        let result = world.deploy(true, spec("shop", "web", [publishing]));
+        assert_eq!(result.is_ok(), is_free, "{result:?}");
     }
 }
