@@ -32,6 +32,7 @@ use crate::network_problems::is_one;
 use crate::shared::Shared;
 use crate::state::{Applied, Rejected, Verdict};
 use crate::{removed_volumes, roles, volume_move};
+use supervision::Supervised;
 
 /// Most inputs that are handled in one go, so that the next event or proposal does not wait for long.
 const BATCH: usize = 256;
@@ -39,8 +40,6 @@ const BATCH: usize = 256;
 const AGAIN: Duration = Duration::from_millis(500);
 /// Time for the alert and the handover after the driver has panicked. A manager that still leads then starts it again.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
-/// Pause before another loop that has panicked is started again.
-const RETRY_PANICKED: Duration = Duration::from_secs(60);
 
 /// Runs the leader's control loops whenever this manager is elected, until `stop`.
 pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
@@ -110,44 +109,42 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     shared.begin_time();
     let core = Leader::new(&view, shared.now(), shared.new_seed()).after(former(shared));
     drop(view);
-    let mut probes = JoinSet::new();
-    probes.spawn(crate::stack_data::resume(shared.clone()));
-    probes.spawn(volume_move::resume(shared.clone(), shared.now()));
-    probes.spawn(supervised(shared.clone(), "standby copies", crate::standby_copy::run));
-    probes.spawn(crate::volume_survey::run(shared.clone()));
-    probes.spawn(supervised(shared.clone(), "outdated images", crate::images::outdated::remove));
-    probes.spawn(record_own_address(shared.clone()));
+    let _loops = start_loops(shared);
     let driver = Driver {
         shared: shared.clone(),
         core,
         proposals: JoinSet::new(),
-        steps: JoinSet::new(),
-        probes,
+        steps: Supervised::new(shared),
+        probes: Supervised::new(shared),
         roles_due: true,
-        removals: JoinSet::new(),
+        removals: Supervised::new(shared),
         removals_due: true,
         alarm: Alarm::default(),
         seen: 0,
         own: None,
         parked: BTreeSet::new(),
     };
-    let (mut ending, line) = (shared.raft.watch(), &shared.leader);
+    let mut ending = shared.raft.watch();
     tokio::select! {
         _ = ending.wait_for(over) => tracing::info!("this manager is no longer the leader"),
         () = driver.run(inputs, events) => {}
-        () = supervision::retry(line, "certificates", RETRY_PANICKED, || crate::domain_certificates::run(shared)) => {}
-        () = supervision::retry(line, "volume backups", RETRY_PANICKED, || crate::volume_backup::run(shared)) => {}
-        () = supervised(shared.clone(), "failover", crate::failover::run) => {}
     }
 }
 
-/// Runs a loop of the leader, and starts it again if it panics.
-async fn supervised<F: Future<Output = ()>>(
-    shared: Arc<Shared>,
-    name: &'static str,
-    start: fn(Arc<Shared>) -> F,
-) {
-    supervision::retry(&shared.leader, name, RETRY_PANICKED, || start(shared.clone())).await;
+/// Starts the leader's loops outside the core. They run until the result is dropped.
+fn start_loops(shared: &Arc<Shared>) -> Supervised {
+    let (mut loops, elected_at) = (Supervised::new(shared), shared.now());
+    // A second attempt would also take the rollbacks that calls of this term are performing.
+    loops.spawn_once("stack rollbacks", crate::stack_data::resume(shared.clone()));
+    loops.spawn_loop("volume moves", move |shared| volume_move::resume(shared, elected_at));
+    loops.spawn_loop("standby copies", crate::standby_copy::run);
+    loops.spawn_loop("failover", crate::failover::run);
+    loops.spawn_loop("volume survey", crate::volume_survey::run);
+    loops.spawn_loop("volume backups", |shared| async move { crate::volume_backup::run(&shared).await });
+    loops.spawn_loop("certificates", |shared| async move { crate::domain_certificates::run(&shared).await });
+    loops.spawn_loop("outdated images", crate::images::outdated::remove);
+    loops.spawn_loop("manager address", record_own_address);
+    loops
 }
 
 /// Updates the leader's address in the Raft group if its host has got another one. Followers do that with `JoinGroup`.
@@ -187,13 +184,13 @@ struct Driver {
     /// Proposals of core: at most one at a time.
     proposals: JoinSet<Outcome>,
     /// Changes of a node's role or membership: at most one at a time.
-    steps: JoinSet<()>,
-    /// Probes of hosts whose nodes are silent; also the volume moves that the previous leader began.
-    probes: JoinSet<()>,
+    steps: Supervised,
+    /// Probes of hosts whose nodes are silent.
+    probes: Supervised,
     /// True if a node or the Raft group has changed since the last check of the roles.
     roles_due: bool,
     /// Requests to nodes to delete data of removed volumes: at most one round at a time.
-    removals: JoinSet<()>,
+    removals: Supervised,
     /// True if a node has changed since the last check for data of removed volumes.
     removals_due: bool,
     alarm: Alarm,
@@ -237,8 +234,8 @@ impl Driver {
                     self.alarm.clear();
                     self.handle(Input::Tick);
                 }
-                Some(_) = self.steps.join_next() => self.roles_due = true,
-                Some(_) = self.removals.join_next() => self.removals_due = true,
+                Some(()) = self.steps.join_next() => self.roles_due = true,
+                Some(()) = self.removals.join_next() => self.removals_due = true,
                 changed = members.changed() => {
                     if changed.is_err() {
                         return;
@@ -289,10 +286,9 @@ impl Driver {
     }
 
     fn probe_host(&mut self, node: NodeId, at: HostAddrs) {
-        while self.probes.try_join_next().is_some() {}
         let shared = self.shared.clone();
         let sent_at = shared.now();
-        self.probes.spawn(async move {
+        self.probes.spawn_once("host probes", async move {
             if host_probe::answers(at).await {
                 shared.leader.send(Input::HostAnswered(node, sent_at));
             }
@@ -379,10 +375,8 @@ impl Driver {
             }
             // Cancelled only when the async runtime shuts down, which is no error.
             Err(e) if e.is_cancelled() => return false,
-            Err(e) => {
-                tracing::error!(error = %e, "proposing stopped with an error");
-                return false;
-            }
+            // Counts as a panic of the driver.
+            Err(e) => std::panic::resume_unwind(e.into_panic()),
         }
         true
     }
@@ -436,7 +430,7 @@ impl Driver {
         self.roles_due = !all_here;
         if let Some(step) = roles::next(&self.shared, &view, all_here) {
             let shared = self.shared.clone();
-            self.steps.spawn(async move { roles::perform(&shared, step).await });
+            self.steps.spawn_once("node roles", async move { roles::perform(&shared, step).await });
         }
     }
 
@@ -447,7 +441,8 @@ impl Driver {
         self.removals_due = false;
         if removed_volumes::is_any_due(&self.shared.state.view()) {
             let shared = self.shared.clone();
-            self.removals.spawn(async move { removed_volumes::delete_on_all(&shared).await });
+            self.removals
+                .spawn_once("volume removal", async move { removed_volumes::delete_on_all(&shared).await });
         }
     }
 

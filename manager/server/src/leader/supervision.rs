@@ -1,11 +1,59 @@
 //! Catches panics of the leader's loops outside the core, so that they too raise an alert and cause a handover.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use tokio::task::JoinSet;
 
 use super::LeaderLine;
+use crate::shared::Shared;
+
+/// Time for which a task counts as failed after a panic.
+const RETRY_PANICKED: Duration = Duration::from_secs(60);
+
+/// Async tasks of the leader, which end when this is dropped. Unlike a `JoinSet`, it cannot lose a panic.
+pub(super) struct Supervised {
+    shared: Arc<Shared>,
+    tasks: JoinSet<()>,
+}
+
+impl Supervised {
+    pub(super) fn new(shared: &Arc<Shared>) -> Supervised {
+        Supervised { shared: shared.clone(), tasks: JoinSet::new() }
+    }
+
+    /// Starts a loop, and starts it again after each panic.
+    pub(super) fn spawn_loop<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        name: &'static str,
+        start: impl Fn(Arc<Shared>) -> F + Send + Sync + 'static,
+    ) {
+        let shared = self.shared.clone();
+        self.tasks.spawn(async move {
+            retry(&shared.leader, name, RETRY_PANICKED, || start(shared.clone())).await;
+        });
+    }
+
+    /// Starts work that must not be repeated without a new decision.
+    pub(super) fn spawn_once(&mut self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        while self.tasks.try_join_next().is_some() {}
+        let (shared, work) = (self.shared.clone(), Box::pin(work));
+        self.tasks.spawn(async move {
+            let _has_survived = attempt(&shared.leader, name, RETRY_PANICKED, work).await;
+        });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    /// Waits until a task has ended; `None` if there is no task.
+    pub(super) async fn join_next(&mut self) -> Option<()> {
+        self.tasks.join_next().await.map(drop)
+    }
+}
 
 /// Runs a loop. If it panics, records it as failed and returns false.
 pub(super) async fn survives(line: &LeaderLine, name: &'static str, work: impl Future<Output = ()>) -> bool {
@@ -18,17 +66,29 @@ pub(super) async fn survives(line: &LeaderLine, name: &'static str, work: impl F
     has_survived
 }
 
-/// Runs a loop until it returns. After a panic it counts as failed for `pause`, and is then started again.
-pub(super) async fn retry<F: Future<Output = ()>>(
+/// Runs `work` once. After a panic it counts as failed for `pause`, and false is returned then.
+async fn attempt(
+    line: &LeaderLine,
+    name: &'static str,
+    pause: Duration,
+    work: impl Future<Output = ()>,
+) -> bool {
+    let has_survived = survives(line, name, work).await;
+    if !has_survived {
+        tokio::time::sleep(pause).await;
+        line.set_panicked(name, false);
+    }
+    has_survived
+}
+
+/// Repeats [`attempt`] until the loop returns without a panic.
+async fn retry<F: Future<Output = ()>>(
     line: &LeaderLine,
     name: &'static str,
     pause: Duration,
     start: impl Fn() -> F,
 ) {
-    while !survives(line, name, Box::pin(start())).await {
-        tokio::time::sleep(pause).await;
-        line.set_panicked(name, false);
-    }
+    while !attempt(line, name, pause, Box::pin(start())).await {}
 }
 
 #[cfg(test)]
