@@ -48,6 +48,7 @@ pub mod dispatcher;
 pub mod image_source;
 pub mod image_transfer;
 pub mod outdated_tag;
+pub mod own_address;
 pub mod role;
 
 pub mod leader;

@@ -452,7 +452,7 @@ impl Driver {
             return;
         }
         for (name, panic) in parked.iter().filter(|(name, _)| !self.parked.contains(*name)) {
-            tracing::error!(room = name, panic, "control loop failed");
+            tracing::error!(control_loop.name = name, panic, "control loop failed");
         }
         self.parked = parked.keys().copied().collect();
         self.shared.leader.set_failed_loops(self.parked.iter().map(|name| (*name).to_owned()).collect());

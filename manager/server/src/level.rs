@@ -112,16 +112,6 @@ pub(crate) fn first_role(view: &View, needed: u32, reported: u32) -> Result<Role
     )))
 }
 
-/// Returns a node below the level that is a manager or waits for its promotion, and has to become a worker.
-///
-/// A released leader would complete the promotion. A downgraded manager still gets the log, and drops settings from its copy
-/// of the state. That copy must be deleted now, because nothing shows the loss once the manager is upgraded again.
-pub(crate) fn to_demote(view: &View, needed: u32, leader: &NodeId) -> Option<NodeId> {
-    // The description of the leader is outdated until its own agent has registered.
-    let mut managers = view.nodes().filter(|node| node.spec.role == Role::Manager && node.id != *leader);
-    managers.find(|node| level::of_node(node).is_some_and(|level| level < needed)).map(|node| node.id)
-}
-
 /// Returns `view` without the promotions of nodes that are not known to support the level `needed`.
 pub(crate) fn without_early_promotions(view: &View, needed: u32) -> Draft {
     let mut draft = Draft::new(view.clone(), Timestamp::ZERO);

@@ -67,7 +67,8 @@ pub(crate) fn next(shared: &Shared, view: &View, all_here: bool) -> Option<Step>
             return Some(Step::Note(member.node_id, noted));
         }
     }
-    if let Some(node) = crate::level::to_demote(view, shared.state.level(), &shared.node) {
+    if let Some(node) = role::to_demote(view, shared.state.level(), &shared.node, swarm_proto::level::of_node)
+    {
         return Some(Step::Demote(node));
     }
     let view = crate::level::without_early_promotions(view, shared.state.level());

@@ -300,6 +300,13 @@ pub fn forget_copy(draft: &mut Draft, id: &VolumeId, node: &NodeId) -> Result<()
     Ok(())
 }
 
+/// Returns the node whose standby copy `settings` delete, if the holder must respond first. A holder that has just failed
+/// still counts as ready; for one that is not ready, [`standby::update`] denies the change.
+pub fn standby_node_to_confirm(view: &View, volume: &Volume, settings: Settings) -> Option<NodeId> {
+    let state = volume.standby.as_deref().filter(|_| settings.standby == Some(0))?;
+    (state.copy.is_some() && standby::is_ready(view, &state.holder)).then_some(state.node)
+}
+
 /// Returns a volume whose data is on nodes and is not being moved.
 pub(super) fn on_nodes(draft: &Draft, id: &VolumeId) -> Result<Volume, Denied> {
     let volume = draft.volume(id).cloned().ok_or_else(|| Denied::not_found("volume", id))?;
@@ -464,5 +471,27 @@ mod tests {
         removed(&mut draft, &"has".into(), &[("data".into(), generation)].into());
         removed(&mut draft, &"away".into(), &[("data".into(), generation - 1)].into());
         assert_eq!(removals(&draft).len(), 1, "it was removed again since");
+    }
+
+    #[test]
+    fn a_ready_holder_must_respond_before_its_standby_copy_is_deleted() {
+        use swarm_types::standby::{Standby, StandbyCopy};
+
+        let to_confirm = |holder: NodeState, copy: Option<StandbyCopy>, copies: Option<u32>| {
+            let mut draft = Draft::new(View::default(), Timestamp(1));
+            let mut node = swarm_types::testing::node("w1");
+            node.status.state = holder;
+            draft.put_node(node);
+            let state = Standby { holder: "w1".into(), node: "w2".into(), copy, ..Standby::default() };
+            let volume = Volume { standby: Some(Box::new(state)), ..Volume::default() };
+            standby_node_to_confirm(&draft, &volume, Settings { snapshots: None, standby: copies })
+        };
+        let copy = Some(StandbyCopy::default());
+        assert_eq!(to_confirm(NodeState::Ready, copy, Some(0)), Some(NodeId::from("w2")));
+        assert_eq!(to_confirm(NodeState::Ready, None, Some(0)), None, "there is no copy yet");
+        assert_eq!(to_confirm(NodeState::Down, copy, Some(0)), None, "the update is denied");
+        for copies in [None, Some(1)] {
+            assert_eq!(to_confirm(NodeState::Ready, copy, copies), None, "the copy stays");
+        }
     }
 }

@@ -56,12 +56,8 @@ pub(super) async fn update(
     let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
     let name = &volume.spec.annotations.name;
     let settings = Settings { snapshots: request.snapshots, standby: request.standby };
-    // A node that has just failed still counts as ready.
-    if let Some(standby) = volume.standby.as_deref().filter(|_| request.standby == Some(0))
-        && standby.copy.is_some()
-        && view.node(&standby.holder).is_some_and(|node| node.status.state == NodeState::Ready)
-    {
-        Box::pin(standby_copy::removal::confirm_holder(shared, name, standby.node)).await?;
+    if let Some(node) = control::volume::standby_node_to_confirm(&view, &volume, settings) {
+        Box::pin(standby_copy::removal::confirm_holder(shared, name, node)).await?;
     }
     let mut warnings = if request.dry_run {
         let mut draft = Draft::new(view.clone(), shared.now());
@@ -189,8 +185,7 @@ async fn remove_copy(
         )));
     }
     if volume.standby.is_some() {
-        let mut trial = Draft::new(shared.state.view(), shared.now());
-        control::volume::forget_copy(&mut trial, &volume.id, &node).map_err(|e| denied(&e))?;
+        try_out(shared, |draft, _| control::volume::forget_copy(draft, &volume.id, &node))?;
         if shared.state.view().node(&node).is_some() {
             standby_copy::removal::confirm_holder(shared, name, node).await?;
         }

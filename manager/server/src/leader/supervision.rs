@@ -60,7 +60,7 @@ pub(super) async fn survives(line: &LeaderLine, name: &'static str, work: impl F
     let has_survived = AssertUnwindSafe(work).catch_unwind().await.is_ok();
     if !has_survived {
         // The panic hook has printed the message.
-        tracing::error!(room = name, "control loop failed");
+        tracing::error!(control_loop.name = name, "control loop failed");
         line.set_panicked(name, true);
     }
     has_survived

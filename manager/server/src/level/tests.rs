@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use swarm_manager_core::role::{RoleStep, demote, next_step};
+use swarm_manager_core::role::{RoleStep, next_step, to_demote};
 use swarm_manager_raft::StateMachine;
 use swarm_types::cluster::Cluster;
 use swarm_types::service::Service;
@@ -127,22 +127,13 @@ fn a_promotion_waits_for_the_level_of_the_node() {
         node.spec.role = Role::Manager;
         let mut draft = Draft::new(with_manager(3), Timestamp(2));
         draft.put_node(node);
-        assert_eq!(to_demote(&draft, 3, &"m1".into()).is_some(), level == Some(2));
+        assert_eq!(
+            to_demote(&draft, 3, &"m1".into(), swarm_proto::level::of_node).is_some(),
+            level == Some(2)
+        );
         let step = next_step(&without_early_promotions(&draft, 3), &[], true);
         assert_eq!(step, is_promoted.then_some(RoleStep::SetRole("w1".into(), Role::Manager)));
     }
-}
-
-#[test]
-fn a_manager_that_runs_below_the_level_is_demoted() {
-    let (m1, m2): (NodeId, NodeId) = ("m1".into(), "m2".into());
-    assert_eq!(to_demote(&with_manager(3), 3, &m1), None);
-    assert_eq!(to_demote(&with_manager(2), 3, &m2), None, "the leader runs this version");
-    let mut draft = Draft::new(with_manager(2), Timestamp(2));
-    assert_eq!(to_demote(&draft, 3, &m1), Some(m2));
-    assert!(demote(&mut draft, &m2));
-    assert_eq!(to_demote(&draft, 3, &m1), None);
-    assert_eq!(next_step(&draft, &[], true), Some(RoleStep::SetRole(m2, Role::Worker)));
 }
 
 #[test]
