@@ -3,7 +3,7 @@
 //! The machines reach only each other. The hub is a qemu process without a CPU, which exchanges frames with them as UDP
 //! datagrams. These and the forwarded SSH ports use a loopback address that only this group has, so groups do not collide.
 
-use std::fs;
+use std::fs::{self, File};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -39,8 +39,9 @@ impl Network {
     /// Opens the group in a directory, or creates it.
     pub fn open(directory: &Path, lifetime: Lifetime) -> Result<Network> {
         let file = directory.join("loopback");
+        fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
+        let _lock = lock(directory)?;
         if !file.exists() {
-            fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
             let is_empty = fs::read_dir(directory)?.next().is_none();
             ensure!(is_empty, "{} contains other files: choose an empty directory", directory.display());
             fs::write(&file, free_address()?.to_string()).context("store the loopback address")?;
@@ -79,6 +80,7 @@ impl Network {
     }
 
     fn start_hub(&self) -> Result<()> {
+        let _lock = lock(&self.directory)?;
         let hub = self.qemu("hub");
         if hub.is_running() {
             return Ok(());
@@ -136,6 +138,13 @@ impl Network {
     }
 }
 
+/// Locks the directory of a group until the result is dropped, so that parallel commands create its address and hub only once.
+fn lock(directory: &Path) -> Result<File> {
+    let file = File::open(directory).with_context(|| format!("open {}", directory.display()))?;
+    file.lock().with_context(|| format!("lock {}", directory.display()))?;
+    Ok(file)
+}
+
 fn number(name: &str) -> Result<u16> {
     let found = (1..).zip(NAMES).find(|(_, known)| *known == name);
     Ok(found.with_context(|| format!("unknown machine {name}: use m1 to m5"))?.0)
@@ -157,4 +166,29 @@ fn free_address() -> Result<Ipv4Addr> {
         }
     }
     bail!("find a loopback address for test machines: UDP port {} is in use", HUB_PORT + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn parallel_calls_in_a_new_directory_get_the_same_address() {
+        let directory = std::env::temp_dir().join(format!("xtask-machines-{}", std::process::id()));
+        for _ in 0..50 {
+            let barrier = Barrier::new(2);
+            let open = || {
+                barrier.wait();
+                Network::open(&directory, Lifetime::Thread).unwrap()
+            };
+            let (first, second) = std::thread::scope(|scope| {
+                let other = scope.spawn(open);
+                (open(), other.join().unwrap())
+            });
+            first.remove().unwrap();
+            assert_eq!(first.loopback, second.loopback);
+        }
+    }
 }
