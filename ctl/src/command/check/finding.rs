@@ -273,7 +273,8 @@ fn nodes(cluster: &Cluster) -> Vec<Finding> {
             // The removal of a manager is refused.
             let demote = manager.as_ref().map(|_| format!("swarmctl node demote {reference}, then "));
             let remedy = format!(
-                "start it and its swarmd{unlock}; if it is permanently lost: {}swarmctl node rm --force {reference}",
+                "start it and its swarmd{unlock}; if it is running, open TCP port 2377 on the managers; if it is permanently \
+                 lost: {}swarmctl node rm --force {reference}",
                 demote.unwrap_or_default()
             );
             found.push(wrong("nodes", name, why, remedy));
@@ -285,7 +286,8 @@ fn nodes(cluster: &Cluster) -> Vec<Finding> {
                 });
                 continue;
             }
-            let remedy = "if it is down, start it; otherwise see its log: journalctl -u swarmd; if it is slow: swarmctl check --timeout 30s";
+            let remedy = "if it is down, start it; otherwise open TCP port 2377 on the managers, or see its log: \
+                          journalctl -u swarmd; if it is slow: swarmctl check --timeout 30s";
             found.push(wrong("nodes", name, format!("not responding: {why}"), remedy));
         }
     }

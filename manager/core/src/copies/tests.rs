@@ -61,10 +61,10 @@ fn a_drain_never_starts_a_database_without_its_data() {
     for part in [
         &format!("the data of volume data is on {home} (drained), last used 1970-01-01 "),
         "swarmctl volume move --to NODE data",
-        "swarmctl volume use --empty data",
     ] {
         assert!(tasks.contains(part), "{part} in {tasks}");
     }
+    assert!(!tasks.contains("--empty"), "{tasks}");
     drain(&mut world, &home, false);
     assert_eq!(places(&world, &db), [home]);
 }
@@ -83,11 +83,15 @@ fn an_older_copy_is_used_only_when_a_user_chooses_it() {
     let db = database(&mut world, "db", "data");
     drain(&mut world, &second, true);
     assert!(places(&world, &db).is_empty(), "{}", world.tasks(&db));
-    assert!(
-        world.tasks(&db).contains(&format!("swarmctl volume use --node {first} data")),
-        "{}",
-        world.tasks(&db)
-    );
+    let tasks = world.tasks(&db);
+    assert!(tasks.contains("swarmctl volume move") && !tasks.contains("swarmctl volume use"), "{tasks}");
+    let mut lost = crate::store::Draft::new(world.view(), world.now);
+    let mut holder = node(&second);
+    holder.status.state = NodeState::Down;
+    lost.put_node(holder);
+    let advice = crate::scheduler::advice::about(&lost, lost.volume_by_name("data").unwrap()).unwrap();
+    assert!(advice.contains(&format!(": wait for {second}; if it is permanently lost, use the")), "{advice}");
+    assert!(advice.ends_with(&format!("`swarmctl volume use --node {first} data`")), "{advice}");
     let id = volume_id(&world, "data");
     world.change(|d| use_copy(d, &id, Choice::Of(first.as_str().into())).unwrap());
     world.settle(HOUR);

@@ -44,14 +44,12 @@ pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
     if let Some(advice) = restored::advice(view, volume).or_else(|| absence::advice(view, volume)) {
         return Some(advice);
     }
-    let empty = format!("start empty with `swarmctl volume use --empty {name}`");
     match home(view, volume) {
         Home::Anywhere => None,
         Home::On(nodes) => {
             let node = nodes.first()?;
             let place = format!("{}{}{}", view.node_name(node), state(view, node), last_use(view, volume));
-            let remedies = remedies(view, volume, node).into_iter().chain([empty]).collect::<Vec<_>>();
-            Some(format!("the data of volume {name} is on {place}: {}", remedies.join(", or ")))
+            Some(format!("the data of volume {name} is on {place}: {}", remedy(view, volume, node)))
         }
         Home::NotOn(_) => Some(format!(
             "volume {name} is set to start empty, and these nodes have older copies: remove one with \
@@ -61,7 +59,7 @@ pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
             let nodes: Vec<String> = nodes.iter().map(|node| view.node_name(node)).collect();
             Some(format!(
                 "the newest copy of volume {name} is unknown: choose {} with `swarmctl volume use --node \
-                 NODE {name}`, or {empty}",
+                 NODE {name}`",
                 nodes.join(" or ")
             ))
         }
@@ -77,15 +75,30 @@ fn last_use(view: &View, volume: &Volume) -> String {
     }
 }
 
-/// Returns the commands by which tasks can continue with data of a volume that is on `node`.
-fn remedies(view: &View, volume: &Volume, node: &NodeId) -> Vec<String> {
+/// Returns how tasks can continue with a volume whose data is on `node`. Other data is offered only for a node that is lost,
+/// and an empty volume only if no data is left.
+fn remedy(view: &View, volume: &Volume, node: &NodeId) -> String {
+    let name = &volume.spec.annotations.name;
+    let others = other_data(view, volume, node).join(", or ");
+    let place = view.node_name(node);
+    match view.node(node) {
+        Some(node) if node.status.state == NodeState::Ready && !node.description.is_shutting_down => {
+            format!("move it with `swarmctl volume move --to NODE {name}`")
+        }
+        Some(_) if others.is_empty() => format!("wait for {place}"),
+        Some(_) => format!("wait for {place}; if it is permanently lost, {others}"),
+        None if others.is_empty() => format!("start empty with `swarmctl volume use --empty {name}`"),
+        None => others,
+    }
+}
+
+/// Returns the commands by which tasks can continue with older data than that on `node`.
+fn other_data(view: &View, volume: &Volume, node: &NodeId) -> Vec<String> {
     let name = &volume.spec.annotations.name;
     let is_ready = |node: &NodeId| view.node(node).is_some_and(|node| node.status.state == NodeState::Ready);
     let mut remedies = Vec::new();
     let saved = volume.backups.newest;
-    if is_ready(node) {
-        remedies.push(format!("move it with `swarmctl volume move --to NODE {name}`"));
-    } else if !saved.is_zero() {
+    if !saved.is_zero() {
         let used = volume.newest().and_then(|(id, copy)| copy.last_used(view.node(&id).map(|node| &**node)));
         let lacks = used.map(|used| used.since(saved)).filter(|lacks| *lacks >= MINUTE);
         let lacks =

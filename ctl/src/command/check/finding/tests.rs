@@ -128,6 +128,7 @@ fn a_node_that_is_down_or_silent() {
         vec![Problem { subject: "way to node w2".into(), text: "silent".into() }];
     check(&mut down, "w2").error = "the node is down".into();
     assert!(only_complaint(&down).starts_with("nodes w2: Down (start it"), "{:?}", complaints(&down));
+    assert!(only_complaint(&down).contains("open TCP port 2377 on the managers"));
     // A machine that was reinstalled has the name of its former node.
     down.nodes[4].node.description.hostname = "w1".into();
     let complaints = complaints(&down);
@@ -135,6 +136,7 @@ fn a_node_that_is_down_or_silent() {
     let mut silent = five();
     silent.nodes[3].machine = Err(NoMachine::Silent("no answer in time".into()));
     assert!(only_complaint(&silent).starts_with("nodes w1: not responding: no answer in time"));
+    assert!(only_complaint(&silent).contains("open TCP port 2377 on the managers"));
 }
 
 #[test]

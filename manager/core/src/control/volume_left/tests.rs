@@ -201,7 +201,12 @@ fn copies_of_removed_nodes_leave_the_record() {
     world.set_state(&home, NodeState::Down);
     world.settle(HOUR);
     let shown = crate::scheduler::advice::minute(lost_at);
-    assert!(world.tasks(&db).contains(&format!("(not ready), last used {shown}")), "{}", world.tasks(&db));
+    assert!(
+        world.tasks(&db).contains(&format!("(not ready), last used {shown}: wait for {home}")),
+        "{}",
+        world.tasks(&db)
+    );
+    assert!(!world.tasks(&db).contains("--empty"), "{}", world.tasks(&db));
     let removed = NodeId::from(home.as_str());
     world.change(|d| node::remove(d, &removed, true).unwrap());
     world.settle(HOUR);
