@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::package;
 use crate::program::{self, cargo, cargo_command, show};
+use crate::workspace;
 
 /// Time limit of a command that answers immediately.
 const ANSWER: Duration = Duration::from_secs(60);
@@ -16,11 +17,11 @@ pub fn check() -> Result<()> {
     package::install(package::BUILD)?;
     cargo(&["fmt", "--all", "--check"])?;
     let dependencies = check_dependencies()?;
-    cargo(&["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])?;
-    let mut doc = cargo_command();
+    show(workspace::cargo("clippy").args(["--all-targets", "--quiet", "--", "-D", "warnings"]))?;
+    let mut doc = workspace::cargo("doc");
     // Private items have pages too, because only developers of this project read them.
     doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links");
-    show(doc.args(["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"]))?;
+    show(doc.args(["--no-deps", "--document-private-items", "--quiet"]))?;
     let toolchains = check_toolchains()?;
     println!("check: no problems{dependencies}{toolchains}");
     Ok(())
@@ -96,26 +97,25 @@ fn check_dependencies() -> Result<&'static str> {
 
 pub fn fix() -> Result<()> {
     package::install(package::BUILD)?;
-    cargo(&[
-        "clippy",
-        "--workspace",
-        "--all-targets",
-        "--fix",
-        "--allow-dirty",
-        "--allow-staged",
-        "--quiet",
-    ])?;
+    let flags = ["--all-targets", "--fix", "--allow-dirty", "--allow-staged", "--quiet"];
+    show(workspace::cargo("clippy").args(flags))?;
     cargo(&["fmt", "--all"])
 }
 
 /// Regenerates committed files: the generated gRPC code first, then the expected outputs of tests.
 pub fn generate() -> Result<()> {
     package::install(package::BUILD)?;
-    let test = |name, args: &[&str]| {
-        let mut command = cargo_command();
-        show(command.env(name, "1").args(["test", "--quiet"]).args(args))
+    let update = |binaries: &[workspace::TestBinary], name: &str, filter: &str, variable: &str| {
+        workspace::named(binaries, name)?
+            .into_iter()
+            .try_for_each(|binary| show(binary.command().args(["--quiet", filter]).env(variable, "1")))
     };
-    test("UPDATE_GENERATED", &["-p", "swarm-proto", "--test", "generated"])?;
-    test("UPDATE_EXPECT", &["-p", "swarm-manager-core", "-p", "swarm-ctl", "-p", "swarm-node", "--lib"])?;
-    test("UPDATE_EXPECT", &["-p", "swarm-tests", "--test", "scenarios"])
+    // The other crates may not compile before this step.
+    let generator = workspace::test_binaries(workspace::build(&["--test", "generated"]))?;
+    update(&generator, "generated", "", "UPDATE_GENERATED")?;
+    let all = workspace::test_binaries(workspace::build_tests())?;
+    for library in ["swarm_manager_core", "swarm_ctl", "swarm_node"] {
+        update(&all, library, "", "UPDATE_EXPECT")?;
+    }
+    update(&all, "scenarios", "", "UPDATE_EXPECT")
 }

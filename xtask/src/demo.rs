@@ -12,7 +12,8 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::package;
-use crate::program::{self, built, output, show as show_output};
+use crate::program::{built, output, show as show_output};
+use crate::workspace;
 
 const NAME: &str = "demo";
 const ANSWER: Duration = Duration::from_secs(10);
@@ -37,7 +38,8 @@ pub fn run(keep: bool) -> Result<()> {
     package::install(package::BUILD)?;
     package::install(package::DEMO)?;
     println!("building swarmd, swarmd-shim and swarmctl (some minutes the first time)");
-    let programs = program::build_swarm()?;
+    show_output(&mut workspace::build_swarm())?;
+    let programs = built("debug")?;
     // `ip netns` creates this mount on first use, so it may be older than the demo.
     if leftovers().iter().any(|left| left != "mount /run/netns") {
         bail!("an earlier demo is still up: `{} dev down --name {NAME}` removes it", ctl_path()?.display());

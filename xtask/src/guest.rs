@@ -14,7 +14,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::package::{self, GUEST};
-use crate::program::{self, repository};
+use crate::program;
+use crate::workspace;
 
 /// Test targets of the packages `worker/runtime`, `worker/network/wireguard` and `tests`.
 const TARGETS: &[&str] = &["guest_cgroup", "guest_kernel", "guest_node"];
@@ -130,22 +131,10 @@ fn only_entry(dir: &Path) -> Result<PathBuf> {
 }
 
 /// Builds the test targets with cargo. Returns the path of each program and its place in the guest's root.
-fn build_tests() -> Result<Vec<(PathBuf, String)>> {
-    let targets = TARGETS.iter().flat_map(|target| ["--test", target]);
-    let json = ["test", "--workspace", "--no-run", "--message-format", "json"];
-    let built = cargo(&json.into_iter().chain(targets).collect::<Vec<_>>())?;
-    let find = |target: &&str| {
-        let program = executable(&built, target).with_context(|| format!("find the program of {target}"))?;
-        Ok((program, format!("tests/{target}")))
-    };
-    TARGETS.iter().map(find).collect()
-}
-
-/// Returns the path of a target's program from the output of `cargo --message-format json`.
-fn executable(json: &str, target: &str) -> Option<PathBuf> {
-    let name = format!("\"name\":\"{target}\"");
-    let of = |line: &str| Some(line.split_once("\"executable\":\"")?.1.split_once('"')?.0.into());
-    json.lines().filter(|line| line.contains(&name)).find_map(of)
+pub fn build_tests() -> Result<Vec<(PathBuf, String)>> {
+    let targets: Vec<_> = TARGETS.iter().flat_map(|target| ["--test", target]).collect();
+    let binaries = workspace::test_binaries(workspace::build(&targets))?;
+    Ok(binaries.into_iter().map(|binary| (binary.path, format!("tests/{}", binary.name))).collect())
 }
 
 /// Creates the guest's root file system. `programs`: the path of each program and its place in the root.
@@ -239,30 +228,4 @@ fn boot(image: &Path, archive: &Path) -> Result<Option<Vec<String>>> {
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     lines.iter().for_each(|line| println!("  {line}"));
     Ok(ran.status.success().then_some(lines))
-}
-
-/// Runs cargo in the repository and returns its output.
-fn cargo(args: &[&str]) -> Result<String> {
-    let ran = program::cargo_command()
-        .args(args)
-        .current_dir(repository())
-        .stderr(Stdio::inherit())
-        .output()
-        .context("run cargo")?;
-    ensure!(ran.status.success(), "cargo {} failed", args.join(" "));
-    Ok(String::from_utf8_lossy(&ran.stdout).into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_program_is_the_one_of_the_target() {
-        let json = "{\"target\":{\"name\":\"guest\"},\"executable\":null}\n\
-                    {\"target\":{\"name\":\"guest\"},\"executable\":\"/t/debug/deps/guest-1\",\"fresh\":true}\n\
-                    {\"target\":{\"name\":\"bench\"},\"executable\":\"/t/debug/bench\"}\n{\"success\":true}";
-        assert_eq!(executable(json, "guest"), Some(PathBuf::from("/t/debug/deps/guest-1")));
-        assert_eq!(executable(json, "other"), None);
-    }
 }

@@ -74,14 +74,6 @@ fn without_own_package(mut command: Command) -> Command {
 /// The programs that run on the nodes of a swarm, and its command line client.
 pub const SWARM: &[&str] = &["swarmd", "swarmd-shim", "swarmctl"];
 
-/// Builds the programs in debug mode, for demos and tests, and returns their directory. `--workspace` selects the same
-/// features as for the tests, and the dependencies of `xtask` the same builds of macros, so nothing is compiled twice.
-pub fn build_swarm() -> Result<PathBuf> {
-    let programs = SWARM.iter().chain(&["xtask"]).flat_map(|name| ["--bin", name]);
-    cargo(&["build", "--workspace"].into_iter().chain(programs).collect::<Vec<_>>())?;
-    built("debug")
-}
-
 /// Runs a command whose output goes directly to the terminal. Fails if the command fails.
 pub fn show(command: &mut Command) -> Result<()> {
     let line = line(command);
@@ -114,7 +106,8 @@ pub fn output(command: &mut Command, limit: Duration) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn line(command: &Command) -> String {
+/// Returns a command as text, for messages.
+pub fn line(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name().unwrap_or(command.get_program());
     let words = std::iter::once(program).chain(command.get_args());
     words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")

@@ -184,15 +184,12 @@ fn releases(_: &Options, _: &'static str) -> Result<Verdict> {
     if std::env::var_os(upgrade::RELEASES).is_none_or(|dirs| dirs.is_empty()) {
         return Ok(Verdict::Skipped(format!("{} names no directory with a release", upgrade::RELEASES)));
     }
-    rings::run_long_form("upgrade::every_setting", "SWARM_TEST_ALL_RELEASES").map(|()| Verdict::Passed)
+    rings::run_long_form("hosts", "upgrade::every_setting", ("SWARM_TEST_ALL_RELEASES", "1"))
+        .map(|()| Verdict::Passed)
 }
 
 fn sim_data(_: &Options, _: &'static str) -> Result<Verdict> {
-    const SEEDS: &str = "SIM_DATA_SEEDS";
-    let mut test = program::cargo_command();
-    test.args(["test", "--workspace", "--test", "sim_data", "--", "--nocapture"]);
-    test.env(SEEDS, std::env::var_os(SEEDS).unwrap_or_else(|| "10000".into()));
-    program::show(&mut test).map(|()| Verdict::Passed)
+    rings::run_long_form("sim_data", "", ("SIM_DATA_SEEDS", "10000")).map(|()| Verdict::Passed)
 }
 
 fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {

@@ -1,12 +1,8 @@
 //! `test`: compiles everything once, then runs the rings (groups of tests), cheapest first, and prints the time of
 //! each.
 //!
-//! In `tests/tests/`, a file `cluster*.rs` belongs to the ring `cluster`, `hosts*.rs` to `hosts` and all others to
-//! `sim`. Tests of all other crates are `units`, except for those of `kernel` (`guest.rs`). The ring `machines`
-//! is `prove/quick_start.rs`.
-//!
-//! Each command selects the whole workspace, and a filter selects the tests. With other packages selected, cargo would
-//! choose other features for common dependencies and compile them again.
+//! [`RINGS`] assigns the test binaries to the rings. The ring `kernel` is `guest.rs`, and the ring `machines` is
+//! `prove/quick_start.rs`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -21,21 +17,45 @@ use crate::guest;
 use crate::package;
 use crate::program;
 use crate::prove;
+use crate::workspace::{self, TestBinary};
 
 struct Ring {
     name: &'static str,
     /// Time limit in seconds, enough for a slow machine. 0 for the rings in emulated machines, which have their own limits.
     limit_s: u32,
+    /// Names of its test binaries. `units` has all that no other ring names.
+    binaries: &'static [&'static str],
 }
 
 const RINGS: &[Ring] = &[
-    Ring { name: "units", limit_s: 1200 },
-    Ring { name: "kernel", limit_s: 0 },
-    Ring { name: "machines", limit_s: 0 },
-    Ring { name: "sim", limit_s: 900 },
-    Ring { name: "cluster", limit_s: 900 },
-    Ring { name: "hosts", limit_s: 2400 },
+    Ring { name: "units", limit_s: 1200, binaries: &[] },
+    Ring { name: "kernel", limit_s: 0, binaries: &[] },
+    Ring { name: "machines", limit_s: 0, binaries: &[] },
+    Ring { name: "sim", limit_s: 900, binaries: SIM },
+    Ring { name: "cluster", limit_s: 900, binaries: &["cluster"] },
+    Ring { name: "hosts", limit_s: 2400, binaries: &["hosts"] },
 ];
+
+const SIM: &[&str] = &["scenarios", "schedule", "sim", "sim_data", "sim_pre_deploy", "sim_standby", "tidy"];
+
+impl Ring {
+    fn has(&self, binary: &str) -> bool {
+        if self.name == "units" {
+            !RINGS.iter().any(|ring| ring.binaries.contains(&binary))
+        } else {
+            self.binaries.contains(&binary)
+        }
+    }
+
+    /// Returns the filter of nextest that selects the same binaries as [`Ring::has`].
+    fn filter(&self) -> String {
+        let is_units = self.name == "units";
+        let rings = RINGS.iter().filter(|ring| is_units || ring.name == self.name);
+        let names = rings.flat_map(|ring| ring.binaries).map(|name| format!("binary(={name})"));
+        let any = names.collect::<Vec<_>>().join(" or ");
+        if is_units { format!("not ({any})") } else { any }
+    }
+}
 
 /// Tests of `hosts` that run at the same time, more than there are processors because they mostly wait.
 /// `.config/nextest.toml` lists those that run alone.
@@ -68,13 +88,13 @@ pub fn run(names: &[&str], with_lints: bool) -> Result<()> {
     package::install(package::BUILD)?;
     package::install(package::TEST)?;
     package::install(package::DIST)?;
-    let [with_hosts, with_machines] =
-        ["hosts", "machines"].map(|ring| names.is_empty() || names.contains(&ring));
+    let [with_hosts, with_machines, with_kernel] =
+        ["hosts", "machines", "kernel"].map(|ring| names.is_empty() || names.contains(&ring));
     let systems = std::thread::spawn(move || {
         with_hosts.then(package::install_debian).transpose()?;
         with_machines.then(prove::prepare_ring).transpose()
     });
-    let mut outcomes = vec![timed("compile", |_| compile())];
+    let mut outcomes = vec![timed("compile", |_| compile(with_kernel))];
     let installed = systems.join().expect("the installation returns its errors");
     installed.context("install the systems on which packages are tested")?;
     if outcomes[0].result.is_ok() {
@@ -154,13 +174,13 @@ fn summary(outcomes: &[Outcome]) -> Result<()> {
     if broken.is_empty() { Ok(()) } else { bail!("failed: {}", broken.join(" ")) }
 }
 
-/// Compiles the programs that tests start, and all tests. One command for both, because dependencies of programs alone
-/// have fewer features, and would be compiled twice.
-fn compile() -> Result<()> {
-    program::cargo(&["build", "--workspace", "--bins", "--tests"])?;
-    let tests = ["test", "--workspace", "--no-run", "--quiet"];
-    let nextest = ["nextest", "run", "--workspace", "--no-run", "--cargo-quiet"];
-    program::cargo(if has_nextest() { &nextest } else { &tests })
+/// Compiles all that the rings run. A ring that compiled would lock the target directory for the rings beside it.
+fn compile(with_kernel: bool) -> Result<()> {
+    program::show(&mut workspace::build_tests())?;
+    if with_kernel && cfg!(target_arch = "x86_64") {
+        guest::build_tests()?;
+    }
+    Ok(())
 }
 
 fn has_nextest() -> bool {
@@ -192,7 +212,7 @@ fn run_machines(count: &mut Count) -> Result<()> {
 }
 
 fn run_ring(ring: &Ring, count: &mut Count, started: &Sender<()>) -> Result<()> {
-    let commands = if has_nextest() { vec![with_nextest(ring.name)] } else { with_cargo(ring.name)? };
+    let commands = if has_nextest() { vec![with_nextest(ring)] } else { without_nextest(ring)? };
     let mut ended = Ok(());
     for command in commands {
         ended = ended.and(run_tests(ring, &command, count, started));
@@ -205,82 +225,79 @@ fn found_tests(count: &Count) -> Result<()> {
     if count.passed + count.failed == 0 { bail!("no test ran") } else { Ok(()) }
 }
 
-fn words(line: &str) -> Vec<String> {
-    line.split(' ').map(str::to_owned).collect()
-}
-
-fn with_nextest(ring: &str) -> Vec<String> {
-    let here = "package(swarm-tests)";
-    let hosts = "binary(/^hosts/)";
-    let filter = match ring {
-        "units" => format!("not ({here} or (package(swarm-deploy-dev) and {hosts}))"),
-        "sim" => format!("{here} and not binary(/^(cluster|hosts)/)"),
-        "cluster" => format!("{here} and binary(/^cluster/)"),
-        _ => format!("(package(swarm-deploy-dev) or {here}) and {hosts}"),
-    };
-    let mut run = words("nextest run --no-fail-fast --no-tests=fail --workspace --cargo-quiet");
-    run.extend(["-E".to_owned(), filter]);
-    if ring == "hosts" {
-        run.extend(["--test-threads", HOSTS_AT_ONCE].map(str::to_owned));
+fn with_nextest(ring: &Ring) -> Command {
+    let mut run = workspace::cargo("nextest run");
+    run.args(["--tests", "--no-fail-fast", "--no-tests=fail", "--cargo-quiet", "-E"]).arg(ring.filter());
+    if ring.name == "hosts" {
+        run.args(["--test-threads", HOSTS_AT_ONCE]);
     }
     run
 }
 
-fn with_cargo(ring: &str) -> Result<Vec<Vec<String>>> {
-    if ring == "units" {
-        let deploy = "test --no-fail-fast -p swarm-deploy-dev --lib";
-        let rest = "test --no-fail-fast --workspace --exclude swarm-tests --exclude swarm-deploy-dev";
-        return Ok(vec![words(rest), words(deploy)]);
-    }
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir("tests/tests").into_iter().flatten() {
-        let name = entry.context("list tests/tests")?.file_name();
-        let name = name.to_string_lossy();
-        let own = name.strip_suffix(".rs").unwrap_or(&name).to_owned();
-        let of = ["cluster", "hosts"].into_iter().find(|ring| own.starts_with(ring)).unwrap_or("sim");
-        if of == ring && own != "common" && !own.starts_with("guest") {
-            files.push(own);
+/// Returns a command for each test binary of a ring.
+fn without_nextest(ring: &Ring) -> Result<Vec<Command>> {
+    let command = |binary: &TestBinary| {
+        let mut command = binary.command();
+        if ["cluster", "hosts"].contains(&ring.name) {
+            // Tests of clusters measure times and have deadlines.
+            command.args(["--test-threads", "1"]);
+        } else if binary.is_integration {
+            // The tests share a process, and some of them count its open files.
+            command.args(["--test-threads", "2"]);
         }
-    }
-    files.sort();
-    let mut runs: Vec<_> = files.iter().map(|f| words(&format!("test --workspace --test {f}"))).collect();
-    match ring {
-        "sim" => runs.insert(0, words("test -p swarm-tests --lib --bins")),
-        "hosts" => runs.insert(0, words("test -p swarm-deploy-dev --test hosts")),
-        _ => {}
-    }
-    // Tests of clusters measure times and have deadlines, so they run one at a time, as in `.config/nextest.toml`.
-    if ["cluster", "hosts"].contains(&ring) {
-        for run in &mut runs {
-            run.extend(words("-- --test-threads 1"));
-        }
-    }
-    Ok(runs)
+        command
+    };
+    let binaries = workspace::test_binaries(workspace::build_tests())?;
+    Ok(binaries.iter().filter(|binary| ring.has(&binary.name)).map(command).collect())
 }
 
-/// Runs the tests of `hosts` whose names contain `filter`, with a variable that selects their long form.
-pub fn run_long_form(filter: &str, variable: &str) -> Result<()> {
-    compile()?;
-    let ring = RINGS.iter().find(|ring| ring.name == "hosts").context("the ring `hosts`")?;
-    let setting = format!("env.{variable}=\"1\"");
-    let args = words(&format!("--config {setting} test --workspace --test hosts -- {filter}"));
+/// Runs the tests of a binary whose names contain `filter`, with a variable that selects their long form, unless it is set.
+pub fn run_long_form(binary: &str, filter: &str, (variable, value): (&str, &str)) -> Result<()> {
+    let ring = Ring { name: "prove", limit_s: 6 * 3600, binaries: &[] };
+    let binaries = workspace::test_binaries(workspace::build_tests())?;
     let mut count = Count::default();
-    run_tests(ring, &args, &mut count, &channel().0).and(found_tests(&count))
+    for binary in workspace::named(&binaries, binary)? {
+        let mut command = binary.command();
+        command.args([filter, "--nocapture", "--test-threads", "1"]);
+        command.env(variable, std::env::var_os(variable).unwrap_or_else(|| value.into()));
+        run_tests(&ring, &command, &mut count, &channel().0)?;
+    }
+    found_tests(&count)
 }
 
-/// Runs cargo with the ring's time limit, prints its output and adds the numbers of tests to `total`. Sends to `started`
-/// when the tests of `hosts` start: until then cargo locks the folder in which the lints compile.
-fn run_tests(ring: &Ring, args: &[String], total: &mut Count, started: &Sender<()>) -> Result<()> {
-    let mut command = program::for_cargo(Command::new("timeout"));
-    command.args(["--foreground", "--kill-after=30", &ring.limit_s.to_string(), "cargo"]).args(args);
+/// Returns a command that runs `inner` with a time limit.
+fn with_limit(inner: &Command, limit_s: u32) -> Command {
+    let mut command = Command::new("timeout");
+    command.args(["--foreground", "--kill-after=30"]).arg(limit_s.to_string());
+    command.arg(inner.get_program()).args(inner.get_args());
+    for (name, value) in inner.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    if let Some(dir) = inner.get_current_dir() {
+        command.current_dir(dir);
+    }
+    command
+}
+
+/// Runs nextest or a test binary with the ring's time limit, prints its output and adds the numbers of tests to `total`.
+/// Sends to `started` when the tests of `hosts` start: until then cargo locks the folder in which the lints compile.
+fn run_tests(ring: &Ring, tests: &Command, total: &mut Count, started: &Sender<()>) -> Result<()> {
+    let shown = program::line(tests);
+    let mut command = with_limit(tests, ring.limit_s);
     let built = program::built("debug")?;
     command.env("SWARM_TEST_SHIM", built.join("swarmd-shim"));
     command.env("SWARM_BIN_DIR", built);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().context("run cargo")?;
+    let mut child = command.spawn().with_context(|| format!("run `{shown}`"))?;
     let streams = (child.stdout.take(), child.stderr.take());
-    let runner =
-        if args.first().is_some_and(|word| word == "nextest") { "Summary [" } else { "test result:" };
+    let runner = if tests.get_args().next().is_some_and(|word| word == "nextest") {
+        "Summary ["
+    } else {
+        "test result:"
+    };
     let print_error = |line: &str| {
         eprintln!("{line}");
         if ring.name == "hosts" && line.trim_start().starts_with("Starting ") {
@@ -302,11 +319,11 @@ fn run_tests(ring: &Ring, args: &[String], total: &mut Count, started: &Sender<(
             }
         }
     }
-    let status = child.wait().context("run cargo")?;
+    let status = child.wait().with_context(|| format!("run `{shown}`"))?;
     match status.code() {
         Some(0) => Ok(()),
         Some(124 | 137) => bail!("not done after {} s", ring.limit_s),
-        _ => bail!("cargo {}: {status}", args.join(" ")),
+        _ => bail!("{shown}: {status}"),
     }
 }
 
@@ -395,6 +412,17 @@ mod tests {
         let mut reason = Reason::default();
         let told: Vec<_> = long.lines().filter_map(|line| reason.read(line)).collect();
         assert_eq!(told.len(), 1, "a long one is cut");
+    }
+
+    #[test]
+    fn each_binary_is_in_one_ring() {
+        let rings_of = |binary| RINGS.iter().filter(|ring| ring.has(binary)).map(|ring| ring.name).collect();
+        let found: [Vec<&str>; 4] = ["swarm_tests", "tidy", "cluster", "hosts"].map(rings_of);
+        assert_eq!(found, [["units"], ["sim"], ["cluster"], ["hosts"]]);
+        let filter = |name: &str| RINGS.iter().find(|ring| ring.name == name).unwrap().filter();
+        assert_eq!(filter("hosts"), "binary(=hosts)");
+        let others = ["sim", "cluster", "hosts"].map(filter).join(" or ");
+        assert_eq!(filter("units"), format!("not ({others})"));
     }
 
     #[test]
