@@ -124,6 +124,9 @@ const LONG_FUNCTION: usize = 70;
 /// Path of the list of files and functions that may be longer, each with the reason.
 const LONG_ONES: &str = "tests/tidy_long.txt";
 
+/// Most integration test binaries of the crate `tests`, where they belong to different rings. Other crates have one.
+const TEST_BINARIES: usize = 9;
+
 /// Entries of the header that each file of the cores has.
 const HEADER: [&str; 4] = ["Reads:", "Writes:", "Never:", "Start:"];
 
@@ -234,6 +237,8 @@ struct Package {
     folder: String,
     dependencies: Vec<(String, String)>,
     features: Vec<String>,
+    /// Names of the integration test binaries.
+    tests: Vec<String>,
 }
 
 fn packages() -> BTreeMap<String, Package> {
@@ -248,10 +253,12 @@ fn packages() -> BTreeMap<String, Package> {
         let manifest = PathBuf::from(text(&package["manifest_path"]));
         let folder = manifest.parent().expect("in a folder").strip_prefix(root()).expect("ours");
         let dependencies = package["dependencies"].as_array().expect("dependencies").iter();
+        let targets = package["targets"].as_array().expect("targets").iter();
         let package_of = Package {
             folder: folder.to_string_lossy().into_owned(),
             dependencies: dependencies.map(|d| (text(&d["name"]), text(&d["kind"]))).collect(),
             features: package["features"].as_object().expect("features").keys().cloned().collect(),
+            tests: targets.filter(|t| t["kind"][0] == "test").map(|t| text(&t["name"])).collect(),
         };
         (text(&package["name"]), package_of)
     });
@@ -302,6 +309,23 @@ fn crates_that_decide_use_no_crate_with_io() {
         }
     }
     no_complaints("external crates that a crate without I/O may not use", &complaints);
+}
+
+/// Each binary compiles and links the generic code of its dependencies again. Those named `guest_*` need another kernel.
+#[test]
+fn a_crate_has_one_integration_test_binary() {
+    let mut complaints = Vec::new();
+    let mut seen = 0;
+    for Package { folder, mut tests, .. } in packages().into_values() {
+        tests.retain(|name| !name.starts_with("guest_"));
+        seen += tests.len();
+        let limit = if folder == "tests" { TEST_BINARIES } else { 1 };
+        if tests.len() > limit {
+            complaints.push(format!("{folder} has {tests:?}, over {limit}"));
+        }
+    }
+    assert!(seen > 10, "only {seen} test binaries were found");
+    no_complaints("test binaries: make the new files modules of `tests/NAME/main.rs`", &complaints);
 }
 
 #[test]

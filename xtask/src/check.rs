@@ -111,8 +111,8 @@ pub fn generate() -> Result<()> {
             .try_for_each(|binary| show(binary.command().args(["--quiet", filter]).env(variable, "1")))
     };
     // The other crates may not compile before this step.
-    let generator = workspace::test_binaries(workspace::build(&["--test", "generated"]))?;
-    update(&generator, "generated", "", "UPDATE_GENERATED")?;
+    let generator = workspace::test_binaries(workspace::build(&["--test", "proto"]))?;
+    update(&generator, "proto", "generated::", "UPDATE_GENERATED")?;
     let all = workspace::test_binaries(workspace::build_tests())?;
     for library in ["swarm_manager_core", "swarm_ctl", "swarm_node"] {
         update(&all, library, "", "UPDATE_EXPECT")?;

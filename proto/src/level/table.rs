@@ -1,6 +1,6 @@
 //! The level that added each field and value of the stored messages.
 //!
-//! A field or enum value that is added to a released message needs a row here: `proto/tests/levels.rs` prints the missing
+//! A field or enum value that is added to a released message needs a row here: `proto/tests/proto/levels.rs` prints the missing
 //! ones. The fields of a new message need none, because the row of the field that holds the message covers them.
 
 use prost::Message;

@@ -1,14 +1,16 @@
 //! Runs real containers on a machine with AppArmor and only cgroup version 2, as in current distributions (`cargo
 //! xtask test kernel`).
 
-#[path = "container.rs"]
+#[path = "runtime/container.rs"]
 mod container;
+#[path = "runtime/support/mod.rs"]
+mod support;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use container::support::{Place, archive, within};
 use futures::StreamExt;
+use support::{Place, archive, within};
 use swarm_types::health::HealthTest;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::user_namespace::Userns;

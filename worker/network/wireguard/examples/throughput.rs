@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike};
 
-#[path = "../tests/net/mod.rs"]
+#[path = "../tests/wireguard/net/mod.rs"]
 mod net;
 use net::{Family, Net};
 

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use swarm_worker_network_wireguard::{Encryption, KernelTunnel, Peer, Tunnel, is_of_process, remove};
 
+#[path = "wireguard/net/mod.rs"]
 mod net;
+#[path = "wireguard/wire/mod.rs"]
 mod wire;
 use net::{
     DEVICE, Family, Net, SOON, StopOnDrop, echo, ip, key, key_number, tcp_pair, v4, v6, wait_for, wait_within,

@@ -4,6 +4,7 @@
 
 mod config;
 mod node_networks;
+mod process;
 mod relay;
 mod routers;
 mod standalone;

@@ -1,0 +1,5 @@
+//! Tests that run the binary `swarmctl`.
+
+mod plugin;
+mod printed;
+mod terminal;
