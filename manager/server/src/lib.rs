@@ -17,7 +17,6 @@ pub mod backup;
 mod backup_trouble;
 mod build_step;
 pub mod ca;
-pub mod codec;
 pub mod commands;
 pub mod control_api;
 pub mod counts;
@@ -70,6 +69,8 @@ mod volume_move;
 mod volume_snapshot;
 mod volume_survey;
 pub mod watch;
+
+use swarm_manager_codec as codec;
 
 pub use manager::{Manager, ManagerError, Settings};
 pub use peer::Peer;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use swarm_manager_codec::{SnapshotReader, SnapshotWriter};
 use swarm_manager_core::store::{Store, View, records};
 use swarm_manager_raft::SnapshotMeta;
 use swarm_manager_raft::core::{Entry, HardState, Ready, Restored};
-use swarm_manager_server::codec::{SnapshotReader, SnapshotWriter};
 
 /// Snapshot in chunks of bytes.
 #[derive(Debug, Clone, Default)]

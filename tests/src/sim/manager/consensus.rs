@@ -1,12 +1,12 @@
 //! Messages, disk writes and applied entries of a manager, driven like in `manager/raft`.
 
 use bytes::Bytes;
+use swarm_manager_codec as codec;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::leader::Input;
 use swarm_manager_core::store::Draft;
 use swarm_manager_raft::core::{EntryKind, Envelope, ReadState, Ready};
 use swarm_manager_raft::{Change, Role as RaftRole, SnapshotMeta};
-use swarm_manager_server::codec;
 use swarm_types::id::{IdSource, Seed};
 
 use super::leading::role_members;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_manager_codec as codec;
 use swarm_manager_core::control::standby::removal::removable;
 use swarm_manager_core::control::standby::{self, failover, previous};
 use swarm_manager_core::control::volume_backup::{self, Restore};
 use swarm_manager_core::control::volume_move::{self, Action};
 use swarm_manager_core::lease::Leases;
 use swarm_manager_core::store::{Draft, View};
-use swarm_manager_server::codec;
 use swarm_types::id::{NodeId, SessionId, SnapshotId, TaskId};
 use swarm_types::standby::{COPY_EVERY, FAILOVER_MAX};
 use swarm_types::volume::{MoveStep, Purpose};

@@ -7,9 +7,9 @@ use std::io::BufReader;
 use std::path::Path;
 
 use prost::Message;
+use swarm_manager_codec::SnapshotWriter;
 use swarm_manager_core::store::{Object, records};
 use swarm_manager_server::backup;
-use swarm_manager_server::codec::SnapshotWriter;
 use swarm_proto::level::{self, Kind, TABLE};
 use swarm_proto::v1;
 use swarm_tests::acme::AcmeServer;

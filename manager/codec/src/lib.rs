@@ -43,7 +43,7 @@ pub fn encode(tx: &Transaction) -> Vec<u8> {
 }
 
 /// Encodes an entry that changes nothing and records that a user accessed a task.
-pub(crate) fn encode_access(at: Timestamp, access: v1::TaskAccess) -> Vec<u8> {
+pub fn encode_access(at: Timestamp, access: v1::TaskAccess) -> Vec<u8> {
     v1::Transaction { at_ms: at.0, accesses: vec![access], ..Default::default() }.encode_to_vec()
 }
 
@@ -56,7 +56,7 @@ pub fn decode(bytes: &[u8]) -> Result<Transaction, CodecError> {
 }
 
 /// Like [`decode`], but also returns the recorded accesses to tasks, and the author.
-pub(crate) fn decode_entry(bytes: &[u8]) -> Result<(Transaction, Vec<v1::TaskAccess>, Author), CodecError> {
+pub fn decode_entry(bytes: &[u8]) -> Result<(Transaction, Vec<v1::TaskAccess>, Author), CodecError> {
     let wire = v1::Transaction::decode(bytes)?;
     let requires = wire.requires.into_iter().map(|r| Ok((key_in(r.key)?, r.version)));
     let changes = wire.changes.into_iter().map(change_in);
@@ -191,7 +191,8 @@ impl SnapshotWriter {
             .encode_to_vec()
     }
 
-    pub(crate) fn object(&mut self, object: &Object) -> v1::Object {
+    /// Encodes one object. A task with the same spec as the task before it is encoded without the spec.
+    pub fn object(&mut self, object: &Object) -> v1::Object {
         use v1::object::Object as Wire;
         let object = match object {
             Object::Cluster(c) => Wire::Cluster(c.as_ref().into()),
@@ -223,11 +224,11 @@ impl SnapshotWriter {
 pub struct SnapshotReader {
     specs: BTreeMap<(ServiceId, u64), Arc<TaskSpec>>,
     /// The audit log, if one of the chunks so far had it.
-    pub(crate) audit: Option<v1::AuditChunk>,
+    pub audit: Option<v1::AuditChunk>,
     /// Feature level that the chunks so far have stored.
-    pub(crate) level: u32,
+    pub level: u32,
     /// Feature level that their settings need.
-    pub(crate) needed: u32,
+    pub needed: u32,
 }
 
 impl SnapshotReader {
@@ -240,7 +241,7 @@ impl SnapshotReader {
         self.level = self.level.max(chunk.level);
         self.needed = self.needed.max(swarm_proto::level::needed::<v1::SnapshotChunk>(bytes));
         self.audit = chunk.audit.or(self.audit.take());
-        // The objects of the chunk with the level only keep out releases that cannot read it: see `write_view`.
+        // The objects of the chunk with the level only keep out releases that cannot read it: see `write_view` in `manager/server`.
         let objects = chunk.objects.into_iter().filter(|_| chunk.level == 0).map(|o| self.object(o));
         Ok((chunk.version, Timestamp(chunk.newest_time_ms), objects.collect::<Result<_, _>>()?))
     }
