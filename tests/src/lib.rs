@@ -1,12 +1,7 @@
-//! Tests that need several crates: simulator, invariants, scripted scenarios, clusters in one process, clusters
-//! of real hosts.
+//! Tests that need several crates: clusters in one process, and clusters of real hosts. The simulator is in `tests/sim`.
 //!
-//! In reading order: [`sim`] simulates the hosts and the network, [`invariants`] check each step, [`scenario`]
-//! runs scripts, [`harness`] runs real daemons without containers, [`hosts`] runs complete clusters.
+//! [`harness`] runs real daemons without containers, and [`hosts`] runs complete clusters.
 
 pub mod acme;
 pub mod harness;
 pub mod hosts;
-pub mod invariants;
-pub mod scenario;
-pub mod sim;

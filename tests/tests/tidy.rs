@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Allowed dependencies between the crates of this repository, by folder. `tests` may depend on all.
+/// Allowed dependencies between the crates of this repository, by folder. `tests` and `tests/bench` may depend on all.
 const ARROWS: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("proto", &["types"]),
@@ -116,6 +116,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("deploy/multicall", &["node", "ctl"]),
+    ("tests/sim", &["types", "manager/codec", "manager/core", "manager/raft", "worker/core"]),
     ("xtask", &[]),
 ];
 
@@ -136,7 +137,7 @@ const LONG_FUNCTION: usize = 70;
 const LONG_ONES: &str = "tests/tidy_long.txt";
 
 /// Most integration test binaries of the crate `tests`, where they belong to different rings. Other crates have one.
-const TEST_BINARIES: usize = 9;
+const TEST_BINARIES: usize = 3;
 
 /// Entries of the header that each file of the cores has.
 const HEADER: [&str; 4] = ["Reads:", "Writes:", "Never:", "Start:"];
@@ -163,7 +164,9 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("proto", 24),
     ("stack", 11),
     ("sys", 20),
-    ("tests", 769),
+    ("tests", 532),
+    ("tests/bench", 48),
+    ("tests/sim", 189),
     ("types", 14),
     ("worker/agent", 67),
     ("worker/archive", 1),
@@ -281,7 +284,9 @@ fn crates_depend_only_on_what_the_table_allows() {
     let packages = packages();
     let table: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
     let mut complaints = Vec::new();
-    for (name, package) in packages.iter().filter(|(_, package)| package.folder != "tests") {
+    for (name, package) in
+        packages.iter().filter(|(_, package)| !["tests", "tests/bench"].contains(&package.folder.as_str()))
+    {
         let Some(allowed) = table.get(package.folder.as_str()) else {
             complaints.push(format!("{} has no line in ARROWS (tests/tests/tidy.rs)", package.folder));
             continue;

@@ -15,7 +15,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     cargo(&["build", "--release", "-p", "swarm-manager-core", "--example", "schedule_bench"])?;
     let names = ["-p", "swarm-worker-network-dns", "--features", "testing", "--example", "dns_bench"];
     cargo(&[["build", "--release"].as_slice(), &names].concat())?;
-    cargo(&["build", "--release", "-p", "swarm-tests", "--bin", "bench"])?;
+    cargo(&["build", "--release", "-p", "swarm-tests-bench", "--bin", "bench"])?;
     let programs = built("release")?;
     show(Command::new(programs.join("bench")).args(words).env("SWARM_BIN_DIR", &programs))
 }

@@ -58,7 +58,7 @@ fn check_toolchains() -> Result<String> {
 fn check_with(toolchain: &Path, name: &str, args: &[&str]) -> Result<()> {
     let mut command = program::for_cargo(Command::new(toolchain.join("bin/cargo")));
     command.env("RUSTC", toolchain.join("bin/rustc")).env("CARGO_TARGET_DIR", program::built(name)?);
-    command.args(["check", "--locked", "--quiet", "--workspace", "--exclude", "swarm-tests"]);
+    command.args(["check", "--locked", "--quiet", "--workspace", "--exclude", "swarm-tests*"]);
     show(command.args(args)).with_context(|| format!("compile with {}", toolchain.display()))
 }
 
@@ -117,5 +117,5 @@ pub fn generate() -> Result<()> {
     for library in ["swarm_manager_core", "swarm_ctl", "swarm_node"] {
         update(&all, library, "", "UPDATE_EXPECT")?;
     }
-    update(&all, "scenarios", "", "UPDATE_EXPECT")
+    update(&all, "sim", "scenarios::", "UPDATE_EXPECT")
 }

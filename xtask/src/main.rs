@@ -57,7 +57,7 @@ fn run() -> Result<()> {
         ["test", rings @ ..] => rings::run(rings, false),
         ["check"] => check::check(),
         ["fix"] => check::fix(),
-        ["sim", rest @ ..] => passed_on("sim", rest),
+        ["sim", rest @ ..] => simulate(rest),
         ["bench", rest @ ..] => bench::run(rest),
         ["dist", rest @ ..] => dist::run(rest),
         ["prove", rest @ ..] => prove::run(rest),
@@ -71,9 +71,9 @@ fn run() -> Result<()> {
     }
 }
 
-/// Runs a program of the `tests` crate with its own arguments.
-fn passed_on(bin: &str, rest: &[&str]) -> Result<()> {
+/// Runs the simulator with these arguments.
+fn simulate(rest: &[&str]) -> Result<()> {
     package::install(package::BUILD)?;
-    let head = ["run", "--release", "-p", "swarm-tests", "--bin", bin, "--"];
+    let head = ["run", "--release", "-p", "swarm-tests-sim", "--bin", "sim", "--"];
     program::cargo(&[&head, rest].concat())
 }

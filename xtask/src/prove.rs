@@ -189,7 +189,7 @@ fn releases(_: &Options, _: &'static str) -> Result<Verdict> {
 }
 
 fn sim_data(_: &Options, _: &'static str) -> Result<Verdict> {
-    rings::run_long_form("sim_data", "", ("SIM_DATA_SEEDS", "10000")).map(|()| Verdict::Passed)
+    rings::run_long_form("sim", "data::", ("SIM_DATA_SEEDS", "10000")).map(|()| Verdict::Passed)
 }
 
 fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {

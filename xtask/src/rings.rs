@@ -31,12 +31,10 @@ const RINGS: &[Ring] = &[
     Ring { name: "units", limit_s: 1200, binaries: &[] },
     Ring { name: "kernel", limit_s: 0, binaries: &[] },
     Ring { name: "machines", limit_s: 0, binaries: &[] },
-    Ring { name: "sim", limit_s: 900, binaries: SIM },
+    Ring { name: "sim", limit_s: 900, binaries: &["sim", "tidy"] },
     Ring { name: "cluster", limit_s: 900, binaries: &["cluster"] },
     Ring { name: "hosts", limit_s: 2400, binaries: &["hosts"] },
 ];
-
-const SIM: &[&str] = &["scenarios", "schedule", "sim", "sim_data", "sim_pre_deploy", "sim_standby", "tidy"];
 
 impl Ring {
     fn has(&self, binary: &str) -> bool {

@@ -12,9 +12,9 @@ use anyhow::{Context, Result};
 use super::proxy::{self, Proxy};
 use super::spot::{Kind, Spot, at};
 use super::stage::{HOST_PAGE, PAGE, PUBLISHED, Stage};
-use crate::bench::sample::Sample;
-use crate::bench::table::{Peer, Row, Target, Unit};
-use crate::bench::{Order, cpu};
+use crate::sample::Sample;
+use crate::table::{Peer, Row, Target, Unit};
+use crate::{Order, cpu};
 
 /// CPU time of a request, relative to haproxy's.
 const CPU_RATIO: f64 = 0.6;

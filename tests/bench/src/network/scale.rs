@@ -23,10 +23,10 @@ use swarm_worker_network_plan::testing::{World, facts};
 use tempfile::TempDir;
 
 use super::spot::{Kind, Spot, at};
-use crate::bench::program::{self, Running};
-use crate::bench::sample::Sample;
-use crate::bench::table::{Peer, Row, Target, Unit};
-use crate::bench::{Order, cpu, place};
+use crate::program::{self, Running};
+use crate::sample::Sample;
+use crate::table::{Peer, Row, Target, Unit};
+use crate::{Order, cpu, place};
 
 const NAMESPACE: &str = "swarm-bench-scale";
 const NETWORK: &str = "app";

@@ -10,9 +10,9 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 use super::nodes;
-use crate::bench::sample::Sample;
-use crate::bench::table::{Row, Target, Unit};
-use crate::bench::{Order, place};
+use crate::sample::Sample;
+use crate::table::{Row, Target, Unit};
+use crate::{Order, place};
 
 const NODES: usize = 100;
 const MANAGERS: usize = 1;

@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 
 use super::spot::at;
 use super::stage::{HOST_SINK, SINK, Stage};
-use crate::bench::Order;
-use crate::bench::sample::Sample;
-use crate::bench::table::{Peer, Row, Target, Unit};
+use crate::Order;
+use crate::sample::Sample;
+use crate::table::{Peer, Row, Target, Unit};
 
 pub(crate) async fn run(order: &Order, stage: &Stage) -> Result<Vec<Row>> {
     let ways = [

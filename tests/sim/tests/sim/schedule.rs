@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarm_tests::invariants::settles;
-use swarm_tests::sim::Sim;
-use swarm_tests::sim::clock::START;
-use swarm_tests::sim::command::Command;
-use swarm_tests::sim::user::Fate;
+use swarm_tests_sim::invariants::settles;
+use swarm_tests_sim::sim::Sim;
+use swarm_tests_sim::sim::clock::START;
+use swarm_tests_sim::sim::command::Command;
+use swarm_tests_sim::sim::user::Fate;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::id::TaskId;
 use swarm_types::job_schedule::{JobSchedule, Overlap};

@@ -16,9 +16,9 @@ use swarm_deploy_dev::Cluster;
 use swarm_proto::v1;
 
 use super::spot::Spot;
-use crate::bench::cluster::{self, Rig};
-use crate::bench::program::{self, Running};
-use crate::bench::{Order, api::World};
+use crate::cluster::{self, Rig};
+use crate::program::{self, Running};
+use crate::{Order, api::World};
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// Port of the page server in tasks.

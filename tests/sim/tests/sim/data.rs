@@ -1,10 +1,10 @@
-//! The contents of a volume with a standby copy in the simulator: see `swarm_tests::sim::data`.
+//! The contents of a volume with a standby copy in the simulator: see `swarm_tests_sim::sim::data`.
 #![allow(clippy::print_stdout)]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use swarm_tests::sim::data;
+use swarm_tests_sim::sim::data;
 
 const SEEDS: u64 = 60;
 

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use swarm_tests::sim::run::run;
+use swarm_tests_sim::sim::run::run;
 
 /// Number of seeds in a test run, unless `SIM_SEEDS` is set. `cargo xtask sim` runs others.
 const SEEDS: u64 = 100;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::Signal;
 
 use super::{client, server};
-use crate::bench::program::{self, Running};
+use crate::program::{self, Running};
 
 /// Time after which a call that hangs is given up.
 const GRACE: Duration = Duration::from_secs(10);

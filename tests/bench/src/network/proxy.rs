@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 
 use super::spot::Spot;
-use crate::bench::place;
-use crate::bench::program::{self, Running};
+use crate::place;
+use crate::program::{self, Running};
 
 /// Port that haproxy listens on.
 pub(crate) const PORT: u16 = 8888;

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use swarm_manager_core::control;
-use swarm_tests::sim::Sim;
-use swarm_tests::sim::command::Command;
-use swarm_tests::sim::event::What;
-use swarm_tests::sim::net::Host;
+use swarm_tests_sim::sim::Sim;
+use swarm_tests_sim::sim::command::Command;
+use swarm_tests_sim::sim::event::What;
+use swarm_tests_sim::sim::net::Host;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::node::NodeState;

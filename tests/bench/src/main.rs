@@ -1,4 +1,8 @@
-//! Benchmarks, one in each file, and their common parts: the cluster, the peers to compare with, and the table.
+//! `cargo xtask bench`: runs benchmarks and prints a table of ratios with their targets.
+//!
+//! Each benchmark has a file. They share the cluster, the peers to compare with, and the table. `docs/benchmarks.md` has the
+//! results.
+#![allow(clippy::print_stdout, reason = "prints a table for people")]
 
 mod api;
 mod client;
@@ -35,6 +39,7 @@ mod writes;
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 
@@ -116,8 +121,19 @@ const BENCHES: &[(&str, Bench)] = &[
     ("network", |order| Box::pin(network::deaths(order))),
 ];
 
+fn main() -> ExitCode {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    match run(&words) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 /// Runs the benchmarks of the command line.
-pub(crate) fn run(words: &[String]) -> Result<()> {
+fn run(words: &[String]) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start tokio")?;
     if let [first, rest @ ..] = words
         && first == member::WORD

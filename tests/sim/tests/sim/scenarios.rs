@@ -1,9 +1,9 @@
-//! Runs all scripts of `tests/scenarios` and compares their output with the text below the line `----`.
+//! Runs all scripts of `tests/sim/scenarios` and compares their output with the text below the line `----`.
 //! `UPDATE_EXPECT=1` replaces that text.
 
 use std::path::Path;
 
-use swarm_tests::scenario::play;
+use swarm_tests_sim::scenario::play;
 
 #[test]
 fn scenarios_print_what_they_did() {

@@ -1,6 +1,6 @@
 //! Scripted scenarios: commands similar to those of `swarmctl`, and their result as text.
 //!
-//! A file in `tests/scenarios` has the commands, a line `----` and the expected output; see [`play`].
+//! A file in `tests/sim/scenarios` has the commands, a line `----` and the expected output; see [`play`].
 
 mod options;
 mod show;

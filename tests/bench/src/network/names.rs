@@ -5,9 +5,9 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::bench::sample::Sample;
-use crate::bench::table::{Row, Target, Unit};
-use crate::bench::{Order, program};
+use crate::sample::Sample;
+use crate::table::{Row, Target, Unit};
+use crate::{Order, program};
 
 pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let example = order.programs.join("examples/dns_bench");

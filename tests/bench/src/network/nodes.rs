@@ -32,7 +32,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::bench::api::Api;
+use crate::api::Api;
 
 pub(crate) const WORD: &str = "simulated-nodes";
 const LIMIT: Duration = Duration::from_secs(60);

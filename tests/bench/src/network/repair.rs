@@ -6,9 +6,9 @@ use anyhow::{Context, Result, ensure};
 
 use super::spot::{Spot, at};
 use super::stage::{PUBLISHED, Stage};
-use crate::bench::Order;
-use crate::bench::sample::Sample;
-use crate::bench::table::{Row, Target, Unit};
+use crate::Order;
+use crate::sample::Sample;
+use crate::table::{Row, Target, Unit};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const HOST: &str = "w2";

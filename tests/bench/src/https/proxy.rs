@@ -14,8 +14,8 @@ use swarm_worker_network_https::{Certificate, Proxy as Ours, Request};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::installed;
-use crate::bench::Order;
-use crate::bench::program::{self, Running};
+use crate::Order;
+use crate::program::{self, Running};
 
 pub(super) const NAME: &str = "swarmd";
 /// Name of the certificate.

@@ -14,9 +14,9 @@ use super::paths::{Call, take_turns};
 use super::proxy::{self, Proxy};
 use super::spot::{Kind, Spot, at};
 use super::stage::{HOST_PAGE, PAGE, Stage};
-use crate::bench::Order;
-use crate::bench::sample::Sample;
-use crate::bench::table::{Peer, Row, Unit};
+use crate::Order;
+use crate::sample::Sample;
+use crate::table::{Peer, Row, Unit};
 
 const HOSTS: [&str; 2] = ["w1", "w2"];
 

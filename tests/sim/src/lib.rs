@@ -1,0 +1,8 @@
+//! The simulator, with its invariants and scripted scenarios. It is the only test code that is optimized.
+//!
+//! In reading order: [`sim`] simulates the hosts and the network, [`invariants`] check each step, [`scenario`]
+//! runs scripts.
+
+pub mod invariants;
+pub mod scenario;
+pub mod sim;
