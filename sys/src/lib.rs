@@ -13,6 +13,8 @@ pub mod netlink;
 pub mod process;
 mod raw;
 pub mod resolv_conf;
+#[cfg(feature = "testing")]
+pub mod testing;
 pub mod tree;
 pub mod unix_socket;
 

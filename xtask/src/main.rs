@@ -13,6 +13,7 @@ mod page;
 mod program;
 mod prove;
 mod rings;
+mod test_output;
 mod workspace;
 
 use std::process::ExitCode;

@@ -68,8 +68,97 @@ const PROOFS: &[Proof] = &[
         run: upgrade::run,
     },
     Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
-    Proof { name: "releases", about: "no release in SWARM_OLD_RELEASE can undo a setting", run: releases },
-    Proof { name: "sim/data", about: "10 000 seeds of the simulation of a volume's contents", run: sim_data },
+    Proof {
+        name: "releases",
+        about: "no release in SWARM_OLD_RELEASE can undo a setting",
+        run: |_, _| long_form("hosts", &["upgrade::every_setting"], &[("SWARM_TEST_ALL_RELEASES", "1")]),
+    },
+    Proof {
+        name: "sim/seeds",
+        about: "5000 seeds of the simulator",
+        run: |_, _| long_form("sim", &["seeds::nothing_breaks_on_any_seed"], &[("SIM_SEEDS", "5000")]),
+    },
+    Proof {
+        name: "sim/data",
+        about: "10 000 seeds of the simulation of a volume's contents",
+        run: |_, _| long_form("sim", &["data::"], &[("SIM_DATA_SEEDS", "10000")]),
+    },
+    Proof {
+        name: "sim/schedules",
+        about: "10 000 due times of scheduled jobs",
+        run: |_, _| long_form("sim", &["schedule::"], &[("SIM_RUNS", "10000")]),
+    },
+    Proof {
+        name: "hosts/requests",
+        about: "20 000 requests to a service while it changes",
+        run: |_, _| {
+            long_form(
+                "hosts",
+                &["network_update::nothing_is_lost_on_change"],
+                &[("SWARM_TEST_REQUESTS", "20000")],
+            )
+        },
+    },
+    Proof {
+        name: "hosts/https",
+        about: "100 000 HTTPS requests while nodes are drained, killed and upgraded",
+        run: |_, _| {
+            long_form("hosts", &["https::no_request_is_lost_on_change"], &[("SWARM_TEST_HTTPS", "100000")])
+        },
+    },
+    Proof {
+        name: "hosts/kills",
+        about: "a worker's daemon is killed 100 times",
+        run: |_, _| {
+            long_form(
+                "hosts",
+                &["faults::a_daemon_is_killed_again_and_again"],
+                &[("SWARM_TEST_KILLS", "100")],
+            )
+        },
+    },
+    Proof {
+        name: "hosts/layers",
+        about: "20 nodes get an image of 50 MB in 1.5 times the time of one; needs an idle machine",
+        run: |_, _| long_form("hosts", &["image_transfer::"], &[("SWARM_TEST_LAYERS", "20,50,2")]),
+    },
+    Proof {
+        name: "hosts/churn",
+        about: "1000 random changes of services while leaders lose power",
+        run: |_, _| long_form("hosts", &["network_churn::"], &[("SWARM_CHURN_CHANGES", "1000")]),
+    },
+    Proof {
+        name: "hosts/ssh-upgrade",
+        about: "machines are upgraded over SSH",
+        run: |_, _| long_form("hosts", &["ssh::machines_are_upgraded", "--ignored"], &[]),
+    },
+    Proof {
+        name: "volumes/power-cuts",
+        about: "300 power cuts on each file system, and during standby copies",
+        run: |_, _| {
+            long_form(
+                "swarm_worker_runtime",
+                &["power_loss::interrupted_steps", "standby::a_power_cut"],
+                &[("SWARM_TEST_POWER_CUTS", "300")],
+            )
+        },
+    },
+    Proof {
+        name: "volumes/copies",
+        about: "50 seeds of random file operations between standby copies",
+        run: |_, _| {
+            long_form(
+                "swarm_worker_runtime",
+                &["standby::after_random_changes"],
+                &[("SWARM_TEST_COPY_SEEDS", "50")],
+            )
+        },
+    },
+    Proof {
+        name: "tunnel/rekey",
+        about: "no packet is lost while the tunnel renews its sessions",
+        run: |_, _| long_form("wireguard", &["tunnel::sessions_are_renewed", "--ignored"], &[]),
+    },
 ];
 
 /// The result of a long form that did not fail.
@@ -180,16 +269,10 @@ fn table(rows: &[Row]) -> String {
     format!("{:<20}{:>8}  result\n{}", "name", "time", rows.iter().map(line).collect::<String>())
 }
 
-fn releases(_: &Options, _: &'static str) -> Result<Verdict> {
-    if std::env::var_os(upgrade::RELEASES).is_none_or(|dirs| dirs.is_empty()) {
-        return Ok(Verdict::Skipped(format!("{} names no directory with a release", upgrade::RELEASES)));
-    }
-    rings::run_long_form("hosts", "upgrade::every_setting", ("SWARM_TEST_ALL_RELEASES", "1"))
-        .map(|()| Verdict::Passed)
-}
-
-fn sim_data(_: &Options, _: &'static str) -> Result<Verdict> {
-    rings::run_long_form("sim", "data::", ("SIM_DATA_SEEDS", "10000")).map(|()| Verdict::Passed)
+/// Runs tests of a test binary. One skipped test is enough for the long form not to count as passed.
+fn long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<Verdict> {
+    let skipped = rings::run_long_form(binary, args, variables)?;
+    Ok(if skipped.is_empty() { Verdict::Passed } else { Verdict::Skipped(skipped.join("; ")) })
 }
 
 fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {

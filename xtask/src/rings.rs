@@ -4,7 +4,6 @@
 //! [`RINGS`] assigns the test binaries to the rings. The ring `kernel` is `guest.rs`, and the ring `machines` is
 //! `prove/quick_start.rs`.
 
-use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
@@ -17,6 +16,7 @@ use crate::guest;
 use crate::package;
 use crate::program;
 use crate::prove;
+use crate::test_output::{Count, counted, pass_on};
 use crate::workspace::{self, TestBinary};
 
 struct Ring {
@@ -58,14 +58,6 @@ impl Ring {
 /// Tests of `hosts` that run at the same time, more than there are processors because they mostly wait.
 /// `.config/nextest.toml` lists those that run alone.
 const HOSTS_AT_ONCE: &str = "3";
-
-#[derive(Default)]
-struct Count {
-    passed: u64,
-    failed: u64,
-    /// Panic messages of failed tests, in the order of the failures.
-    reasons: Vec<String>,
-}
 
 /// Result and duration of a ring, or of the compilation.
 struct Outcome {
@@ -160,15 +152,21 @@ fn timed(name: &'static str, run: impl FnOnce(&mut Count) -> Result<()>) -> Outc
 /// long output contains the whole result.
 fn summary(outcomes: &[Outcome]) -> Result<()> {
     outcomes.iter().flat_map(|one| &one.count.reasons).for_each(|reason| println!("{reason}"));
-    println!("\n{:<10}{:>7}{:>9}{:>9}", "ring", "time", "passed", "failed");
+    for reason in outcomes.iter().flat_map(|one| &one.count.skip_reasons) {
+        println!("skipped: {reason}");
+    }
+    println!("\n{:<10}{:>7}{:>9}{:>9}{:>9}", "ring", "time", "passed", "failed", "skipped");
     for Outcome { name, took, count, .. } in outcomes {
-        println!("{name:<10}{:>5} s{:>9}{:>9}", took.as_secs(), count.passed, count.failed);
+        let Count { passed, failed, skipped, .. } = count;
+        println!("{name:<10}{:>5} s{passed:>9}{failed:>9}{skipped:>9}", took.as_secs());
     }
     let broken: Vec<_> = outcomes.iter().filter(|one| one.result.is_err()).map(|one| one.name).collect();
     let passed: u64 = outcomes.iter().map(|one| one.count.passed).sum();
     let failed: u64 = outcomes.iter().map(|one| one.count.failed).sum();
+    let skipped: u64 = outcomes.iter().map(|one| one.count.skipped).sum();
+    let skipped = if skipped == 0 { String::new() } else { format!(", {skipped} skipped") };
     // a ring that did not compile has no failed tests, but counts as one failure
-    println!("{passed} passed, {} failed", failed.max(broken.len() as u64));
+    println!("{passed} passed, {} failed{skipped}", failed.max(broken.len() as u64));
     if broken.is_empty() { Ok(()) } else { bail!("failed: {}", broken.join(" ")) }
 }
 
@@ -187,7 +185,7 @@ fn has_nextest() -> bool {
 
 fn run_kernel(count: &mut Count) -> Result<()> {
     if !cfg!(target_arch = "x86_64") {
-        println!("kernel: left out: its emulated machine is an x86-64, and this one is not");
+        count.skip("kernel: its emulated machine is an x86-64, and this one is not");
         return Ok(());
     }
     for (passed, failed) in guest::run()?.iter().filter_map(|line| counted(line, "test result:")) {
@@ -220,7 +218,7 @@ fn run_ring(ring: &Ring, count: &mut Count, started: &Sender<()>) -> Result<()> 
 
 /// Fails if a ring ran no test, which means that a filter or a file name no longer matches.
 fn found_tests(count: &Count) -> Result<()> {
-    if count.passed + count.failed == 0 { bail!("no test ran") } else { Ok(()) }
+    if count.passed + count.failed + count.skipped == 0 { bail!("no test ran") } else { Ok(()) }
 }
 
 fn with_nextest(ring: &Ring) -> Command {
@@ -249,18 +247,22 @@ fn without_nextest(ring: &Ring) -> Result<Vec<Command>> {
     Ok(binaries.iter().filter(|binary| ring.has(&binary.name)).map(command).collect())
 }
 
-/// Runs the tests of a binary whose names contain `filter`, with a variable that selects their long form, unless it is set.
-pub fn run_long_form(binary: &str, filter: &str, (variable, value): (&str, &str)) -> Result<()> {
+/// Runs the tests of a binary that these arguments select. `variables` select their long form, unless they are set already.
+/// Returns the reasons of the tests that were skipped.
+pub fn run_long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<Vec<String>> {
+    package::install(package::BUILD)?;
+    package::install(package::TEST)?;
     let ring = Ring { name: "prove", limit_s: 6 * 3600, binaries: &[] };
     let binaries = workspace::test_binaries(workspace::build_tests())?;
     let mut count = Count::default();
     for binary in workspace::named(&binaries, binary)? {
         let mut command = binary.command();
-        command.args([filter, "--nocapture", "--test-threads", "1"]);
-        command.env(variable, std::env::var_os(variable).unwrap_or_else(|| value.into()));
+        command.args(args).args(["--nocapture", "--test-threads", "1"]);
+        command.envs(variables.iter().copied().filter(|(name, _)| std::env::var_os(name).is_none()));
         run_tests(&ring, &command, &mut count, &channel().0)?;
     }
-    found_tests(&count)
+    found_tests(&count)?;
+    Ok(count.skip_reasons.into_iter().collect())
 }
 
 /// Returns a command that runs `inner` with a time limit.
@@ -287,7 +289,9 @@ fn run_tests(ring: &Ring, tests: &Command, total: &mut Count, started: &Sender<(
     let mut command = with_limit(tests, ring.limit_s);
     let built = program::built("debug")?;
     command.env("SWARM_TEST_SHIM", built.join("swarmd-shim"));
-    command.env("SWARM_BIN_DIR", built);
+    let skip_report = built.join(format!("skipped-{}.txt", std::process::id()));
+    std::fs::write(&skip_report, "").with_context(|| format!("create {}", skip_report.display()))?;
+    command.env("SWARM_TEST_SKIPPED", &skip_report).env("SWARM_BIN_DIR", built);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().with_context(|| format!("run `{shown}`"))?;
     let streams = (child.stdout.take(), child.stderr.take());
@@ -318,6 +322,8 @@ fn run_tests(ring: &Ring, tests: &Command, total: &mut Count, started: &Sender<(
         }
     }
     let status = child.wait().with_context(|| format!("run `{shown}`"))?;
+    total.skip(&std::fs::read_to_string(&skip_report).context("read the list of skipped tests")?);
+    std::fs::remove_file(&skip_report).context("remove the list of skipped tests")?;
     match status.code() {
         Some(0) => Ok(()),
         Some(124 | 137) => bail!("not done after {} s", ring.limit_s),
@@ -325,92 +331,9 @@ fn run_tests(ring: &Ring, tests: &Command, total: &mut Count, started: &Sender<(
     }
 }
 
-/// Prints the output of a test runner and counts its tests. `runner` is the beginning of the line that contains the
-/// numbers. nextest repeats the output of failed tests, which may contain a `test result:` line that must not be
-/// counted.
-fn pass_on(pipe: impl std::io::Read, runner: &str, print: impl Fn(&str)) -> Count {
-    let mut count = Count::default();
-    let mut reason = Reason::default();
-    for line in BufReader::new(pipe).split(b'\n').map_while(Result::ok) {
-        let line = String::from_utf8_lossy(&line);
-        print(&line);
-        count.reasons.extend(reason.read(&line));
-        let Some((passed, failed)) = counted(&line, runner) else { continue };
-        count.passed += passed;
-        count.failed += failed;
-    }
-    count
-}
-
-/// Collects the message of a panic, which is printed in several lines.
-#[derive(Default)]
-struct Reason(Vec<String>);
-
-impl Reason {
-    const LINES: usize = 12;
-    const CHARS: usize = 400;
-
-    /// Returns the message if `line` is the first one after it, or if the message has reached [`Self::LINES`].
-    fn read(&mut self, line: &str) -> Option<String> {
-        let line = line.trim();
-        if line.starts_with("thread '") && line.contains("panicked at") {
-            self.0 = vec![line.to_owned()];
-            return None;
-        }
-        if self.0.is_empty() {
-            return None;
-        }
-        let ends = line.is_empty() || line.starts_with("stack backtrace:") || line.starts_with("note: ");
-        if !ends {
-            self.0.push(line.chars().take(Self::CHARS).collect());
-        }
-        let done = ends || self.0.len() == Self::LINES;
-        done.then(|| std::mem::take(&mut self.0).join("\n    "))
-    }
-}
-
-/// Reads the numbers of passed and failed tests from `Summary [ 1.2s] 7 tests run: 6 passed, 1 failed` and
-/// `test result: ok. 6 passed; 1 failed; …`.
-fn counted(line: &str, runner: &str) -> Option<(u64, u64)> {
-    let line = line.trim_start();
-    if !line.starts_with(runner) {
-        return None;
-    }
-    let words: Vec<&str> = line.split([' ', ',', ';', '(', ')']).filter(|word| !word.is_empty()).collect();
-    let before = |what: &[&str]| -> u64 {
-        let at = words.windows(what.len() + 1).filter(|window| &window[1..] == what);
-        at.filter_map(|window| window[0].parse::<u64>().ok()).sum()
-    };
-    Some((before(&["passed"]), before(&["failed"]) + before(&["timed", "out"])))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reads_the_last_line_of_either_runner() {
-        let line = "     Summary [   3.330s] 22 tests run: 22 passed (1 slow), 1 skipped";
-        assert_eq!(counted(line, "Summary ["), Some((22, 0)));
-        let line = "Summary [ 3.3s] 9 tests run: 5 passed, 2 failed, 1 timed out, 0 skipped";
-        assert_eq!(counted(line, "Summary ["), Some((5, 3)));
-        let line = "test result: FAILED. 3 passed; 2 failed; 1 ignored; 0 measured";
-        assert_eq!(counted(line, "test result:"), Some((3, 2)));
-        assert_eq!(counted(line, "Summary ["), None, "a failed test's own words, passed on by nextest");
-        assert_eq!(counted("        PASS [ 0.1s] 7 passed", "Summary ["), None);
-    }
-
-    #[test]
-    fn the_words_of_a_panic_are_told_again() {
-        let text = "    thread 'a::b' (7) panicked at tests/a.rs:9:5:\n    m1 has more:\n    [1]\n    stack backtrace:\n  0: x";
-        let mut reason = Reason::default();
-        let told: Vec<_> = text.lines().filter_map(|line| reason.read(line)).collect();
-        assert_eq!(told, ["thread 'a::b' (7) panicked at tests/a.rs:9:5:\n    m1 has more:\n    [1]"]);
-        let long = format!("thread 'a' panicked at b:\n{}", "x\n".repeat(100));
-        let mut reason = Reason::default();
-        let told: Vec<_> = long.lines().filter_map(|line| reason.read(line)).collect();
-        assert_eq!(told.len(), 1, "a long one is cut");
-    }
 
     #[test]
     fn each_binary_is_in_one_ring() {

@@ -36,7 +36,7 @@ fn a_release_is_upgraded_node_by_node() {
 
 fn with_each_release(test: fn(&Path)) {
     let Some(releases) = std::env::var_os(RELEASES).filter(|dir| !dir.is_empty()) else {
-        println!("left out: {RELEASES} names no folder with the programs of a release");
+        swarm_sys::testing::skip(&format!("{RELEASES} names no directory with the binaries of a release"));
         return;
     };
     // At the same time: the clusters mostly wait.

@@ -78,7 +78,7 @@ impl Drop for Server {
 #[test]
 fn two_clusters_use_an_s3_server() {
     let Some(program) = std::env::var(S3_SERVER).ok().filter(|path| !path.is_empty()) else {
-        eprintln!("left out: {S3_SERVER} does not name the program of an S3 server");
+        swarm_sys::testing::skip(&format!("{S3_SERVER} does not name the binary of an S3 server"));
         return;
     };
     // Only this thread and what it starts: the server looks for newer versions of itself on the internet.

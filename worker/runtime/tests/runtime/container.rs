@@ -90,6 +90,7 @@ async fn who_ignores_the_stop_signal_is_killed() {
 async fn memory_limit_kills_and_is_told() {
     let place = Place::default();
     if !place.containers.controllers().has("memory") {
+        swarm_sys::testing::skip("this machine has no memory controller");
         return;
     }
     let limits = Limits { memory_bytes: 16 << 20, ..Limits::default() };

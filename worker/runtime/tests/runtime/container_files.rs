@@ -155,7 +155,7 @@ async fn the_files_of_a_container_have_a_limit() {
     File::create(&disk).and_then(|disk| disk.set_len(64 << 20)).expect("make a disk");
     assert!(tool("mkfs.ext4", &["-q", "-O", "quota,project", "-E", "quotatype=prjquota"], &[&disk]));
     if !tool("mount", &["-o", "loop,prjquota"], &[&disk, &dir]) {
-        eprintln!("the kernel has no project quotas, so that only the refusal was tested");
+        swarm_sys::testing::skip("this kernel has no project quotas, so only the rejection was tested");
         return;
     }
     let mounted = Mounted(&dir);

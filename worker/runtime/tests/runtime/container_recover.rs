@@ -115,7 +115,10 @@ async fn power_loss_is_settled_at_the_next_start() {
 #[tokio::test]
 async fn only_groups_of_lost_containers_are_swept_away() {
     let place = Place::default();
-    let Some(hierarchy) = place.containers.controllers().hierarchies.first().cloned() else { return };
+    let Some(hierarchy) = place.containers.controllers().hierarchies.first().cloned() else {
+        swarm_sys::testing::skip("this machine has no cgroups");
+        return;
+    };
     let own = hierarchy.mount.join(place.parent.trim_start_matches('/')).join("host");
     let stray = hierarchy.mount.join(place.containers.cgroup_parent().trim_start_matches('/')).join("stray");
     fs::create_dir(&own).expect("mkdir");

@@ -82,7 +82,7 @@ async fn accept_rules_come_into_the_old_iptables_too() {
     let world = World::new();
     world.at(Place::Host, WAY_OUT);
     if !world.try_at(Place::Host, "iptables-legacy -P FORWARD DROP").1 {
-        eprintln!("this machine has no old iptables: not tried");
+        swarm_sys::testing::skip("this machine has no iptables-legacy");
         return;
     }
     let kernel = Kernel::open(Settings { look: Duration::from_millis(200), ..world.settings() }).unwrap();

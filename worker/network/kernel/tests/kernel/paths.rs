@@ -447,7 +447,7 @@ async fn macvlan_and_dummy_devices() {
     if has_dummy {
         own.links.insert("d0".into(), link(LinkKind::Dummy));
     } else {
-        println!("this kernel has no dummy devices: not tried");
+        swarm_sys::testing::skip("this kernel has no dummy devices");
     }
     let wanted = plan(vec![(task("t0"), own.clone())]);
     assert_eq!(kernel.apply(wanted.clone()).await.unwrap().problems, []);

@@ -185,7 +185,7 @@ async fn rules_of_both_kinds_of_iptables_hold() {
             if kind == "legacy"
                 && !lab.host.try_at(Place::Host, "iptables-legacy -S && ip6tables-legacy -S").1
             {
-                eprintln!("this machine has no old iptables: not tried");
+                swarm_sys::testing::skip("this machine has no iptables-legacy");
                 return;
             }
             let rules =

@@ -69,7 +69,7 @@ pub(super) fn has_btrfs() -> bool {
     let is_missing =
         crate::sys::open_file_system(c"btrfs").is_err_and(|e| e.raw_os_error() == Some(libc::ENODEV));
     if is_missing {
-        eprintln!("this kernel has no Btrfs: not tried");
+        swarm_sys::testing::skip("this kernel has no Btrfs");
     }
     !is_missing
 }
