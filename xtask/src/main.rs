@@ -3,6 +3,7 @@
 
 mod architecture;
 mod bench;
+mod build_times;
 mod check;
 mod demo;
 mod dist;
@@ -31,6 +32,7 @@ cargo xtask WORD
   fix                    formats, and applies what the lints suggest
   sim [SEED] [--seeds N] runs the simulator: one seed, or N fresh ones
   bench [...]            measures; `cargo xtask bench --help` says what
+  bench build            measures cold builds of the demo and the tests, and lists the slowest crates
   dist [...]             makes the packages for users; `cargo xtask dist --help` lists its flags
   machine [...]          boots Debian machines in qemu; `cargo xtask machine --help` lists its commands
   gen                    writes generated code and expected outputs anew";
@@ -59,6 +61,7 @@ fn run() -> Result<()> {
         ["check"] => check::check(),
         ["fix"] => check::fix(),
         ["sim", rest @ ..] => simulate(rest),
+        ["bench", "build"] => build_times::run(),
         ["bench", rest @ ..] => bench::run(rest),
         ["dist", rest @ ..] => dist::run(rest),
         ["prove", rest @ ..] => prove::run(rest),

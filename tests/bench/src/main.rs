@@ -70,7 +70,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   network    virtual addresses and published ports against no way in between and haproxy; throughput; a
              thousand services; names; a dead task among a hundred nodes; rules flushed -> repaired
 
-Without a name: all of them. Needs root.
+Without a name: all of them. Needs root. `cargo xtask bench build` measures build times instead.
 --peers   installs Debian's docker.io, containerd, runc, crun and etcd and measures them in the same run.
           A `dockerd` that is first in PATH is taken instead
 --quick   fewer repetitions
