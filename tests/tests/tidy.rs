@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Allowed dependencies between the crates of this repository, by folder. `tests` may depend on all.
+/// Allowed dependencies between the crates of this repository, by folder. `tests` and `tests/bench` may depend on all.
 const ARROWS: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("proto", &["types"]),
@@ -16,11 +16,22 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("stack", &["types"]),
     ("sys", &[]),
     ("manager/acme", &["types", "sys", "manager/core"]),
+    ("manager/codec", &["types", "proto", "backup", "manager/core"]),
     ("manager/core", &["types"]),
     ("manager/raft", &["types", "sys"]),
     (
         "manager/server",
-        &["types", "sys", "proto", "identity", "backup", "manager/acme", "manager/core", "manager/raft"],
+        &[
+            "types",
+            "sys",
+            "proto",
+            "identity",
+            "backup",
+            "manager/acme",
+            "manager/codec",
+            "manager/core",
+            "manager/raft",
+        ],
     ),
     ("worker/core", &["types"]),
     ("worker/agent", &["types", "sys", "proto", "worker/core"]),
@@ -105,6 +116,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("deploy/multicall", &["node", "ctl"]),
+    ("tests/sim", &["types", "manager/codec", "manager/core", "manager/raft", "worker/core"]),
     ("xtask", &[]),
 ];
 
@@ -123,6 +135,9 @@ const LONG_FILE: usize = 400;
 const LONG_FUNCTION: usize = 70;
 /// Path of the list of files and functions that may be longer, each with the reason.
 const LONG_ONES: &str = "tests/tidy_long.txt";
+
+/// Most integration test binaries of the crate `tests`, where they belong to different rings. Other crates have one.
+const TEST_BINARIES: usize = 3;
 
 /// Entries of the header that each file of the cores has.
 const HEADER: [&str; 4] = ["Reads:", "Writes:", "Never:", "Start:"];
@@ -149,7 +164,9 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("proto", 24),
     ("stack", 11),
     ("sys", 20),
-    ("tests", 769),
+    ("tests", 532),
+    ("tests/bench", 48),
+    ("tests/sim", 189),
     ("types", 14),
     ("worker/agent", 67),
     ("worker/archive", 1),
@@ -234,6 +251,8 @@ struct Package {
     folder: String,
     dependencies: Vec<(String, String)>,
     features: Vec<String>,
+    /// Names of the integration test binaries.
+    tests: Vec<String>,
 }
 
 fn packages() -> BTreeMap<String, Package> {
@@ -248,10 +267,12 @@ fn packages() -> BTreeMap<String, Package> {
         let manifest = PathBuf::from(text(&package["manifest_path"]));
         let folder = manifest.parent().expect("in a folder").strip_prefix(root()).expect("ours");
         let dependencies = package["dependencies"].as_array().expect("dependencies").iter();
+        let targets = package["targets"].as_array().expect("targets").iter();
         let package_of = Package {
             folder: folder.to_string_lossy().into_owned(),
             dependencies: dependencies.map(|d| (text(&d["name"]), text(&d["kind"]))).collect(),
             features: package["features"].as_object().expect("features").keys().cloned().collect(),
+            tests: targets.filter(|t| t["kind"][0] == "test").map(|t| text(&t["name"])).collect(),
         };
         (text(&package["name"]), package_of)
     });
@@ -263,7 +284,9 @@ fn crates_depend_only_on_what_the_table_allows() {
     let packages = packages();
     let table: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
     let mut complaints = Vec::new();
-    for (name, package) in packages.iter().filter(|(_, package)| package.folder != "tests") {
+    for (name, package) in
+        packages.iter().filter(|(_, package)| !["tests", "tests/bench"].contains(&package.folder.as_str()))
+    {
         let Some(allowed) = table.get(package.folder.as_str()) else {
             complaints.push(format!("{} has no line in ARROWS (tests/tests/tidy.rs)", package.folder));
             continue;
@@ -302,6 +325,23 @@ fn crates_that_decide_use_no_crate_with_io() {
         }
     }
     no_complaints("external crates that a crate without I/O may not use", &complaints);
+}
+
+/// Each binary compiles and links the generic code of its dependencies again. Those named `guest_*` need another kernel.
+#[test]
+fn a_crate_has_one_integration_test_binary() {
+    let mut complaints = Vec::new();
+    let mut seen = 0;
+    for Package { folder, mut tests, .. } in packages().into_values() {
+        tests.retain(|name| !name.starts_with("guest_"));
+        seen += tests.len();
+        let limit = if folder == "tests" { TEST_BINARIES } else { 1 };
+        if tests.len() > limit {
+            complaints.push(format!("{folder} has {tests:?}, over {limit}"));
+        }
+    }
+    assert!(seen > 10, "only {seen} test binaries were found");
+    no_complaints("test binaries: make the new files modules of `tests/NAME/main.rs`", &complaints);
 }
 
 #[test]

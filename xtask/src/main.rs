@@ -3,6 +3,7 @@
 
 mod architecture;
 mod bench;
+mod build_times;
 mod check;
 mod demo;
 mod dist;
@@ -13,6 +14,8 @@ mod page;
 mod program;
 mod prove;
 mod rings;
+mod test_output;
+mod workspace;
 
 use std::process::ExitCode;
 
@@ -29,6 +32,7 @@ cargo xtask WORD
   fix                    formats, and applies what the lints suggest
   sim [SEED] [--seeds N] runs the simulator: one seed, or N fresh ones
   bench [...]            measures; `cargo xtask bench --help` says what
+  bench build            measures cold builds of the demo and the tests, and lists the slowest crates
   dist [...]             makes the packages for users; `cargo xtask dist --help` lists its flags
   machine [...]          boots Debian machines in qemu; `cargo xtask machine --help` lists its commands
   gen                    writes generated code and expected outputs anew";
@@ -56,7 +60,8 @@ fn run() -> Result<()> {
         ["test", rings @ ..] => rings::run(rings, false),
         ["check"] => check::check(),
         ["fix"] => check::fix(),
-        ["sim", rest @ ..] => passed_on("sim", rest),
+        ["sim", rest @ ..] => simulate(rest),
+        ["bench", "build"] => build_times::run(),
         ["bench", rest @ ..] => bench::run(rest),
         ["dist", rest @ ..] => dist::run(rest),
         ["prove", rest @ ..] => prove::run(rest),
@@ -70,9 +75,9 @@ fn run() -> Result<()> {
     }
 }
 
-/// Runs a program of the `tests` crate with its own arguments.
-fn passed_on(bin: &str, rest: &[&str]) -> Result<()> {
+/// Runs the simulator with these arguments.
+fn simulate(rest: &[&str]) -> Result<()> {
     package::install(package::BUILD)?;
-    let head = ["run", "--release", "-p", "swarm-tests", "--bin", bin, "--"];
+    let head = ["run", "--release", "-p", "swarm-tests-sim", "--bin", "sim", "--"];
     program::cargo(&[&head, rest].concat())
 }

@@ -1,0 +1,207 @@
+//! `cargo xtask bench`: runs benchmarks and prints a table of ratios with their targets.
+//!
+//! Each benchmark has a file. They share the cluster, the peers to compare with, and the table. `docs/benchmarks.md` has the
+//! results.
+#![allow(clippy::print_stdout, reason = "prints a table for people")]
+
+mod api;
+mod client;
+mod cluster;
+mod cpu;
+mod deploy;
+mod docker;
+mod docker_hosts;
+mod etcd;
+mod failover;
+mod http;
+mod https;
+mod idle;
+mod images;
+mod kv;
+mod loss;
+mod machine;
+mod member;
+mod network;
+mod place;
+mod program;
+mod rate;
+mod restart;
+mod run;
+mod sample;
+mod scheduler;
+mod size;
+mod standby;
+mod start;
+mod table;
+mod web_server;
+mod writes;
+
+use std::future::Future;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, bail};
+
+use machine::Machine;
+use table::{Row, Table};
+use tokio::signal::unix::{SignalKind, signal};
+
+const HELP: &str = "\
+cargo xtask bench [NAME…] [--peers] [--quick]
+
+  size       programs of the packages, after `cargo xtask dist`
+  start      create + start of one container, against bare crun (and runc)
+  writes     log writes of 256 B, three managers on loopback with fsync, against etcd
+  scheduler  decisions a second, alone
+  idle       memory and CPU of a cluster that does nothing; of a container's supervisor
+  deploy     100 web servers on four hosts until all answer, in each kind of network and as a stack, against Docker Swarm
+  restart    container killed -> its replacement runs, delay 0
+  rate       services created a second, 1 and 8 clients
+  failover   leader killed -> next write accepted; clean hand-over
+  loss       host killed -> Down -> its tasks run elsewhere
+  run        `docker run` on a bridge network, one after the other and 100 at once, against dockerd
+  api        `docker service ls` and `docker ps`, against dockerd
+  reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
+  stack      `stack deploy` of 50 services until they are submitted, against Docker Swarm
+  images     pull of 200 MB in ten layers, build of ten steps, against dockerd
+  standby    age of a standby copy, freeze and CPU with 50 000 files and with 100 000 extents, written and idle
+  http       requests by HTTPS through the proxy of a node, against nginx and haproxy; Caddy and Traefik if in PATH
+  network    virtual addresses and published ports against no way in between and haproxy; throughput; a
+             thousand services; names; a dead task among a hundred nodes; rules flushed -> repaired
+
+Without a name: all of them. Needs root. `cargo xtask bench build` measures build times instead.
+--peers   installs Debian's docker.io, containerd, runc, crun and etcd and measures them in the same run.
+          A `dockerd` that is first in PATH is taken instead
+--quick   fewer repetitions
+`network` and `http` install Debian's haproxy, and `http` nginx, in any case: targets are ratios to them.";
+
+/// Options of the command line.
+pub(crate) struct Order {
+    pub(crate) peers: bool,
+    pub(crate) quick: bool,
+    /// Directory of swarmd, swarmd-shim and swarmctl.
+    pub(crate) programs: PathBuf,
+}
+
+impl Order {
+    /// Returns the number of repetitions: `full`, or `quick` with `--quick`.
+    pub(crate) fn times(&self, full: usize, quick: usize) -> usize {
+        if self.quick { quick } else { full }
+    }
+}
+
+type Rows<'a> = Pin<Box<dyn Future<Output = Result<Vec<Row>>> + 'a>>;
+type Bench = for<'a> fn(&'a Order) -> Rows<'a>;
+
+/// Benchmarks with little load come first.
+const BENCHES: &[(&str, Bench)] = &[
+    ("size", |order| Box::pin(async move { size::run(order) })),
+    ("start", |order| Box::pin(start::run(order))),
+    ("writes", |order| Box::pin(writes::run(order))),
+    ("scheduler", |order| Box::pin(scheduler::run(order))),
+    ("idle", |order| Box::pin(idle::run(order))),
+    ("deploy", |order| Box::pin(deploy::run(order))),
+    ("restart", |order| Box::pin(restart::run(order))),
+    ("rate", |order| Box::pin(rate::run(order))),
+    ("failover", |order| Box::pin(failover::run(order))),
+    ("loss", |order| Box::pin(loss::run(order))),
+    ("run", |order| Box::pin(run::run(order))),
+    ("api", |order| Box::pin(client::api(order))),
+    ("reach", |order| Box::pin(client::reach(order))),
+    ("stack", |order| Box::pin(client::stack(order))),
+    ("images", |order| Box::pin(images::run(order))),
+    ("standby", |order| Box::pin(standby::files(order))),
+    ("standby", |order| Box::pin(standby::extents(order))),
+    ("http", |order| Box::pin(https::run(order))),
+    // one name for several parts, each of which may fail alone
+    ("network", |order| Box::pin(network::names(order))),
+    ("network", |order| Box::pin(network::scale(order))),
+    ("network", |order| Box::pin(network::traffic(order))),
+    ("network", |order| Box::pin(network::deaths(order))),
+];
+
+fn main() -> ExitCode {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    match run(&words) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs the benchmarks of the command line.
+fn run(words: &[String]) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start tokio")?;
+    if let [first, rest @ ..] = words
+        && first == member::WORD
+    {
+        return runtime.block_on(member::run(rest));
+    }
+    if let [first, rest @ ..] = words
+        && first == start::WORD
+    {
+        return start::serve(rest);
+    }
+    if let [first, rest @ ..] = words
+        && let Some(ended) = network::part(first, rest)
+    {
+        return ended;
+    }
+    if words.iter().any(|word| word == "--help" || word == "-h" || word == "help") {
+        println!("{HELP}");
+        return Ok(());
+    }
+    let names: Vec<&str> = words.iter().map(String::as_str).filter(|word| !word.starts_with('-')).collect();
+    if let Some(name) = names.iter().find(|name| !BENCHES.iter().any(|(known, _)| known == *name)) {
+        bail!("no bench `{name}`\n\n{HELP}");
+    }
+    if let Some(flag) =
+        words.iter().find(|word| word.starts_with('-') && !["--peers", "--quick"].contains(&word.as_str()))
+    {
+        bail!("no flag `{flag}`\n\n{HELP}");
+    }
+    let has = |flag: &str| words.iter().any(|word| word == flag);
+    let order = Order { peers: has("--peers"), quick: has("--quick"), programs: program::directory()? };
+    runtime.block_on(async {
+        let mut told = signal(SignalKind::terminate()).context("listen for signals")?;
+        // after Ctrl-C too, dropping the values removes clusters and processes
+        tokio::select! {
+            ended = measure(&order, &names) => ended,
+            _ = tokio::signal::ctrl_c() => bail!("interrupted; what was up is removed"),
+            _ = told.recv() => bail!("told to end; what was up is removed"),
+        }
+    })
+}
+
+async fn measure(order: &Order, names: &[&str]) -> Result<()> {
+    if order.peers {
+        program::install_peers()?;
+    }
+    let machine = Machine::look();
+    println!("{machine}");
+    println!("swarmd   {}", program::version(&order.programs.join("swarmd"))?);
+    if order.peers {
+        println!("docker   {}", program::version(&program::dockerd()?)?);
+    }
+    let mut table = Table::default();
+    let mut broken = Vec::new();
+    for (name, bench) in BENCHES.iter().filter(|(name, _)| names.is_empty() || names.contains(name)) {
+        eprintln!("== {name} ({})", machine::load());
+        match bench(order).await {
+            Ok(rows) => {
+                rows.iter().for_each(|row| eprintln!("   {}", row.line()));
+                table.rows.extend(rows);
+            }
+            Err(error) => {
+                eprintln!("   FAILED: {error:#}");
+                broken.push(*name);
+            }
+        }
+    }
+    println!("\n{table}");
+    println!("load at the end: {}", machine::load());
+    if broken.is_empty() { Ok(()) } else { bail!("benches that failed: {}", broken.join(" ")) }
+}
