@@ -12,7 +12,6 @@ use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 
 use crate::lease;
 use crate::shared::Shared;
@@ -194,7 +193,7 @@ async fn set_aside(shared: &Shared, data: &Returned) {
 }
 
 async fn rename(shared: &Shared, data: &Returned) -> Result<String, Status> {
-    let mut client = NodeApiClient::new(shared.node_channel(data.node).await?);
+    let mut client = shared.node_api(data.node).await?;
     let request = v1::SetOwnVolumeAsideRequest { name: data.name.clone(), at_ms: data.at.as_millis() };
     let kept_as = client.set_own_volume_aside(request).await?.into_inner().kept_as;
     let written = shared.write(|draft, _| {

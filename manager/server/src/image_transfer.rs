@@ -221,5 +221,5 @@ pub(crate) async fn client(shared: &Shared, node: NodeId) -> Result<NodeApiClien
     if !shared.commands.answers_calls(node).is_ok_and(|answers| answers) {
         return Err(Status::unavailable(format!("node {node} is not connected, or too old")));
     }
-    Ok(NodeApiClient::new(shared.node_channel(node).await?))
+    shared.node_api(node).await
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use http::HeaderValue;
 use hyper_util::rt::TokioIo;
-use swarm_proto::{NODE_METADATA, byte_stream, v1};
+use swarm_proto::{MAX_MESSAGE_BYTES, NODE_METADATA, byte_stream, v1};
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use tokio::io::DuplexStream;
@@ -23,6 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 use tower::{Service, ServiceExt, service_fn};
 use v1::command::Command;
+use v1::node_api_client::NodeApiClient;
 
 use crate::commands::{NotConnected, Running};
 use crate::shared::Shared;
@@ -80,15 +81,18 @@ struct Open {
 }
 
 impl Shared {
-    /// Returns the channel to a node that its calls share; requests the node to open a connection if there is none.
-    pub(crate) async fn node_channel(&self, node: NodeId) -> Result<Channel, Status> {
-        self.channel_to(node, true).await.map(|(channel, _)| channel)
+    /// Returns a client on the connection that the calls to a node share; requests the node to open it if there is none.
+    pub(crate) async fn node_api(&self, node: NodeId) -> Result<NodeApiClient<Channel>, Status> {
+        self.channel_to(node, true).await.map(|(channel, _)| client(channel))
     }
 
-    /// Returns a channel to a node for one call, which may use the whole bandwidth for a long time. It closes when the
-    /// second value is dropped.
-    pub(crate) async fn own_node_channel(&self, node: NodeId) -> Result<(Channel, Option<Closed>), Status> {
-        self.channel_to(node, false).await
+    /// Returns a client for one call to a node, which may use the whole bandwidth for a long time. Its connection closes
+    /// when the second value is dropped.
+    pub(crate) async fn own_node_api(
+        &self,
+        node: NodeId,
+    ) -> Result<(NodeApiClient<Channel>, Option<Closed>), Status> {
+        self.channel_to(node, false).await.map(|(channel, closed)| (client(channel), closed))
     }
 
     async fn channel_to(&self, node: NodeId, is_shared: bool) -> Result<(Channel, Option<Closed>), Status> {
@@ -208,6 +212,11 @@ pub(crate) fn channel(connection: DuplexStream) -> Channel {
     Endpoint::from_static("http://node").connect_with_connector_lazy(connect)
 }
 
+/// Returns a client that accepts the largest response that a node sends. The default of tonic is 4 MiB.
+pub(crate) fn client(channel: Channel) -> NodeApiClient<Channel> {
+    NodeApiClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
+}
+
 /// Implements the service `NodeApi` by forwarding each call to the node in its metadata.
 #[derive(Clone)]
 pub(crate) struct NodeProxy(pub(crate) Arc<Shared>);
@@ -239,7 +248,7 @@ async fn pass_on(shared: &Arc<Shared>, request: http::Request<Body>) -> Result<h
         }
         Some(Err(_)) | None => return Err(Status::invalid_argument(format!("{NODE_METADATA}: missing"))),
     };
-    let channel = shared.node_channel(node).await?;
+    let (channel, _) = shared.channel_to(node, true).await?;
     let mut request = task_access::record(shared, request).await?;
     // The identity of this connection's client does not apply to the next connection.
     request.extensions_mut().clear();
@@ -253,5 +262,42 @@ async fn pass_on(shared: &Arc<Shared>, request: http::Request<Body>) -> Result<h
     match channel.oneshot(request).await {
         Ok(response) => Ok(streamed::or_else(response, std::future::pending(), gone)),
         Err(e) => Err(Status::unavailable(format!("{}: {e}", gone().message()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use http_body_util::StreamBody;
+    use hyper::body::{Frame, Incoming};
+    use hyper_util::rt::TokioExecutor;
+    use prost::Message;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_response_of_5_mib_is_accepted() {
+        let volume = v1::OwnVolume { name: "v".repeat(1 << 10), ..v1::OwnVolume::default() };
+        let message =
+            v1::ListOwnVolumesResponse { volumes: vec![volume; 5 << 10], free_bytes: 0 }.encode_to_vec();
+        assert!(message.len() > 5 << 20);
+        // gRPC: a flag for compression, the length, the message.
+        let length = u32::try_from(message.len()).unwrap().to_be_bytes();
+        let body = Bytes::from([&[0][..], &length[..], &message[..]].concat());
+        let node = hyper::service::service_fn(move |_: http::Request<Incoming>| {
+            let mut trailers = http::HeaderMap::new();
+            trailers.insert("grpc-status", HeaderValue::from_static("0"));
+            let frames = [Frame::data(body.clone()), Frame::trailers(trailers)].map(Ok::<_, Infallible>);
+            let response = http::Response::new(StreamBody::new(futures::stream::iter(frames)));
+            std::future::ready(Ok::<_, Infallible>(response))
+        });
+        let (ours, theirs) = tokio::io::duplex(byte_stream::WINDOW);
+        let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        let mut client = client(channel(ours));
+        let response = tokio::select! {
+            response = client.list_own_volumes(v1::ListOwnVolumesRequest::default()) => response,
+            served = server.serve_connection(TokioIo::new(theirs), node) => panic!("the connection ended: {served:?}"),
+        };
+        assert_eq!(response.unwrap().into_inner().volumes.len(), 5 << 10);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use swarm_proto::{CHUNK_BYTES, MAX_MESSAGE_BYTES, v1};
+use swarm_proto::{CHUNK_BYTES, v1};
 use swarm_types::id::NodeId;
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
@@ -101,20 +101,15 @@ struct CalledNode {
     node: NodeId,
 }
 
-fn client(channel: Channel) -> NodeApiClient<Channel> {
-    NodeApiClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
-}
-
 impl CalledNode {
     /// Returns a client on the connection that short calls share.
     async fn client(&self) -> Result<NodeApiClient<Channel>, Failure> {
-        self.shared.node_channel(self.node).await.map(client).map_err(|_| Failure::Gone)
+        self.shared.node_api(self.node).await.map_err(|_| Failure::Gone)
     }
 
     /// Returns a client on a connection for one call with an image or logs, which closes with the second value.
     async fn own_client(&self) -> Result<(NodeApiClient<Channel>, Option<Closed>), Failure> {
-        let (channel, closed) = self.shared.own_node_channel(self.node).await.map_err(|_| Failure::Gone)?;
-        Ok((client(channel), closed))
+        self.shared.own_node_api(self.node).await.map_err(|_| Failure::Gone)
     }
 
     fn load(self, transfer: String) -> Messages<v1::ImageProgress> {
@@ -233,12 +228,13 @@ impl NodeClient for CalledNode {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node_calls::{channel, client};
 
     #[tokio::test]
     async fn a_broken_connection_differs_from_an_error_of_the_node() {
         let (ours, theirs) = tokio::io::duplex(1024);
         drop(theirs);
-        let mut broken = client(crate::node_calls::channel(ours));
+        let mut broken = client(channel(ours));
         let status = broken.list_own_images(v1::ListOwnImagesRequest {}).await.unwrap_err();
         assert!(matches!(Failure::from(status), Failure::Gone));
         let status = Status::unavailable("pull web:1: the registry does not answer");

@@ -10,7 +10,6 @@ use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::node::{Node, NodeState};
 use tonic::{Code, Status};
-use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 
@@ -50,7 +49,7 @@ pub(crate) async fn delete_on_all(shared: &Shared) {
 /// Makes a node delete the data of removed volumes, and records that it did. `only`: just that of this volume. One that fails does
 /// not keep the others.
 pub(crate) async fn delete_on(shared: &Shared, node: &Node, only: Option<&str>) -> Result<(), Status> {
-    let mut client = NodeApiClient::new(shared.node_channel(node.id).await?);
+    let mut client = shared.node_api(node.id).await?;
     let (mut removed, mut failure) = (BTreeMap::new(), None);
     for (name, generation) in &node.removed_volumes {
         if only.is_some_and(|only| only != name.as_str()) {

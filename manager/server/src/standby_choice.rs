@@ -20,7 +20,6 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 
 use crate::control_api::find_volume_on;
 use crate::shared::Shared;
@@ -194,7 +193,7 @@ async fn restore_one(
     node: NodeId,
     request: v1::RestoreOwnSnapshotRequest,
 ) -> Result<(), Status> {
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     client.restore_own_snapshot(request).await.map(drop)
 }
 

@@ -20,7 +20,6 @@ use swarm_types::volume_snapshot::{LEVEL, SnapshotKind};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 use crate::volume_move::{lost, pulls};
@@ -108,9 +107,7 @@ async fn pull_images(shared: &Shared, group: &CopyJob) {
             if pulled.contains(&image) {
                 continue;
             }
-            let pull = async {
-                NodeApiClient::new(shared.node_channel(group.to).await?).pull_own_image(request).await
-            };
+            let pull = async { shared.node_api(group.to).await?.pull_own_image(request).await };
             if let Err(e) = pull.await {
                 tracing::warn!(node.id = %group.to, image, error = e.message(), "a standby node lacks an image, will retry");
                 pause = PULL_AGAIN;
@@ -195,11 +192,11 @@ async fn current_base(shared: &Shared, job: &CopyJob) -> Result<Option<SnapshotI
     let Some(base) = job.base else { return Ok(None) };
     let request =
         v1::CompareOwnSnapshotsRequest { volumes: job.volumes.clone(), snapshot_id: base.to_string() };
-    let mut holder = NodeApiClient::new(shared.node_channel(job.from).await?);
+    let mut holder = shared.node_api(job.from).await?;
     if !holder.compare_own_snapshots(request).await?.into_inner().unchanged {
         return Ok(None);
     }
-    let mut standby = NodeApiClient::new(shared.node_channel(job.to).await?);
+    let mut standby = shared.node_api(job.to).await?;
     for name in &job.volumes {
         let request = v1::ListOwnSnapshotsRequest { volume: name.clone(), changes_since: String::new() };
         let snapshots = standby.list_own_snapshots(request).await?.into_inner().snapshots;

@@ -29,7 +29,6 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
-use v1::node_api_client::NodeApiClient;
 use v1::volume_backup_progress::Step;
 
 use crate::shared::Shared;
@@ -175,7 +174,7 @@ async fn unused(shared: &Shared, names: &[String]) -> Result<(), Status> {
 /// Returns what is in the repository, as a node finds it.
 async fn list_on(shared: &Arc<Shared>, node: NodeId) -> Result<v1::ListSavedVolumesResponse, Status> {
     let repository = Some(repository(&shared.state.view())?);
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     let request = v1::ListSavedVolumesRequest { repository, create: false };
     let answer = timeout(PATIENCE, client.list_saved_volumes(request)).await;
     let answer = answer.map_err(|_| Status::deadline_exceeded("the node did not respond in time"))?;

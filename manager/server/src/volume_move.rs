@@ -26,7 +26,6 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 use v1::move_volume_progress::Step;
-use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 use crate::status::denied;
@@ -79,7 +78,7 @@ pub(crate) async fn start(
 /// True if a node has the volume on a file system with reflinks.
 async fn has_reflinks(shared: &Shared, node: NodeId, name: &str) -> Result<bool, Status> {
     let request = v1::ListOwnVolumesRequest { name: name.to_owned(), without_sizes: true };
-    let list = async { NodeApiClient::new(shared.node_channel(node).await?).list_own_volumes(request).await };
+    let list = async { shared.node_api(node).await?.list_own_volumes(request).await };
     // Not the code of the error: `unavailable` is for a manager that no longer leads.
     let listed = Box::pin(list)
         .await
@@ -343,7 +342,7 @@ impl Move {
         if is_other && view.node(&to).is_some_and(|node| node.description.container_level >= LEVEL) {
             let request =
                 v1::SetOwnVolumeAsideRequest { name: self.name.clone(), at_ms: self.moving.began_at.0 };
-            let mut node = NodeApiClient::new(self.shared.node_channel(to).await?);
+            let mut node = self.shared.node_api(to).await?;
             let kept_as = node.set_own_volume_aside(request).await?.into_inner().kept_as;
             tracing::info!(volume.name = self.name, node.id = %to, kept_as, "older data is kept as another volume");
         }

@@ -42,8 +42,8 @@ const WALK: Duration = Duration::from_secs(300);
 async fn connect(shared: &Shared, node: NodeId) -> Result<NodeApiClient<Channel>, Status> {
     let until = Instant::now() + CONNECT;
     loop {
-        match timeout_at(until, shared.node_channel(node)).await {
-            Ok(Ok(channel)) => return Ok(NodeApiClient::new(channel)),
+        match timeout_at(until, shared.node_api(node)).await {
+            Ok(Ok(client)) => return Ok(client),
             Ok(Err(e)) if e.code() == Code::Unavailable && Instant::now() + AGAIN < until => {
                 sleep(AGAIN).await
             }

@@ -9,7 +9,6 @@ use swarm_manager_core::control::volume_survey::{LastUse, Survey, record, restor
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::time::Timestamp;
-use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 
@@ -51,7 +50,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 /// Returns the last use of each volume that a task has had on a node; none if the call fails.
 async fn report_of(shared: &Shared, node: NodeId) -> Option<BTreeMap<String, LastUse>> {
-    let mut client = NodeApiClient::new(shared.node_channel(node).await.ok()?);
+    let mut client = shared.node_api(node).await.ok()?;
     let request = v1::ListOwnVolumesRequest { name: String::new(), without_sizes: true };
     let volumes = client.list_own_volumes(request).await.ok()?.into_inner().volumes;
     Some(volumes.into_iter().filter(|own| !own.local).filter_map(last_use).collect())

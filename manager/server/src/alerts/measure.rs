@@ -14,7 +14,6 @@ use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::time::Timestamp;
 use tokio::time::timeout;
-use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 
@@ -66,7 +65,7 @@ async fn machine(shared: &Arc<Shared>, node: NodeId) -> Option<Answer> {
         return None;
     }
     let request = async {
-        let mut client = NodeApiClient::new(shared.node_channel(node).await.ok()?);
+        let mut client = shared.node_api(node).await.ok()?;
         let sent = shared.clock.wall();
         let answer = client.get_machine_state(v1::GetMachineStateRequest {}).await.ok()?.into_inner();
         let machine = read(&answer, sent, shared.clock.wall());

@@ -17,7 +17,6 @@ use swarm_types::standby::FailoverRequest;
 use swarm_types::volume::{Volume, VolumeSpec};
 use swarm_types::volume_backup::PolicyChange;
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 
 use crate::shared::Shared;
 use crate::stack_data::try_out;
@@ -167,7 +166,7 @@ pub(crate) async fn find_on(
     node: NodeId,
     name: &str,
 ) -> Result<Option<v1::OwnVolume>, Status> {
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     let request = v1::ListOwnVolumesRequest { name: name.to_owned(), without_sizes: true };
     let volumes = client.list_own_volumes(request).await?.into_inner().volumes;
     // A node of an older release returns all its volumes, whatever the requested name.
@@ -306,7 +305,7 @@ pub(super) async fn set_backup(
 }
 
 async fn remove_on(shared: &Shared, node: NodeId, volume: &Volume) -> Result<(), Status> {
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     // With the generation, a node does not keep the data for ended tasks, which it has for their logs.
     let (name, generation) = (volume.spec.annotations.name.clone(), volume.generation);
     let request = v1::RemoveOwnVolumeRequest { name, generation };

@@ -11,7 +11,6 @@ use swarm_types::id::NodeId;
 use swarm_types::volume_snapshot::VolumeSnapshot;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
-use v1::node_api_client::NodeApiClient;
 
 use super::{LOOK_EVERY, is_usable};
 use crate::control_api::find_volume_on;
@@ -46,7 +45,7 @@ fn used_places(view: &View) -> BTreeSet<Place> {
 /// Returns the places at which a node has standby copies, such as a former leader may have left; none if it does not answer.
 async fn places_on(shared: &Shared, node: NodeId) -> Option<(NodeId, Vec<Place>)> {
     let list = async {
-        let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+        let mut client = shared.node_api(node).await?;
         client.list_own_snapshots(v1::ListOwnSnapshotsRequest::default()).await
     };
     let snapshots = timeout(PATIENCE, Box::pin(list)).await.ok()?.ok()?.into_inner().snapshots;
@@ -156,7 +155,7 @@ pub(crate) async fn confirm_holder(shared: &Shared, name: &str, node: NodeId) ->
 
 /// Returns true if the node has no standby snapshot of the volume any more.
 async fn remove(shared: &Shared, name: &str, node: NodeId) -> Result<bool, Status> {
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     let request = v1::ListOwnSnapshotsRequest { volume: name.to_owned(), changes_since: String::new() };
     let snapshots = client.list_own_snapshots(request).await?.into_inner().snapshots;
     let copies = snapshots.into_iter().filter(|snapshot| snapshot.kind() == v1::SnapshotKind::Standby);

@@ -11,7 +11,6 @@ use swarm_types::backup_file;
 use swarm_types::id::NodeId;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 use v1::save_cluster_backup_request::Message;
 
 use super::save::remove;
@@ -122,7 +121,7 @@ async fn send(shared: &Arc<Shared>, node: NodeId, name: &str, data: &[u8]) -> Re
     messages.extend(data.chunks(CHUNK_BYTES).map(|part| Message::Data(part.to_vec().into())));
     let messages =
         messages.into_iter().map(|message| v1::SaveClusterBackupRequest { message: Some(message) });
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     client.save_cluster_backup(stream::iter(messages)).await.map(drop)
 }
 

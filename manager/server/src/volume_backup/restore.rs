@@ -16,7 +16,6 @@ use swarm_types::replaced_volume::replaced_at;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeMove;
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 use v1::volume_backup_progress::Step;
 
 use super::snapshot::{self, Source};
@@ -184,7 +183,7 @@ async fn has_room(
 ) -> Result<(), Status> {
     let view = shared.state.view();
     let node = volume_backup::place(&view, name, node).map_err(|e| denied(&e))?;
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     let request = v1::ListOwnVolumesRequest { name: name.to_owned(), without_sizes: true };
     // The node checks it again when it writes the data, and older ones do so only then.
     let Ok(found) = client.list_own_volumes(request).await else { return Ok(()) };

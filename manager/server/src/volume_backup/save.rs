@@ -17,7 +17,6 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use swarm_types::volume_backup::BackupMethod;
 use tonic::{Code, Status};
-use v1::node_api_client::NodeApiClient;
 use v1::save_volumes_response::Message;
 use v1::volume_backup_progress::Step;
 
@@ -249,7 +248,7 @@ pub(super) async fn remove(
     copies: v1::RemoveSavedVolumesRequest,
 ) -> Result<(), Status> {
     let repository = Some(repository(&shared.state.view())?);
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     client.remove_saved_volumes(v1::RemoveSavedVolumesRequest { repository, ..copies }).await.map(drop)
 }
 

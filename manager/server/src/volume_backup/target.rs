@@ -10,7 +10,6 @@ use swarm_types::id::NodeId;
 use swarm_types::volume_backup::BackupTarget;
 use tokio::time::timeout;
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 
 use super::{own_copies, ready_nodes, repository};
 use crate::shared::Shared;
@@ -76,7 +75,7 @@ pub(crate) async fn unlock(shared: &Arc<Shared>) -> Result<v1::UnlockBackupTarge
     let repository = Some(repository(&shared.state.view())?);
     let node = ready_nodes(shared).into_iter().next();
     let node = node.ok_or_else(|| Status::unavailable("no node is ready"))?;
-    let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+    let mut client = shared.node_api(node).await?;
     let late = |_| Status::deadline_exceeded(format!("no response within {} s", LIMIT.as_secs()));
     let answer = client.unlock_repository(v1::UnlockRepositoryRequest { repository });
     let answer = timeout(LIMIT, answer).await.map_err(late)?;
@@ -114,7 +113,7 @@ async fn open_on(
     let request =
         v1::ListSavedVolumesRequest { repository: Some(v1::Repository { url, password, login }), create };
     let call = async {
-        let mut client = NodeApiClient::new(shared.node_channel(node).await?);
+        let mut client = shared.node_api(node).await?;
         let answer = client.list_saved_volumes(request).await;
         let answer = answer.map_err(|e| outdated(shared, node, e, "save volumes"))?;
         Ok(answer.into_inner())

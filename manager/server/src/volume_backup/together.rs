@@ -10,7 +10,6 @@ use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::replaced_volume::{self, replaced_at};
 use tonic::Status;
-use v1::node_api_client::NodeApiClient;
 
 use super::copies;
 use super::restore::{self, CheckedRestore};
@@ -125,8 +124,7 @@ async fn saved_with(
         }
         let Some(node) = kept_on(first) else { return Ok(None) };
         let request = v1::ListOwnVolumesRequest { name: String::new(), without_sizes: true };
-        let list =
-            async { NodeApiClient::new(shared.node_channel(node).await?).list_own_volumes(request).await };
+        let list = async { shared.node_api(node).await?.list_own_volumes(request).await };
         // If the node does not answer, the restore reports that.
         let all = Box::pin(list).await.map(|answer| answer.into_inner().volumes).unwrap_or_default();
         return Ok(replaced_with(&all, &backup.snapshot_id, name));

@@ -185,8 +185,8 @@ pub(crate) async fn connect(
 ) -> Result<(NodeApiClient<Channel>, Option<Closed>), Status> {
     let until = Instant::now() + CONNECT;
     loop {
-        match shared.own_node_channel(node).await {
-            Ok((channel, open)) => return Ok((NodeApiClient::new(channel), open)),
+        match shared.own_node_api(node).await {
+            Ok(connected) => return Ok(connected),
             Err(e) if e.code() == Code::Unavailable && Instant::now() < until => {
                 tokio::time::sleep(AGAIN).await
             }
