@@ -14,6 +14,10 @@ use v1::events_response::Message;
 
 use crate::state::Applied;
 
+/// Action of the event for a snapshot that a user has taken.
+pub(crate) const SNAPSHOT_TAKEN: &str = "snapshot";
+/// Action of the event for a snapshot that a user has removed.
+pub(crate) const SNAPSHOT_REMOVED: &str = "snapshot-remove";
 /// Most events that a manager keeps in memory, about 400 bytes each.
 const KEPT: usize = 20_000;
 /// Most events that are copied at a time.
@@ -102,8 +106,7 @@ pub(crate) fn accessed(access: &v1::TaskAccess) -> v1::ClusterEvent {
     let attributes = [("name", &access.task_name), ("user", &access.user), ("detail", &access.detail)];
     let attributes = attributes.into_iter().filter(|(_, value)| !value.is_empty());
     // Snapshots are not in the store either, so their changes are in the log as accesses.
-    let is_volume =
-        [crate::volume_snapshot::TAKEN, crate::volume_snapshot::REMOVED].contains(&access.action.as_str());
+    let is_volume = [SNAPSHOT_TAKEN, SNAPSHOT_REMOVED].contains(&access.action.as_str());
     v1::ClusterEvent {
         r#type: if is_volume { "volume" } else { "task" }.into(),
         action: access.action.clone(),

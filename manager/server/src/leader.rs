@@ -1,10 +1,10 @@
 //! Runs `core::Leader` as long as this manager leads: passes inputs to it and performs the effects that it returns.
 //! Each term starts with a new value made from the store.
 
-mod line;
+pub(crate) mod line;
 mod supervision;
 
-pub(crate) use line::LeaderLine;
+use line::LeaderLine;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

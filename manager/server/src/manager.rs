@@ -35,7 +35,7 @@ use crate::forward::Forward;
 use crate::gate::GateLayer;
 use crate::image_relay;
 use crate::images::Transfers;
-use crate::leader::LeaderLine;
+use crate::leader::line::LeaderLine;
 use crate::leadership::Leadership;
 use crate::lease::TermLeases;
 use crate::network_problems::NetworkProblems;
@@ -145,7 +145,7 @@ impl Manager {
         transport.attach(&raft);
         transport.attach_outages(outages.clone());
         let unlock_key = follow_settings(&state, &raft);
-        let (certificates_used, used) = mpsc::channel(admin_certificate::WAITING);
+        let (certificates_used, used) = mpsc::channel(admin_certificate::usage::WAITING);
         let shared = Arc::new(Shared {
             node: settings.node,
             cluster: settings.cluster,
@@ -357,7 +357,7 @@ fn start_parts(
     let alerts = tokio::spawn(alerts::run(shared.clone(), stop.clone()));
     #[allow(clippy::disallowed_methods)]
     let certificates =
-        tokio::spawn(admin_certificate::record(shared.clone(), certificates_used, stop.clone()));
+        tokio::spawn(admin_certificate::usage::record(shared.clone(), certificates_used, stop.clone()));
     [("leader", driver), ("backups", backups), ("alerts", alerts), ("certificates", certificates)]
 }
 

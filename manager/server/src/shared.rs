@@ -27,7 +27,7 @@ use crate::backup_trouble::BackupTrouble;
 use crate::commands::CommandHub;
 use crate::image_transfer::ImageTransfers;
 use crate::images::Transfers;
-use crate::leader::LeaderLine;
+use crate::leader::line::LeaderLine;
 use crate::leadership::{Leadership, Target, not_leader};
 use crate::lease::TermLeases;
 use crate::network_problems::NetworkProblems;
@@ -75,7 +75,7 @@ pub(crate) struct Shared {
     pub(crate) ports_in_use: PortsInUse,
     pub(crate) ids: Mutex<IdSource>,
     pub(crate) pace: Mutex<ClusterClock>,
-    /// Certificates of admins that were used, for [`record`](crate::admin_certificate::record).
+    /// Certificates of admins that were used, for [`record`](crate::admin_certificate::usage::record).
     pub(crate) certificates_used: mpsc::Sender<PeerIdentity>,
     /// Set when this manager has the changes that were made before its start.
     pub(crate) caught_up: OnceCell<()>,

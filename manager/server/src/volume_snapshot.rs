@@ -20,17 +20,13 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use v1::node_api_client::NodeApiClient;
 
+use crate::events::{SNAPSHOT_REMOVED, SNAPSHOT_TAKEN};
 use crate::shared::Shared;
 use crate::status::{denied, malformed};
 use crate::volume_move::{AGAIN, lost};
 use crate::{author, codec};
 
 pub(crate) use together::take;
-
-/// Action of the event for a snapshot that a user has taken.
-pub(crate) const TAKEN: &str = "snapshot";
-/// Action of the event for a snapshot that a user has removed.
-pub(crate) const REMOVED: &str = "snapshot-remove";
 
 /// Time for a node to connect, also to a manager that has just become the leader.
 const CONNECT: Duration = Duration::from_secs(3);
@@ -198,7 +194,7 @@ pub(crate) async fn create(
         return Err(Status::failed_precondition(reasons.join("; ")));
     }
     for (_, one) in &taken.snapshots {
-        record(shared, &one.volume, TAKEN, one.id).await;
+        record(shared, &one.volume, SNAPSHOT_TAKEN, one.id).await;
     }
     let frozen_ms = u64::try_from(taken.frozen.as_millis()).unwrap_or(u64::MAX);
     Ok(v1::SnapshotVolumesResponse { entries: entries(&shared.state.view(), &taken.snapshots), frozen_ms })
@@ -248,6 +244,6 @@ pub(crate) async fn remove(
             on_node(shared, *node, &e)
         ))
     })?;
-    record(shared, name, REMOVED, snapshot.id).await;
+    record(shared, name, SNAPSHOT_REMOVED, snapshot.id).await;
     Ok(v1::RemoveVolumeSnapshotResponse { snapshot_id: snapshot.id.to_string() })
 }
