@@ -74,6 +74,11 @@ const PROOFS: &[Proof] = &[
         run: |_, _| long_form("hosts", &["upgrade::every_setting"], &[("SWARM_TEST_ALL_RELEASES", "1")]),
     },
     Proof {
+        name: "properties",
+        about: "5000 cases of each property of the manager's core",
+        run: |_, _| long_form("swarm_manager_core", &["properties::"], &[("PROPTEST_CASES", "5000")]),
+    },
+    Proof {
         name: "sim/seeds",
         about: "5000 seeds of the simulator",
         run: |_, _| long_form("sim", &["seeds::nothing_breaks_on_any_seed"], &[("SIM_SEEDS", "5000")]),
