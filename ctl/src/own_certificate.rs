@@ -10,7 +10,7 @@ use swarm_identity::credentials::{Credentials, certs_from_pem};
 use swarm_identity::csr::NodeKey;
 use swarm_proto::v1::{IssueAdminCertificateResponse, RenewAdminCertificateRequest};
 use swarm_sys::error::chain;
-use swarm_types::admin_certificate::Validity;
+use swarm_types::cluster::admin_certificate::Validity;
 use swarm_types::rights::Rights;
 use swarm_types::time::Timestamp;
 use tonic::Code;

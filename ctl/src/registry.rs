@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use swarm_proto::v1::RegistryAuth;
-use swarm_types::image_name::ImageName;
+use swarm_types::image::name::ImageName;
 
 use crate::endpoint;
 use crate::error::{Failure, Outcome};

@@ -3,8 +3,8 @@
 use std::io::Read;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use swarm_types::time::zone::TimeZone;
 use swarm_types::time::{Clock, Timestamp};
-use swarm_types::time_zone::TimeZone;
 
 /// Clock of the operating system.
 pub(crate) struct SystemClock;

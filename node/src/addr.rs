@@ -7,7 +7,7 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::defaults::LISTEN_PORT;
-use swarm_types::site::{self, SitePrefix};
+use swarm_types::network::site::{self, SitePrefix};
 
 /// Error: an address cannot be used, or none was given and there is more than one.
 #[derive(Debug, thiserror::Error)]
@@ -257,7 +257,7 @@ fn list(known: &[(String, IpAddr)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_types::site::SiteKind;
+    use swarm_types::network::site::SiteKind;
 
     fn known() -> Vec<(String, IpAddr)> {
         vec![("eth0".into(), "10.0.0.1".parse().unwrap()), ("eth1".into(), "10.1.0.1".parse().unwrap())]

@@ -9,10 +9,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use swarm_manager_server::authorize::{self, Membership};
-use swarm_manager_server::{Calls, Peer, user_rights};
+use swarm_manager_server::call::authorize::{self, Membership};
+use swarm_manager_server::call::user_rights;
+use swarm_manager_server::{Calls, Peer};
+use swarm_proto::callers::{self, Caller};
 use swarm_proto::refusal::Refusal;
-use swarm_proto::roles::{self, Caller};
 use swarm_proto::v1::layers_server::LayersServer;
 use swarm_proto::{LEADER_METADATA, NODE_METADATA};
 use swarm_worker_agent::{CallingNode, Handle, LayerApi, Status};
@@ -192,7 +193,7 @@ fn is_own(request: &http::Request<Body>) -> bool {
 /// a worker needs no state of the cluster.
 fn reader_of_layers(request: &http::Request<Body>) -> Option<CallingNode> {
     let (path, peer) = (request.uri().path(), request.extensions().get::<Peer>()?);
-    let is_allowed = path.starts_with("/swarm.v1.Layers/") && roles::allowed(path, peer.caller);
+    let is_allowed = path.starts_with("/swarm.v1.Layers/") && callers::allowed(path, peer.caller);
     peer.identity.as_ref().filter(|_| is_allowed).map(|identity| CallingNode(identity.node))
 }
 

@@ -3,8 +3,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use swarm_types::slewed_clock;
-use swarm_types::time::{Clock, Timestamp};
+use swarm_types::time::{Clock, Timestamp, slewed_clock};
 
 /// The machine's clock. Sudden changes are spread over time, see [`slewed_clock`].
 pub struct SystemClock {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use anyhow::Context;
 use swarm_gateway::Daemon;
-use swarm_manager_server::access::calls_of;
+use swarm_manager_server::call::access::calls_of;
 use swarm_manager_server::{Calls, Peer, serve_connection};
 use swarm_types::time::Clock;
 use tokio::io::DuplexStream;

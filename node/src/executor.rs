@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::{NetworkStatus, NoNetworks, TaskNetworks};
 use swarm_worker_network_node::{DataPlane, Settings as NetworkSettings};

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use swarm_manager_server::backup::{UNSEEN_KEY, is_key_unseen};
 use swarm_proto::v1;
 use swarm_types::node::NodeDescription;
-use swarm_types::resources::NANO_CPU;
+use swarm_types::task::resources::NANO_CPU;
 use swarm_types::time::Timestamp;
 use swarm_worker_runtime::cgroup::Controllers;
 

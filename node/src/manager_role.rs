@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_identity::key_store::KeyStore;
 use swarm_identity::tls::TlsIdentity;
-use swarm_manager_server::own_address::is_reverted;
+use swarm_manager_server::node::own_address::is_reverted;
 use swarm_manager_server::{Manager, Peers, Settings, Start};
 use swarm_proto::{Traffic, v1};
 use swarm_types::id::ClusterId;

@@ -127,7 +127,7 @@ mod tests {
     use std::process::{Command, Stdio};
     use std::time::Duration;
 
-    use swarm_manager_server::counts::{ClusterCounts, ServiceCount};
+    use swarm_manager_server::monitoring::counts::{ClusterCounts, ServiceCount};
     use swarm_types::time::Timestamp;
     use swarm_worker_agent::executor::task_access::{OperationCount, TaskUsage, UsageDetails, Work};
     use swarm_worker_agent::usage_history::Counters;

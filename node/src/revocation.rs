@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use swarm_identity::handshake;
 use swarm_identity::tls::TlsIdentity;
-use swarm_manager_server::{Peer, authorize};
-use swarm_proto::roles::Caller;
+use swarm_manager_server::Peer;
+use swarm_manager_server::call::authorize;
+use swarm_proto::callers::Caller;
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tonic::Status;

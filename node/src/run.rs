@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use arc_swap::ArcSwap;
 use swarm_identity::key_store::Unlocked;
-use swarm_manager_server::serve::calls;
+use swarm_manager_server::call::serve::calls;
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::local_node_server::LocalNodeServer;
 use swarm_proto::v1::standalone_server::StandaloneServer;

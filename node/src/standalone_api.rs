@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::time::Timestamp;
-use swarm_types::user_namespace::Userns;
 use swarm_worker_agent::executor::image::ImageEvent;
 use swarm_worker_agent::standalone::{
     Container, Event, Refusal, StandaloneContainers, Subject, Until, restart_in,

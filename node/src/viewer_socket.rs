@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use swarm_manager_server::{Calls, Peer, user_rights};
+use swarm_manager_server::call::user_rights;
+use swarm_manager_server::{Calls, Peer};
 use swarm_sys::file::remove_if_exists;
 use swarm_types::rights::Rights;
 use swarm_worker_runtime::executor::viewer_socket;

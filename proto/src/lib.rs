@@ -11,6 +11,7 @@ pub mod v1 {
 }
 
 pub mod byte_stream;
+pub mod callers;
 pub mod client;
 pub mod convert;
 pub mod docker_route;
@@ -19,7 +20,6 @@ pub mod level;
 pub mod refusal;
 mod released_text;
 pub mod rights;
-pub mod roles;
 mod save_method;
 pub mod snapshot;
 

@@ -4,7 +4,7 @@
 //! newer messages have the reason as a value. A text may change, but these releases then miss its reason.
 
 use swarm_types::node::NodeReason;
-use swarm_types::task_reason::TaskReason;
+use swarm_types::task::reason::TaskReason;
 use tonic::Code;
 
 use crate::refusal::Refusal;

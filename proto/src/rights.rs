@@ -1,5 +1,5 @@
 //! The right that a user needs for each RPC. It holds for every client: Docker's API is translated to the same calls.
-//! [`crate::roles`] separates users from nodes before.
+//! [`crate::callers`] separates users from nodes before.
 
 use swarm_types::rights::Right::{Admin, Exec, Operate, View};
 use swarm_types::rights::{Right, Rights};
@@ -201,7 +201,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::roles::{Caller, ROLES};
+    use crate::callers::{Caller, ROLES};
 
     #[test]
     fn every_rpc_for_users_has_a_row() {

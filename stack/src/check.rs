@@ -7,8 +7,8 @@ mod port;
 
 use std::collections::BTreeMap;
 
-use swarm_types::endpoint::PublishMode;
-use swarm_types::placement::Constraint;
+use swarm_types::network::endpoint::PublishMode;
+use swarm_types::task::placement::Constraint;
 
 use crate::message::Position;
 use crate::model::{DeployMode, EndpointMode, MountKind, Port, Project, Service};

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::meta::Labels;
 use swarm_types::network::{Network, NetworkSpec};
-use swarm_types::pre_deploy::RunState;
+use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::volume::{Volume, VolumeSpec};
 

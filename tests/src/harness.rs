@@ -20,9 +20,9 @@ use swarm_proto::v1;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::ContainerSpec;
 use swarm_types::meta::Annotations;
-use swarm_types::policy::RestartPolicy;
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::policy::RestartPolicy;
 use tempfile::TempDir;
 use tonic::Status;
 

@@ -139,6 +139,11 @@ const LONG_ONES: &str = "tests/tidy_long.txt";
 /// Most integration test binaries of the crate `tests`, where they belong to different rings. Other crates have one.
 const TEST_BINARIES: usize = 3;
 
+/// Sources that have folders by capability.
+const BY_CAPABILITY: [&str; 3] = ["types/src", "manager/core/src", "manager/server/src"];
+/// Most Rust files in one folder of [`BY_CAPABILITY`], without those of its subfolders.
+const MOST_FILES: usize = 25;
+
 /// Entries of the header that each file of the cores has.
 const HEADER: [&str; 4] = ["Reads:", "Writes:", "Never:", "Start:"];
 
@@ -370,6 +375,27 @@ fn crates_are_named_by_path_and_use_the_lints_of_the_workspace() {
         }
     }
     no_complaints("crates", &complaints);
+}
+
+#[test]
+fn folders_have_few_files() {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for path in files(&[".rs"]).into_keys() {
+        let Some((folder, _)) = path.rsplit_once('/') else { continue };
+        if BY_CAPABILITY.iter().any(|top| Path::new(folder).starts_with(top)) {
+            *counts.entry(folder.to_owned()).or_default() += 1;
+        }
+    }
+    for top in BY_CAPABILITY {
+        assert!(counts.contains_key(top), "no files were found in {top}");
+    }
+    counts.retain(|_, count| *count > MOST_FILES);
+    let complaints: Vec<String> =
+        counts.iter().map(|(folder, count)| format!("{folder} has {count}")).collect();
+    no_complaints(
+        &format!("folders with more than {MOST_FILES} files: group them by capability"),
+        &complaints,
+    );
 }
 
 #[test]

@@ -1,4 +1,11 @@
 //! The cluster object: settings, certificate authority and join tokens.
+//!
+//! Files in reading order: `admin_certificate.rs`, `backup_file.rs`, `version.rs`, `upgrade.rs`.
+
+pub mod admin_certificate;
+pub mod backup_file;
+pub mod upgrade;
+pub mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,14 +13,14 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use crate::admin_certificate::AdminCertificate;
 use crate::alert::Alerts;
+use crate::cluster::admin_certificate::AdminCertificate;
 use crate::defaults;
 use crate::id::{ClusterId, NodeId};
 use crate::meta::{Annotations, Meta};
-use crate::published_ports::PublishedPorts;
+use crate::network::published_ports::PublishedPorts;
 use crate::time::Timestamp;
-use crate::volume_backup::BackupTarget;
+use crate::volume::backup::BackupTarget;
 
 /// The cluster as stored. There is exactly one, named `default`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,9 +32,9 @@ pub struct Cluster {
     /// Settings.
     pub spec: ClusterSpec,
     /// Account at the authority that issues the certificates of domains; none: the cluster's own authority does.
-    pub acme: Option<crate::acme::AcmeAccount>,
+    pub acme: Option<crate::domain::acme::AcmeAccount>,
     /// State of these certificates, by name.
-    pub certificates: BTreeMap<String, crate::acme::CertificateOrder>,
+    pub certificates: BTreeMap<String, crate::domain::acme::CertificateOrder>,
     /// Middlewares and servers transports that labels and domains name as `NAME@file`.
     pub middlewares: crate::domain::middleware::Middlewares,
     /// Root certificate and key that sign all other certificates.
@@ -116,7 +123,7 @@ pub struct ClusterSpec {
     /// Lifetime of the tunnels' keys: after this time the nodes create new ones.
     pub key_rotation: Duration,
     /// Balancers in front of the cluster, which name the clients of domains.
-    pub trusted_proxies: Vec<crate::trusted_proxy::TrustedProxy>,
+    pub trusted_proxies: Vec<crate::domain::trusted_proxy::TrustedProxy>,
     /// `CAConfig.ForceRotate` of Docker's API: a client requests a new certificate authority with another number.
     pub force_rotate: u64,
     /// True if managers need the unlock key after a restart.

@@ -1,6 +1,17 @@
 //! [`ContainerSpec`]: the container of a task, as the user specified it.
+//!
+//! Files in reading order: `mount.rs`, `volume.rs`, `tmpfs.rs`, `setting.rs`, `signal.rs`, `health.rs`, `cdi.rs`,
+//! `security_label.rs`, `user_namespace.rs`.
 
+pub mod cdi;
+pub mod health;
 mod mount;
+pub mod security_label;
+pub mod setting;
+pub mod signal;
+pub mod tmpfs;
+pub mod user_namespace;
+pub mod volume;
 
 pub use mount::{Follow, Mount, MountKind, Propagation, VolumeMount};
 
@@ -8,12 +19,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use crate::container::health::HealthSpec;
+use crate::container::user_namespace::Userns;
 use crate::data::DataReference;
-use crate::health::HealthSpec;
 use crate::id::TaskId;
 use crate::meta::Labels;
 use crate::template::task::is_released;
-use crate::user_namespace::Userns;
 
 /// Program of a task and its environment. An empty field stands for the image's setting.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -101,7 +112,7 @@ impl ContainerSpec {
             ..self.clone()
         };
         if self.privileges.userns == Userns::Required {
-            return crate::user_namespace::REQUIRED_LEVEL;
+            return crate::container::user_namespace::REQUIRED_LEVEL;
         }
         if self.cpu_shares != 0 {
             return 3;
@@ -189,7 +200,7 @@ pub struct Privileges {
     /// True if no seccomp filter restricts the system calls.
     pub no_seccomp: bool,
     /// AppArmor profile and SELinux labels.
-    pub labels: crate::security_label::LabelOptions,
+    pub labels: crate::container::security_label::LabelOptions,
     /// True for all capabilities and devices, no seccomp filter and no masked paths.
     pub privileged: bool,
     /// Devices of the host that the container can use.

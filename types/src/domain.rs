@@ -1,17 +1,22 @@
 //! Domains: names under which a service is reached by HTTPS on every node.
+//!
+//! Files in reading order: `rule.rs`, `access.rs`, `login.rs`, `middleware.rs`, `acme.rs`, `trusted_proxy.rs`. In other
+//! crates: `manager/core/src/domain.rs`, `manager/server/src/domain.rs`.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::endpoint::{Port, Protocol};
+use crate::network::endpoint::{Port, Protocol};
 use crate::time::Timestamp;
 
 pub mod access;
+pub mod acme;
 pub mod login;
 pub mod middleware;
 pub mod rule;
+pub mod trusted_proxy;
 
 use rule::{RuleError, Rules};
 

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use crate::endpoint::Listener;
 use crate::id::NodeId;
 use crate::meta::{Annotations, Labels, Meta};
 use crate::network::NetworkConfig;
-use crate::placement::Platform;
-use crate::resources::Resources;
-use crate::site::{SiteKind, SitePrefix};
+use crate::network::endpoint::Listener;
+use crate::network::site::{SiteKind, SitePrefix};
 use crate::standalone::{StandalonePlaces, StandaloneRequest};
+use crate::task::placement::Platform;
+use crate::task::resources::Resources;
 use crate::time::Timestamp;
 
 /// A node as stored.

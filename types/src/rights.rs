@@ -1,4 +1,9 @@
 //! Rights of a user: a role, and the stacks to which it is limited.
+//!
+//! Submodule: `redact.rs`. In other crates: `proto/src/rights.rs`, `manager/core/src/control/stack_limit.rs`,
+//! `manager/server/src/call/user_rights.rs`.
+
+pub mod redact;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,20 +1,25 @@
 //! Services: the tasks that the user wants to run.
+//!
+//! Files in reading order: `version.rs`, `pre_deploy.rs`, `rollout.rs`. In other crates: `manager/core/src/service.rs`.
+
+pub mod pre_deploy;
+pub mod rollout;
+pub mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::container::{Follow, Mount, MountKind, VolumeMount};
 use crate::domain::Domain;
-use crate::endpoint::{Endpoint, EndpointSpec};
 use crate::id::{DataId, ServiceId};
-use crate::job_run::Runs;
-use crate::job_schedule::JobSchedule;
+use crate::job::run::Runs;
+use crate::job::schedule::JobSchedule;
 use crate::meta::{Annotations, Meta};
-use crate::policy::UpdatePolicy;
-use crate::pre_deploy::{Migration, PendingRelease, PreDeploy};
-use crate::service_version::ServiceVersion;
-use crate::task::TaskSpec;
-use crate::task_volume;
+use crate::network::endpoint::{Endpoint, EndpointSpec};
+use crate::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
+use crate::service::version::ServiceVersion;
+use crate::task::policy::UpdatePolicy;
+use crate::task::{self, TaskSpec};
 use crate::time::Timestamp;
 use crate::volume::is_shared;
 
@@ -138,11 +143,12 @@ impl ServiceSpec {
     }
     /// True if the tasks mount the volume of this name.
     pub fn uses_volume(&self, id: &ServiceId, name: &str) -> bool {
-        task_volume::mounts_of(self, id, name).next().is_some()
+        task::volume::mounts_of(self, id, name).next().is_some()
     }
     /// True if tasks wait for the newest data of the volume of this name.
     pub fn waits_for_volume(&self, id: &ServiceId, name: &str) -> bool {
-        !self.mode.is_per_node() && task_volume::mounts_of(self, id, name).any(|volume| volume.follow.waits())
+        !self.mode.is_per_node()
+            && task::volume::mounts_of(self, id, name).any(|volume| volume.follow.waits())
     }
     /// Returns the mounts of volumes with data on nodes for which no user has chosen whether tasks wait for it: releases
     /// without this choice let tasks start elsewhere.

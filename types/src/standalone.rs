@@ -3,6 +3,15 @@
 //! Such a container belongs to the user who created it. Its node reports it in
 //! [`crate::node::NetworkDescription::standalone`]. Managers assign an address, or give a reason for refusal, in
 //! [`crate::node::Node::standalone`], and release the address once the node no longer reports the container.
+//!
+//! Files in reading order: `settings.rs`, `isolation.rs`, `kernel_limits.rs`, `link_local.rs`, `mac_address.rs`. In
+//! other crates: `worker/core/src/standalone.rs`, `worker/agent/src/standalone.rs`.
+
+pub mod isolation;
+pub mod kernel_limits;
+pub mod link_local;
+pub mod mac_address;
+pub mod settings;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,24 +1,37 @@
 //! Tasks: one run of one container of a service, in one slot on one node. A task is never moved or restarted, but
 //! replaced.
+//!
+//! Files in reading order: `state.rs`, `reason.rs`, `origin.rs`, `resources.rs`, `placement.rs`, `policy.rs`,
+//! `volume.rs`, `assignment.rs`, `log_cursor.rs`. In other crates: `manager/core/src/task.rs`.
+
+pub mod assignment;
+pub mod log_cursor;
+pub mod origin;
+pub mod placement;
+pub mod policy;
+pub mod reason;
+pub mod resources;
+pub mod state;
+pub mod volume;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crate::container::health::HealthStatus;
 use crate::container::{ContainerNetwork, ContainerSpec, NODE_BRIDGE_LEVEL};
-use crate::endpoint::Port;
-use crate::health::HealthStatus;
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::meta::{Annotations, Meta};
+use crate::network::endpoint::Port;
 use crate::network::{Attachment, AttachmentSpec};
-use crate::placement::Placement;
-use crate::policy::RestartPolicy;
-use crate::pre_deploy::Step;
-use crate::resources::Requirements;
-use crate::standalone_settings::StandaloneSettings;
-use crate::task_origin::Origin;
-use crate::task_reason::TaskReason;
-use crate::task_state::TaskState;
+use crate::service::pre_deploy::Step;
+use crate::standalone::settings::StandaloneSettings;
+use crate::task::origin::Origin;
+use crate::task::placement::Placement;
+use crate::task::policy::RestartPolicy;
+use crate::task::reason::TaskReason;
+use crate::task::resources::Requirements;
+use crate::task::state::TaskState;
 use crate::time::Timestamp;
 
 /// Template from which tasks are created. A task's copy never changes.
@@ -68,7 +81,7 @@ impl TaskSpec {
     /// Returns the level of features that a node must support to run the task: see [`ContainerSpec::level`].
     pub fn level(&self) -> u32 {
         if self.host_ports.iter().any(|port| port.is_restricted) {
-            return self.container.level().max(crate::port_source::LEVEL);
+            return self.container.level().max(crate::network::port_source::LEVEL);
         }
         self.container.level().max(if self.is_on_node_bridge() { NODE_BRIDGE_LEVEL } else { 0 })
     }
@@ -121,7 +134,7 @@ pub struct Task {
     pub spec: Arc<TaskSpec>,
     /// Value of [`crate::service::Service::spec_version`] when the task was created.
     pub spec_version: u64,
-    /// Due time of the [run](crate::job_run::Run) that the task belongs to; zero: none.
+    /// Due time of the [run](crate::job::run::Run) that the task belongs to; zero: none.
     pub run: Timestamp,
     /// State up to which the task may proceed; only increases.
     pub desired_state: TaskState,
@@ -184,7 +197,7 @@ pub struct ContainerStatus {
     /// True if the container was killed because it exceeded its memory limit.
     pub oom_killed: bool,
     /// AppArmor profile and SELinux labels, if it has any. Boxed, because managers keep a status for each task.
-    pub security: Option<Box<crate::security_label::SecurityLabels>>,
+    pub security: Option<Box<crate::container::security_label::SecurityLabels>>,
     /// Host-mode ports, each with the number that the node opened.
     pub ports: Vec<Port>,
     /// Addresses on networks for which the node assigns them, not the managers (`--config-from`).

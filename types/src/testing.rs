@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use crate::container::ContainerSpec;
-use crate::container_setting::{SETTINGS, ValueMut};
+use crate::container::setting::{SETTINGS, ValueMut};
 use crate::node::{Availability, Node, NodeState, Role};
-use crate::placement::{Constraint, Platform};
-use crate::policy::RestartPolicy;
-use crate::resources::{NANO_CPU, Resources};
 use crate::service::{Mode, ServiceSpec};
 use crate::task::TaskSpec;
+use crate::task::placement::{Constraint, Platform};
+use crate::task::policy::RestartPolicy;
+use crate::task::resources::{NANO_CPU, Resources};
 
 /// Sets each of [`SETTINGS`] to a value that differs from the default and from those of the others.
 pub fn set_all(spec: &mut ContainerSpec) {

@@ -1,4 +1,10 @@
 //! Timestamps and the [`Clock`] that returns them. Code that makes decisions gets the time as an argument.
+//!
+//! Files in reading order: `zone.rs`, `slewed_clock.rs`, `schedule.rs`.
+
+pub mod schedule;
+pub mod slewed_clock;
+pub mod zone;
 
 use std::fmt;
 use std::time::Duration;

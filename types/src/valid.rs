@@ -20,15 +20,14 @@ pub use network::{
 };
 
 use crate::cluster::ClusterSpec;
-use crate::container::{ContainerSpec, Mount, MountKind};
+use crate::container::{ContainerSpec, Mount, MountKind, tmpfs};
 use crate::defaults;
 use crate::meta::Labels;
 use crate::node::NodeSpec;
-use crate::policy::RestartPolicy;
-use crate::resources::Requirements;
 use crate::service::{Mode, ServiceSpec};
+use crate::task::policy::RestartPolicy;
+use crate::task::resources::Requirements;
 use crate::template::{TemplateError, task as template};
-use crate::tmpfs;
 
 /// Error of an invalid spec, with the field and the reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -94,7 +93,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
         return invalid("replicas-max-per-node", "can only be used with replicated services");
     }
     mode(spec.mode)?;
-    crate::job_schedule::check(spec).or_else(|why| invalid("schedule", why))?;
+    crate::job::schedule::check(spec).or_else(|why| invalid("schedule", why))?;
     if spec.mode.is_job() && spec.rollback.is_some() {
         return invalid("rollback", "a job is not rolled back: each update starts a new run");
     }
@@ -102,12 +101,12 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     resources(&spec.task.resources)?;
     restart(&spec.task.restart)?;
     endpoint(&spec.endpoint)?;
-    crate::port_source::check(spec).or_else(|why| invalid("labels", why))?;
+    crate::network::port_source::check(spec).or_else(|why| invalid("labels", why))?;
     certificate::certificates(spec)?;
     domain::domains(spec)?;
-    crate::pre_deploy::check(spec)?;
-    crate::standby::failover_after(&spec.annotations.labels)?;
-    crate::standby::max_lag(&spec.annotations.labels)?;
+    crate::service::pre_deploy::check(spec)?;
+    crate::volume::standby::failover_after(&spec.annotations.labels)?;
+    crate::volume::standby::max_lag(&spec.annotations.labels)?;
     endpoint::attachments(&spec.task, &spec.endpoint.ports)
 }
 
@@ -222,7 +221,7 @@ fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {
 }
 
 fn signal(name: &str) -> Result<(), Invalid> {
-    match name.is_empty() || crate::container_signal::number(name).is_some() {
+    match name.is_empty() || crate::container::signal::number(name).is_some() {
         true => Ok(()),
         false => invalid("stop-signal", format!("`{name}` is not a signal")),
     }
@@ -234,7 +233,7 @@ fn resources(r: &Requirements) -> Result<(), Invalid> {
         if nano != 0 && nano < 1_000_000 {
             return invalid(field, "must be at least 0.001");
         }
-        if nano > 1_000_000 * crate::resources::NANO_CPU {
+        if nano > 1_000_000 * crate::task::resources::NANO_CPU {
             return invalid(field, "more than a million CPUs");
         }
     }

@@ -1,14 +1,23 @@
 //! Volumes: data that outlives the tasks that use it. The cluster stores the definition, the nodes store the data.
+//!
+//! Files in reading order: `snapshot.rs`, `backup.rs`, `backup_command.rs`, `replaced.rs`, `standby.rs`. In other
+//! crates: `manager/core/src/volume.rs`, `manager/server/src/volume.rs`.
+
+pub mod backup;
+pub mod backup_command;
+pub mod replaced;
+pub mod snapshot;
+pub mod standby;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{NodeId, TaskId, VolumeId};
 use crate::meta::{Annotations, Meta};
 use crate::node::{Node, NodeState};
-use crate::standby::{Failover, Standby};
 use crate::time::Timestamp;
-use crate::volume_backup::{BackupPolicy, VolumeBackups};
-use crate::volume_snapshot::DeploySnapshot;
+use crate::volume::backup::{BackupPolicy, VolumeBackups};
+use crate::volume::snapshot::DeploySnapshot;
+use crate::volume::standby::{Failover, Standby};
 
 /// A named volume as stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

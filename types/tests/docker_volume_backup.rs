@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::backup_command::{PREFIX, ignored};
+use swarm_types::volume::backup_command::{PREFIX, ignored};
 
 const WORDS: &str = include_str!("docker_volume_backup.txt");
 const PAGE: &str = include_str!("../../docs/docker-volume-backup.md");

@@ -11,9 +11,9 @@ use swarm_proto::v1::control_server::{Control, ControlServer};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::network::Network;
 use swarm_types::service::Service;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::testing;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
@@ -54,7 +54,8 @@ impl Fake {
         let monitor = std::time::Duration::from_millis(10);
         let mut spec = testing::service("web").replicas(2).with(|spec, _| spec.update.monitor = monitor);
         if self.failing {
-            spec = spec.with(|_, task| task.restart.condition = swarm_types::policy::RestartCondition::None);
+            spec = spec
+                .with(|_, task| task.restart.condition = swarm_types::task::policy::RestartCondition::None);
         }
         Service { id: "s1".into(), spec: spec.build(), spec_version: 1, ..Service::default() }
     }

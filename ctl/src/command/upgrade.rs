@@ -1,6 +1,6 @@
 //! `swarmctl upgrade`: replaces the programs of the nodes over ssh, one node after the other.
 //!
-//! The order and the conditions for going on are decided by `swarm_types::upgrade`. The programs come over ssh and not
+//! The order and the conditions for going on are decided by `swarm_types::cluster::upgrade`. The programs come over ssh and not
 //! over the cluster's own connections, so that an admin's certificate alone cannot change programs of a machine.
 
 mod node;
@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use swarm_proto::v1;
+use swarm_types::cluster::upgrade::{Member, Snapshot, Step, Upgrade, next, order};
+use swarm_types::cluster::version::is_older;
 use swarm_types::node::{Node, NodeState, Role};
-use swarm_types::upgrade::{Member, Snapshot, Step, Upgrade, next, order};
-use swarm_types::version::is_older;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -184,7 +184,7 @@ async fn go(
             Ok(now) => now,
             // The connected manager may be the one that restarts, and the others may be electing a leader.
             Err(failure) => match last {
-                Some((_, at)) if at.elapsed() < swarm_types::upgrade::PATIENCE => {
+                Some((_, at)) if at.elapsed() < swarm_types::cluster::upgrade::PATIENCE => {
                     sleep(LOOK_AGAIN).await;
                     now
                 }

@@ -126,7 +126,7 @@ mod tests {
         assert_eq!(as_json(&finding)["Remedies"][0]["Steps"][1], "second");
     }
 
-    /// One of each form in `manager/core/src/why/`.
+    /// One of each form in `manager/core/src/monitoring/why/`.
     #[test]
     fn the_commands_of_remedies_are_accepted() {
         for line in [

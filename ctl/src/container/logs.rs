@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::LogsRequest;
 use swarm_proto::v1::logs_message::Message;
-use swarm_types::log_cursor::LogCursor;
+use swarm_types::task::log_cursor::LogCursor;
 
 use crate::client::Client;
 use crate::error::Outcome;

@@ -2,9 +2,9 @@
 
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::GetTaskRequest;
-use swarm_types::health::HealthState;
+use swarm_types::container::health::HealthState;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use crate::client::{Client, Tasks, task_name};
 use crate::error::{Failure, Outcome};

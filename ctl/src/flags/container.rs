@@ -1,8 +1,8 @@
 //! Flags for containers, shared by `service create` and `service update`. A missing flag leaves the setting unchanged.
 
+use swarm_types::container::security_label::LabelOptions;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{ContainerSpec, LogDriver, Privileges};
-use swarm_types::security_label::LabelOptions;
-use swarm_types::user_namespace::Userns;
 
 use super::health::HealthFlags;
 use super::setting::SettingFlags;

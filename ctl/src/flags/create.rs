@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use swarm_types::acme::own_certificate;
 use swarm_types::container::{HostName, Mount};
 use swarm_types::domain::Domain;
-use swarm_types::placement::Constraint;
-use swarm_types::policy::UpdatePolicy;
+use swarm_types::domain::acme::own_certificate;
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::placement::Constraint;
+use swarm_types::task::policy::UpdatePolicy;
 
 use super::env::{self, Lookup};
 use super::lists::ListFlags;
@@ -153,7 +153,8 @@ impl CreateFlags {
         }
         spec.mode = self.mode.unwrap_or(Mode::ReplicatedJob { completions: 1, concurrent: 1 });
         if self.common.restart_max_attempts.is_none() {
-            Arc::make_mut(&mut spec.task).restart.condition = swarm_types::policy::RestartCondition::None;
+            Arc::make_mut(&mut spec.task).restart.condition =
+                swarm_types::task::policy::RestartCondition::None;
         }
     }
 }

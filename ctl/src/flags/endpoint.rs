@@ -1,7 +1,7 @@
 //! Flags for access to a service, shared by `service create` and `service update`. A missing flag leaves the setting
 //! unchanged.
 
-use swarm_types::endpoint::{Balance, EndpointMode, EndpointSpec};
+use swarm_types::network::endpoint::{Balance, EndpointMode, EndpointSpec};
 
 /// Flags for access to a service.
 #[derive(Debug, Clone, Default, clap::Args)]

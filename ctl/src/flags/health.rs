@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use swarm_types::health::{HealthSpec, HealthTest};
+use swarm_types::container::health::{HealthSpec, HealthTest};
 
 use super::{decimal, duration};
 

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use swarm_types::container::{ContainerSpec, Device, Ulimit};
 use swarm_types::data::{DataKind, DataReference};
-use swarm_types::placement::Subject;
 use swarm_types::task::TaskSpec;
+use swarm_types::task::placement::Subject;
 
 use super::{data, device, ulimit};
 

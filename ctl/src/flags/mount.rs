@@ -48,7 +48,7 @@ pub(crate) fn parse(text: &str) -> Result<Mount, String> {
 
 /// Parses a tmpfs such as `/run:exec,size=64m`.
 pub(crate) fn tmpfs(text: &str) -> Result<Mount, String> {
-    swarm_types::tmpfs::parse(text)
+    swarm_types::container::tmpfs::parse(text)
 }
 
 impl Fields {

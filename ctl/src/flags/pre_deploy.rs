@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use swarm_types::pre_deploy::{PreDeploy, split_command};
 use swarm_types::service::ServiceSpec;
+use swarm_types::service::pre_deploy::{PreDeploy, split_command};
 
 use super::duration;
 

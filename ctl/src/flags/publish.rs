@@ -2,7 +2,7 @@
 //! `published=8080,target=80,protocol=tcp,mode=host,ip=10.0.0.1`. Unlike Docker, allows an address for services.
 
 use ipnet::IpNet;
-use swarm_types::endpoint::{Port, Protocol, PublishMode};
+use swarm_types::network::endpoint::{Port, Protocol, PublishMode};
 use swarm_types::text::port::{self, PortError};
 
 use super::{fields, publish_source};

@@ -1,8 +1,8 @@
 //! Parses `from=` of `--publish`, and keeps the sources of a service's ports in step with the ports.
 
 use ipnet::IpNet;
-use swarm_types::endpoint::Port;
-use swarm_types::port_source::{self, PortSources};
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::port_source::{self, PortSources};
 use swarm_types::service::ServiceSpec;
 
 use super::fields;

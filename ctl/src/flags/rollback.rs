@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use swarm_types::policy::{FailureAction, UpdateOrder, UpdatePolicy};
 use swarm_types::service::ServiceSpec;
+use swarm_types::task::policy::{FailureAction, UpdateOrder, UpdatePolicy};
 
 use super::{decimal, duration, spec};
 

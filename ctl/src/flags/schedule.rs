@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use swarm_types::job_schedule::{JobSchedule, Overlap};
-use swarm_types::schedule::Schedule;
+use swarm_types::job::schedule::{JobSchedule, Overlap};
 use swarm_types::service::ServiceSpec;
-use swarm_types::time_zone::TimeZone;
+use swarm_types::time::schedule::Schedule;
+use swarm_types::time::zone::TimeZone;
 
 use super::{decimal, duration};
 use crate::output;

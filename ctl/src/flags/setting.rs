@@ -1,4 +1,4 @@
-//! Flags with one value for the container settings of `swarm_types::container_setting`, shared by `run`, `service create`
+//! Flags with one value for the container settings of `swarm_types::container::setting`, shared by `run`, `service create`
 //! and `service update`. A missing flag leaves the setting unchanged.
 
 use swarm_types::container::ContainerSpec;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::policy::{FailureAction, RestartCondition, UpdateOrder};
 use swarm_types::service::{Mode, ServiceSpec};
-use swarm_types::standby::{self, FAILOVER_LABEL};
+use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
+use swarm_types::volume::standby::{self, FAILOVER_LABEL};
 
 use super::container::ContainerFlags;
 use super::endpoint::EndpointFlags;

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use serde_json::{Map, Value};
 use swarm_gateway_model::request::create::{Create, Host, Log, Restart, Words};
 use swarm_gateway_model::{health, request};
-use swarm_types::health::HealthSpec;
+use swarm_types::container::health::HealthSpec;
 
 use super::env::{self, Lookup};
 use super::health::HealthFlags;

@@ -1,7 +1,7 @@
 //! Times of day, such as `14:02`, and dates, as the user's clock shows them.
 
 use swarm_types::time::Timestamp;
-use swarm_types::time_zone::TimeZone;
+use swarm_types::time::zone::TimeZone;
 
 use crate::flags::since;
 

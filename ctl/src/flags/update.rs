@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use swarm_types::acme::own_certificate;
 use swarm_types::container::{ContainerSpec, HostName, Mount};
 use swarm_types::domain::Domain;
-use swarm_types::placement::Constraint;
+use swarm_types::domain::acme::own_certificate;
 use swarm_types::service::ServiceSpec;
+use swarm_types::task::placement::Constraint;
 
 use super::create::constraint;
 use super::env::{self, Lookup};
@@ -115,7 +115,7 @@ impl UpdateFlags {
         domain::change(&mut spec.domains, &self.domain_add, &self.domain_rm);
         domain::change_certificates(spec, &self.domain_cert_add, &self.domain_cert_rm, &self.domain_rm);
         label::change(&mut spec.annotations.labels, &self.label_add, &self.label_rm);
-        swarm_types::port_source::mark(spec);
+        swarm_types::network::port_source::mark(spec);
         let task = Arc::make_mut(&mut spec.task);
         self.container(&mut task.container, own)?;
         self.lists.apply(task);

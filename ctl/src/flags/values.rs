@@ -9,7 +9,7 @@ use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::{request, standalone};
 use swarm_stack::{Choice, Source};
 use swarm_types::container::{ContainerSpec, Mount, MountKind};
-use swarm_types::endpoint::Port;
+use swarm_types::network::endpoint::Port;
 use swarm_types::service::ServiceSpec;
 use swarm_types::text::duration;
 use swarm_types::time::Timestamp;

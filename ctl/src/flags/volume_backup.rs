@@ -1,6 +1,6 @@
 //! Flags for the backups of a volume, shared by `volume create` and `volume update`.
 
-use swarm_types::volume_backup::{BackupPolicy, PolicyChange};
+use swarm_types::volume::backup::{BackupPolicy, PolicyChange};
 
 use crate::error::{Failure, Outcome};
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use swarm_types::cluster::version;
 use swarm_types::defaults;
 use swarm_types::time::Timestamp;
-use swarm_types::version;
 
 use crate::output::human;
 use crate::ssh::quoted;

@@ -1,8 +1,8 @@
 //! Formats published ports like Docker's tables.
 
 use ipnet::IpNet;
-use swarm_types::endpoint::{Port, Protocol, PublishMode};
-use swarm_types::port_source::{self, PortSources};
+use swarm_types::network::endpoint::{Port, Protocol, PublishMode};
+use swarm_types::network::port_source::{self, PortSources};
 use swarm_types::service::Service;
 
 /// Formats the ports for `service ls`: only ingress ports, consecutive ones as a range.

@@ -9,11 +9,11 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::domain::rule::Rules;
 use swarm_types::meta::Labels;
 use swarm_types::network::Network;
+use swarm_types::network::port_source::PortSources;
 use swarm_types::node::Node;
-use swarm_types::policy::UpdatePolicy;
-use swarm_types::port_source::PortSources;
-use swarm_types::rollout::Rollout;
+use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, Service};
+use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::time::Timestamp;
 
 use super::{human, inspect};
@@ -140,7 +140,7 @@ fn reached(out: &mut Sheet, service: &Service, networks: &[Network]) {
     out.some("Networks:", &own.into_iter().chain(attached).collect::<Vec<_>>().join(" "));
     let spec = &service.spec.endpoint;
     out.line("Endpoint Mode:", spec.mode.as_str());
-    if spec.balance != swarm_types::endpoint::Balance::default() {
+    if spec.balance != swarm_types::network::endpoint::Balance::default() {
         out.line(" Balance:", spec.balance.as_str());
     }
     if !spec.weight_label.is_empty() {

@@ -1,6 +1,6 @@
 //! The schedule of a job in words.
 
-use swarm_types::job_schedule::JobSchedule;
+use swarm_types::job::schedule::JobSchedule;
 use swarm_types::service::Service;
 use swarm_types::time::Timestamp;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::policy::FailureAction;
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
-use swarm_types::task_state::TaskState;
+use swarm_types::task::policy::FailureAction;
+use swarm_types::task::state::TaskState;
 
 use super::trouble::{FailedTask, Trouble, What};
 use super::{PATIENCE_FAILURES, Progress, Seen, SlotKey, Verdict};

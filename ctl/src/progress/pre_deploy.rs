@@ -1,8 +1,8 @@
 //! Progress and failure of the steps before a release and after its rollback.
 
-use swarm_types::pre_deploy::RunState;
-use swarm_types::rollout::RolloutFailure;
 use swarm_types::service::Service;
+use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::rollout::RolloutFailure;
 
 use super::trouble::What;
 use super::{Progress, Verdict};

@@ -1,6 +1,6 @@
 //! Takes the result of a change from the managers.
 
-use swarm_types::rollout::{Cause, Rollout};
+use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 
 use super::trouble::What;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use super::board::Place;
 use super::{Line, Progress};

@@ -2,8 +2,8 @@
 
 use swarm_proto::v1;
 use swarm_types::task::TaskSpec;
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::SlotKey;

@@ -1,7 +1,7 @@
-use swarm_types::policy::{FailureAction, RestartPolicy};
 use swarm_types::service::{ServiceSpec, UpdateStatus};
+use swarm_types::task::policy::{FailureAction, RestartPolicy};
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_types::task_reason::TaskReason;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 
@@ -311,7 +311,7 @@ fn a_job_that_fails_gives_its_exit_code() {
 
 #[test]
 fn the_result_of_the_managers_counts_whatever_the_tasks_show() {
-    use swarm_types::rollout::{Cause, RolloutFailure};
+    use swarm_types::service::rollout::{Cause, RolloutFailure};
 
     let result = |rollout: &Rollout| v1::WatchMessage { message: Some(Message::Rollout(rollout.into())) };
     let s = service(&testing::service("web").build());

@@ -1,6 +1,6 @@
 //! Error messages for a failed change of a service: the reason and the next step for the user.
 
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 /// Maximum number of characters of a log line.
 const MOST_WORDS: usize = 200;

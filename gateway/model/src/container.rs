@@ -1,10 +1,10 @@
 //! JSON of a container's settings.
 
 use serde_json::{Map, Value, json};
+use swarm_types::container::health::{HealthSpec, HealthStatus};
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{ContainerSpec, HOST_GATEWAY, Mount, MountKind, Privileges, VolumeMount};
 use swarm_types::data::{DataKind, DataReference};
-use swarm_types::health::{HealthSpec, HealthStatus};
-use swarm_types::user_namespace::Userns;
 
 use crate::container_setting;
 use crate::inspect::{labels, list, nanos, number, text};

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value as Json};
 use swarm_types::container::ContainerSpec;
-use swarm_types::container_setting::{SETTINGS, Value, ValueMut};
+use swarm_types::container::setting::{SETTINGS, Value, ValueMut};
 
 use crate::inspect::labels;
 use crate::request::{Refused, read};

@@ -92,7 +92,7 @@ fn add_snapshots(out: &mut Value, volume: &Volume, nodes: &[Node]) {
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::volume_snapshot::DeploySnapshot;
+    use swarm_types::volume::snapshot::DeploySnapshot;
 
     use super::*;
 

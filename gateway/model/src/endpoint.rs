@@ -6,11 +6,11 @@ use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::{Balance, EndpointSpec, Port};
 use swarm_types::id::NetworkId;
+use swarm_types::network::endpoint::{Balance, EndpointSpec, Port};
+use swarm_types::network::port_source::PortSources;
 use swarm_types::network::{Attachment, AttachmentSpec, Network};
 use swarm_types::node::Node;
-use swarm_types::port_source::PortSources;
 use swarm_types::service::Service;
 use swarm_types::task::{Task, TaskSpec};
 

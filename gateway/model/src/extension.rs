@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value, json};
 use swarm_types::service::ServiceSpec;
-use swarm_types::time_zone::TimeZone;
+use swarm_types::time::zone::TimeZone;
 
 use crate::inspect::nanos;
 
@@ -31,10 +31,10 @@ pub(crate) fn add(out: &mut Map<String, Value>, spec: &ServiceSpec) {
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::job_schedule::JobSchedule;
-    use swarm_types::pre_deploy::PreDeploy;
-    use swarm_types::schedule::Schedule;
+    use swarm_types::job::schedule::JobSchedule;
     use swarm_types::service::Service;
+    use swarm_types::service::pre_deploy::PreDeploy;
+    use swarm_types::time::schedule::Schedule;
 
     use super::*;
     use crate::inspect;

@@ -1,7 +1,7 @@
 //! Compares names of images.
 
 use swarm_proto::v1;
-use swarm_types::image_name::ImageName;
+use swarm_types::image::name::ImageName;
 
 use crate::pattern;
 

@@ -8,10 +8,10 @@ use swarm_proto::v1;
 use swarm_types::meta::{Labels, Meta};
 use swarm_types::network::Network;
 use swarm_types::node::Node;
-use swarm_types::placement::Constraint;
-use swarm_types::policy::{FailureAction, RestartPolicy, UpdateOrder, UpdatePolicy};
-use swarm_types::resources::{Requirements, Resources};
 use swarm_types::service::{Mode, Service, ServiceSpec};
+use swarm_types::task::placement::Constraint;
+use swarm_types::task::policy::{FailureAction, RestartPolicy, UpdateOrder, UpdatePolicy};
+use swarm_types::task::resources::{Requirements, Resources};
 use swarm_types::task::{Task, TaskSpec};
 
 use crate::{container, endpoint, extension, sent};

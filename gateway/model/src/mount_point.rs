@@ -1,8 +1,8 @@
 //! Mounts of a container in `docker ps` and `docker inspect`.
 
 use serde_json::Value;
+use swarm_types::container::volume::{DATA_DIR, VOLUMES_DIR, named};
 use swarm_types::container::{Mount, MountKind};
-use swarm_types::container_volume::{DATA_DIR, VOLUMES_DIR, named};
 use swarm_types::task::Task;
 
 use crate::container;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::Port;
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::node::Node;
 use swarm_types::service::Service;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use swarm_types::id::NetworkId;
 use swarm_types::network::Network;
-use swarm_types::node_network::{bridge, is_of_node};
+use swarm_types::network::node_network::{bridge, is_of_node};
 
 use crate::request::Refused;
 

@@ -1,7 +1,7 @@
 //! Platforms in the format of Docker's clients: `linux/arm64/v8`, `linux`, `amd64`.
 
 use serde_json::{Value, json};
-use swarm_types::placement::go_architecture;
+use swarm_types::task::placement::go_architecture;
 
 /// True if an image's platform matches the requested one. Parts that are missing on either side match any value.
 pub fn fits(asked: &str, os: &str, arch: &str, variant: &str) -> bool {

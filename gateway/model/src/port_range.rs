@@ -1,6 +1,6 @@
 //! Port filters: `80`, `80/udp` or `8000-8010/tcp`.
 
-use swarm_types::endpoint::Protocol;
+use swarm_types::network::endpoint::Protocol;
 use swarm_types::text::port;
 
 /// A range of ports, both ends included.

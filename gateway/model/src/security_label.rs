@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use swarm_types::security_label::{LabelOptions, SelinuxOptions, UNCONFINED};
+use swarm_types::container::security_label::{LabelOptions, SelinuxOptions, UNCONFINED};
 
 use crate::request::{Refused, keep};
 
@@ -73,7 +73,7 @@ pub(crate) fn keep_unchanged(sent: &mut LabelOptions, shown: &LabelOptions, stor
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::security_label::Relabel;
+    use swarm_types::container::security_label::Relabel;
 
     use super::*;
 

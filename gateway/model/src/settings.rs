@@ -2,11 +2,11 @@
 //! from them: Watchtower, Portainer, Ansible.
 
 use serde_json::{Map, Value, json};
+use swarm_types::container::health::HealthSpec;
 use swarm_types::container::{ContainerSpec, Device, HOST_GATEWAY, HostName, Mount, MountKind};
-use swarm_types::health::HealthSpec;
-use swarm_types::resources::Limits;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::TaskSpec;
+use swarm_types::task::resources::Limits;
 
 use crate::container;
 use crate::container_setting;
@@ -88,7 +88,8 @@ fn config(task: &TaskSpec) -> Map<String, Value> {
     if !nameless.is_empty() {
         out.insert("Volumes".into(), nameless.into());
     }
-    let port = |port: &swarm_types::endpoint::Port| format!("{}/{}", port.target, port.protocol.as_str());
+    let port =
+        |port: &swarm_types::network::endpoint::Port| format!("{}/{}", port.target, port.protocol.as_str());
     let ports: Map<String, Value> = task.host_ports.iter().map(|one| (port(one), json!({}))).collect();
     out.insert("ExposedPorts".into(), ports.into());
     out
@@ -111,7 +112,7 @@ fn host(task: &TaskSpec) -> Map<String, Value> {
     if spec.init {
         set("Init", true.into());
     }
-    if rights.userns == swarm_types::user_namespace::Userns::Host {
+    if rights.userns == swarm_types::container::user_namespace::Userns::Host {
         set("UsernsMode", "host".into());
     }
     for (key, _) in [("PidMode", rights.host_pid), ("IpcMode", rights.host_ipc)].iter().filter(|(_, is)| *is)

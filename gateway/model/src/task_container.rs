@@ -5,18 +5,18 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::{Port, PublishMode};
 use swarm_types::id::NetworkId;
 use swarm_types::meta::Labels;
+use swarm_types::network::endpoint::{Port, PublishMode};
+use swarm_types::network::node_network::{PRIORITY, has_names};
 use swarm_types::network::{Attachment, AttachmentSpec, Network};
 use swarm_types::node::Node;
-use swarm_types::node_network::{PRIORITY, has_names};
 use swarm_types::service::Service;
+use swarm_types::standalone::{link_local, mac_address};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_types::task_state::TaskState;
 use swarm_types::text::human;
 use swarm_types::time::Timestamp;
-use swarm_types::{link_local, mac_address};
 
 use crate::image::{command, volumes};
 use crate::inspect::{labels, object};
@@ -451,7 +451,7 @@ mod tests {
 
     #[test]
     fn running_containers_show_the_ports_that_are_only_exposed() {
-        let protocol = swarm_types::endpoint::Protocol::Tcp;
+        let protocol = swarm_types::network::endpoint::Protocol::Tcp;
         let port = Port { protocol, target: 80, published: 8080, mode: PublishMode::Host, ..Port::default() };
         let container = ContainerStatus { ports: vec![port], ..ContainerStatus::default() };
         let config = json!({"config": {"ExposedPorts": {"80/tcp": {}, "443/tcp": {}, "80/udp": {}}}});

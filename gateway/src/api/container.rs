@@ -17,11 +17,11 @@ use swarm_gateway_model::task_container::{TaskContainer, without_short_id};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::network::Network;
+use swarm_types::network::node_network::is_of_node;
 use swarm_types::node::Node;
-use swarm_types::node_network::is_of_node;
 use swarm_types::service::Service;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_types::task_state::TaskState;
 
 use super::all as read;
 use super::system::own_images;

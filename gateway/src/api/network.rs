@@ -13,9 +13,9 @@ use swarm_gateway_model::request::network::Wanted;
 use swarm_gateway_model::{network as shown, request};
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
+use swarm_types::network::node_network::bridge;
 use swarm_types::network::{Network, NetworkConfig, NetworkSpec};
 use swarm_types::node::Node;
-use swarm_types::node_network::bridge;
 use swarm_types::valid::PREDEFINED;
 use tonic::Code;
 

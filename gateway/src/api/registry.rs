@@ -8,7 +8,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_proto::v1;
-use swarm_types::image_name::ImageName;
+use swarm_types::image::name::ImageName;
 use tonic::Status;
 
 use crate::call::Call;

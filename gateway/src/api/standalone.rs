@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use swarm_gateway_model::filter::prune::PruneFilter;
 use swarm_gateway_model::{name, platform, request};
 use swarm_proto::v1;
-use swarm_types::container_signal;
+use swarm_types::container;
+use swarm_types::container::security_label::{DOCKER_PROFILE, LabelOptions};
 use swarm_types::network::AttachmentSpec;
-use swarm_types::resources::Limits;
-use swarm_types::security_label::{DOCKER_PROFILE, LabelOptions};
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::resources::Limits;
 use v1::wait_container_request::Until;
 
 pub(crate) use connection::{connect, disconnect};
@@ -234,7 +234,7 @@ fn signal(call: &Call) -> Outcome<Option<u32>> {
     if text.is_empty() {
         return Ok(None);
     }
-    let number = container_signal::number(text).and_then(|number| u32::try_from(number).ok());
+    let number = container::signal::number(text).and_then(|number| u32::try_from(number).ok());
     number.map(Some).ok_or_else(|| Problem::invalid(format!("invalid signal: {text}")))
 }
 

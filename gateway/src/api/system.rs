@@ -7,7 +7,7 @@ use swarm_gateway_model::cluster;
 use swarm_gateway_model::image_reference::is_named;
 use swarm_proto::v1;
 use swarm_types::cluster::Cluster;
-use swarm_types::placement::go_architecture;
+use swarm_types::task::placement::go_architecture;
 
 use super::sent;
 use crate::call::{NEWEST, OLDEST};

@@ -8,8 +8,8 @@ use swarm_gateway_model::image_reference::{is_named, is_same};
 use swarm_gateway_model::platform;
 use swarm_proto::v1::node_api_client::NodeApiClient;
 use swarm_proto::{CHUNK_BYTES, v1};
-use swarm_types::image_name::ImageName;
-use swarm_types::placement::go_architecture;
+use swarm_types::image::name::ImageName;
+use swarm_types::task::placement::go_architecture;
 
 use super::image::check_platform;
 use super::registry::auth;

@@ -108,7 +108,7 @@ async fn cpus(daemon: &Daemon, found: &Found) -> Outcome<u64> {
     let request = v1::GetNodeRequest { reference: found.route.to_string() };
     let node = daemon.control().get_node(request).await?.into_inner().entry.and_then(|entry| entry.node);
     let resources = node.and_then(|node| node.description).and_then(|about| about.resources);
-    Ok(resources.map_or(1, |resources| (resources.nano_cpus / swarm_types::resources::NANO_CPU).max(1)))
+    Ok(resources.map_or(1, |resources| (resources.nano_cpus / swarm_types::task::resources::NANO_CPU).max(1)))
 }
 
 fn measured(found: &Found, before: &Sample, now: &Sample, cpus: u64) -> Value {

@@ -8,7 +8,7 @@ use swarm_gateway_model::filter::volume::{Listed, VolumeFilter, VolumePrune};
 use swarm_gateway_model::{request, volume as shown};
 use swarm_proto::v1;
 use swarm_types::container::MountKind;
-use swarm_types::container_volume::{ANONYMOUS_LABEL, is_anonymous};
+use swarm_types::container::volume::{ANONYMOUS_LABEL, is_anonymous};
 use swarm_types::node::Node;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{LOCAL, Volume};

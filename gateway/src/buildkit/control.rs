@@ -10,7 +10,7 @@ use proto::moby::buildkit::v1::types::{BuildkitVersion, WorkerRecord};
 use proto::pb::Platform;
 use swarm_proto::{byte_stream, v1};
 use swarm_types::container::HOST_GATEWAY;
-use swarm_types::placement::go_architecture;
+use swarm_types::task::placement::go_architecture;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};

@@ -6,7 +6,7 @@ use proto::moby::buildkit::v1::{Exporter, SolveRequest};
 use proto::moby::filesync::v1::BytesMessage;
 use proto::moby::filesync::v1::file_send_client::FileSendClient;
 use swarm_proto::v1;
-use swarm_types::image_name::ImageName;
+use swarm_types::image::name::ImageName;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;

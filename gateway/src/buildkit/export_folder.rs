@@ -141,7 +141,7 @@ fn stat(entry: &Entry<'_, impl Read>) -> io::Result<Stat> {
     let device = |number: Option<u32>| i64::from(number.unwrap_or_default());
     let is_device = matches!(kind, EntryType::Char | EntryType::Block);
     Ok(Stat {
-        path: swarm_types::path_pattern::clean(&path),
+        path: swarm_types::image::path_pattern::clean(&path),
         mode: go_mode(header.mode()? & 0o7777, kind),
         size: i64::try_from(entry.size()).unwrap_or(i64::MAX),
         mod_time: i64::try_from(header.mtime()?).unwrap_or(0).saturating_mul(1_000_000_000),

@@ -181,7 +181,7 @@ pub(super) async fn read_files(
 
 /// Follows the links of a name to a regular file.
 fn resolve(files: &BTreeMap<String, (u32, Stat)>, name: &str) -> Option<String> {
-    let mut path = swarm_types::path_pattern::clean(name);
+    let mut path = swarm_types::image::path_pattern::clean(name);
     for _ in 0..40 {
         let (_, stat) = files.get(&path)?;
         match super::archive::kind(stat) {
@@ -189,7 +189,7 @@ fn resolve(files: &BTreeMap<String, (u32, Stat)>, name: &str) -> Option<String> 
             super::archive::Kind::Symlink => {
                 let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
                 let folder = if stat.linkname.starts_with('/') { "" } else { folder };
-                path = swarm_types::path_pattern::clean(&format!("{folder}/{}", stat.linkname));
+                path = swarm_types::image::path_pattern::clean(&format!("{folder}/{}", stat.linkname));
             }
             super::archive::Kind::HardLink => path.clone_from(&stat.linkname),
             _ => return None,

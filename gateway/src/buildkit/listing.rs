@@ -55,7 +55,7 @@ pub(super) fn ignore_patterns(text: &str) -> Vec<String> {
     let pattern = |line: &str| {
         let line = line.trim();
         let (not, line) = line.strip_prefix('!').map_or(("", line), |rest| ("!", rest.trim()));
-        let clean = swarm_types::path_pattern::clean(line);
+        let clean = swarm_types::image::path_pattern::clean(line);
         (!clean.is_empty()).then(|| format!("{not}{clean}"))
     };
     lines.filter(|line| !line.starts_with('#')).filter_map(pattern).collect()

@@ -12,8 +12,8 @@ use swarm_types::meta::{Annotations, Meta};
 use swarm_types::network::{AttachmentSpec, Network, NetworkDriver};
 use swarm_types::node::{Node, Role};
 use swarm_types::service::{Mode, Service};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use v1::standalone_container::State;
@@ -204,11 +204,15 @@ fn containers() -> v1::ListContainersResponse {
     let front = AttachmentSpec { network: "net1".into(), ..AttachmentSpec::default() };
     Arc::make_mut(&mut new.spec).networks.push(front);
     let status = new.status.container.as_mut().unwrap();
-    status.health = Some(swarm_types::health::HealthStatus {
-        state: swarm_types::health::HealthState::Healthy,
+    status.health = Some(swarm_types::container::health::HealthStatus {
+        state: swarm_types::container::health::HealthState::Healthy,
         ..Default::default()
     });
-    status.ports.push(swarm_types::endpoint::Port { target: 80, published: 8080, ..Default::default() });
+    status.ports.push(swarm_types::network::endpoint::Port {
+        target: 80,
+        published: 8080,
+        ..Default::default()
+    });
     let settings = json!({"Config": {"ExposedPorts": {"9000/tcp": {}}}, "HostConfig": {}});
     let [old, mid, new] = &all;
     let containers = vec![

@@ -20,7 +20,7 @@ use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use tonic::Status;
 
 fn info(state: &str, is_manager: bool) -> v1::InfoResponse {
@@ -175,7 +175,7 @@ async fn a_service_leaves_its_last_network() {
 #[tokio::test]
 async fn the_placement_has_only_the_fields_that_were_sent() {
     let mut web = web();
-    let constraint = swarm_types::placement::Constraint::parse("node.role==manager").unwrap();
+    let constraint = swarm_types::task::placement::Constraint::parse("node.role==manager").unwrap();
     std::sync::Arc::make_mut(&mut web.spec.task).placement.constraints = vec![constraint];
     let stored = v1::GetServiceResponse { entry: Some(entry(&web)) };
     let shown = World::new(manager().answer("Control/GetService", stored)).get("/services/web").await.json();

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use instant_acme::ExternalAccountKey;
-use swarm_manager_core::certificate::Failure;
+use swarm_manager_core::domain::certificate::Failure;
 
 use crate::refused;
 

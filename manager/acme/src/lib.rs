@@ -20,10 +20,10 @@ use instant_acme::{
 };
 use reqwest::{Certificate, Client};
 use rustls_pki_types::CertificateDer;
-use swarm_manager_core::certificate::{Failure, Setback};
+use swarm_manager_core::domain::certificate::{Failure, Setback};
 use swarm_sys::error::chain;
 use swarm_sys::lock;
-use swarm_types::acme::AcmeAccount;
+use swarm_types::domain::acme::AcmeAccount;
 use swarm_types::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;

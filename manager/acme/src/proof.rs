@@ -25,7 +25,7 @@ pub enum Method<'a> {
     Http,
     /// By TLS (tls-alpn-01). Every node has received the challenge.
     Tls,
-    /// By DNS (dns-01): the program or service of the user, as in [`dns_hook`](swarm_types::acme::dns_hook).
+    /// By DNS (dns-01): the program or service of the user, as in [`dns_hook`](swarm_types::domain::acme::dns_hook).
     Dns(&'a str),
 }
 

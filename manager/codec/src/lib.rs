@@ -8,7 +8,7 @@ use swarm_manager_core::store::{Change, KeptVersions, Key, Object, SpecSource, T
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
-use swarm_types::service_version::Author;
+use swarm_types::service::version::Author;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 

@@ -16,9 +16,9 @@ use swarm_manager_core::leader::{Effect, Input, Leader, SessionInput};
 use swarm_manager_core::store::{Draft, Store};
 use swarm_types::id::{IdSource, NodeId, Seed, SessionId};
 use swarm_types::node::{Availability, NodeDescription};
-use swarm_types::resources::{NANO_CPU, Resources};
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Timestamp;
 
 struct Bench {

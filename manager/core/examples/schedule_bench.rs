@@ -22,11 +22,11 @@ use swarm_manager_core::scheduler::{GroupKey, Scheduler};
 use swarm_manager_core::store::{Draft, Event, Store, Transaction};
 use swarm_types::id::{IdSource, Seed, TaskId};
 use swarm_types::node::{Node, NodeState};
-use swarm_types::placement::{Constraint, Platform};
-use swarm_types::resources::{NANO_CPU, Resources};
 use swarm_types::service::{Mode, Service, ServiceSpec};
+use swarm_types::task::placement::{Constraint, Platform};
+use swarm_types::task::resources::{NANO_CPU, Resources};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);

@@ -30,7 +30,7 @@ use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::service::Service;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};

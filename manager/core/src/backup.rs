@@ -4,6 +4,12 @@
 //! Writes:  nothing: the caller writes and removes files.
 //! Never:   gives up the newest backup.
 //! Start:   [`due`], [`outdated`].
+//!
+//! Files in reading order: `key.rs`, `restore.rs`. In other crates: `types/src/cluster/backup_file.rs`,
+//! `manager/server/src/backup.rs`.
+
+pub mod key;
+pub mod restore;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -20,8 +20,8 @@ use std::time::Duration;
 use swarm_types::id::{IdSource, NodeId, Seed, ServiceId, TaskId};
 use swarm_types::node::Node;
 use swarm_types::service::{Service, UpdateState};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use step::Steps;
@@ -30,11 +30,11 @@ pub use step::{Action, Step};
 use crate::context::Context;
 use crate::control::Denied;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::dispatcher::Statuses;
 use crate::leader::LOOPS;
+use crate::node::dispatcher::Statuses;
 use crate::plan::Plan;
+use crate::service::update::policy;
 use crate::store::{Draft, Object, Refused, Store, Transaction, View};
-use crate::update::policy;
 
 /// Most steps of a forecast.
 const MOST_STEPS: usize = 10_000;

@@ -15,7 +15,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use swarm_types::id::{IdSource, NodeId, Seed, SessionId, TaskId};
-use swarm_types::network_set::NetworkReport;
+use swarm_types::network::set::NetworkReport;
 use swarm_types::node::NodeState;
 use swarm_types::task::TaskStatus;
 use swarm_types::time::Timestamp;
@@ -23,22 +23,22 @@ use swarm_types::time::Timestamp;
 use crate::allocator::Allocator;
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::copies::Copies;
-use crate::dispatcher::{
+use crate::domain::exposure::Exposure;
+use crate::job::run::JobRuns;
+use crate::node::dispatcher::{
     Assignments, Close, Delivery, Networks, NetworksDelivery, Registration, Sessions, Statuses, Verdict,
 };
-use crate::enforcer::Enforcer;
-use crate::exposure::Exposure;
-use crate::job_run::JobRuns;
 use crate::orchestrator::Orchestrator;
 use crate::plan::{MAX_CHANGES, Plan};
-use crate::pre_deploy::Steps;
-use crate::reaper::Reaper;
-use crate::restart::Restart;
 use crate::scheduler::Scheduler;
-use crate::standby::Standbys;
+use crate::service::pre_deploy::Steps;
+use crate::service::update::Update;
 use crate::store::{Event, View};
-use crate::update::Update;
+use crate::task::enforcer::Enforcer;
+use crate::task::reaper::Reaper;
+use crate::task::restart::Restart;
+use crate::volume::copies::Copies;
+use crate::volume::standby::control_loop::Standbys;
 
 /// Pause before the next pass if a loop has more to do but proposed nothing.
 const MIN_PASS_INTERVAL: Duration = Duration::from_millis(10);

@@ -11,45 +11,23 @@ pub mod reason;
 
 pub mod control;
 
-pub mod copies;
-pub mod enforcer;
-pub mod exposure;
-pub mod job_run;
-pub mod lease;
+pub mod job;
 pub mod orchestrator;
-pub mod pre_deploy;
-pub mod restart;
-pub mod rollout;
-pub mod rules;
-pub mod standby;
-pub mod update;
+pub mod service;
+pub mod task;
+pub mod volume;
 
-pub mod absence;
 pub mod allocator;
-pub mod dependency;
 pub mod scheduler;
-pub mod succession;
 
-pub mod reaper;
-
-pub mod alert;
 pub mod backup;
-pub mod certificate;
-pub mod volume_schedule;
-pub mod why;
+pub mod domain;
 
-pub mod access;
-pub mod audit;
 pub mod cluster_clock;
-pub mod cluster_event;
+pub mod monitoring;
 
-pub mod build_source;
-pub mod dispatcher;
-pub mod image_source;
-pub mod image_transfer;
-pub mod outdated_tag;
-pub mod own_address;
-pub mod role;
+pub mod image;
+pub mod node;
 
 pub mod leader;
 

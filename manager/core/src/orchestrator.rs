@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
-use swarm_types::pre_deploy::Step;
+use swarm_types::service::pre_deploy::Step;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use swarm_types::endpoint::{EndpointMode, Port, PublishMode};
 use swarm_types::id::{IdSource, NodeId, Seed};
+use swarm_types::network::endpoint::{EndpointMode, Port, PublishMode};
 use swarm_types::network::{AttachmentSpec, NetworkSpec, SubnetSpec};
 use swarm_types::node::{Availability, NodeState};
-use swarm_types::policy::{RestartCondition, UpdateOrder};
-use swarm_types::resources::Resources;
 use swarm_types::service::{Dependency, Mode, ServiceSpec};
 use swarm_types::standalone::StandaloneRequest;
+use swarm_types::task::policy::{RestartCondition, UpdateOrder};
+use swarm_types::task::resources::Resources;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::task_state::TaskState;
 use swarm_types::testing::{node, service};
 
 use crate::allocator::tests::History;
@@ -23,18 +23,18 @@ use crate::context::Context;
 use crate::control;
 use crate::control::cluster::Founding;
 use crate::control_loop::ControlLoop;
-use crate::copies::Copies;
-use crate::enforcer::Enforcer;
-use crate::exposure::Exposure;
+use crate::domain::exposure::Exposure;
 use crate::orchestrator::Orchestrator;
 use crate::orchestrator::slot::{Slot, numbered};
 use crate::plan::Plan;
-use crate::reaper::Reaper;
-use crate::restart::Restart;
 use crate::scheduler::Scheduler;
+use crate::service::update::Update;
 use crate::store::{Change, Event, View};
+use crate::task::enforcer::Enforcer;
+use crate::task::reaper::Reaper;
+use crate::task::restart::Restart;
 use crate::testbed::{Loops, Testbed};
-use crate::update::Update;
+use crate::volume::copies::Copies;
 
 mod data;
 mod found;
@@ -275,13 +275,13 @@ fn check_loops(world: &Testbed) {
         reaper,
     } = &world.loops;
     check_loop::<Copies>("copies", copies, world);
-    check_loop::<crate::standby::Standbys>("standby", standbys, world);
+    check_loop::<crate::volume::standby::control_loop::Standbys>("standby", standbys, world);
     check_loop::<Exposure>("exposure", exposure, world);
     check_loop::<Enforcer>("enforcer", enforcer, world);
-    check_loop::<crate::pre_deploy::Steps>("pre-deploy", steps, world);
+    check_loop::<crate::service::pre_deploy::Steps>("pre-deploy", steps, world);
     check_loop::<Orchestrator>("orchestrator", orchestrator, world);
     check_loop::<Restart>("restart", restart, world);
-    check_loop::<crate::job_run::JobRuns>("job runs", job_runs, world);
+    check_loop::<crate::job::run::JobRuns>("job runs", job_runs, world);
     check_loop::<Update>("update", update, world);
     check_loop::<Allocator>("allocator", allocator, world);
     check_loop::<Scheduler>("scheduler", scheduler, world);
@@ -310,7 +310,7 @@ fn check_bounds(world: &Testbed) {
 fn reserved(view: &View, node: &NodeId) -> Resources {
     let held = view
         .tasks_on_node(node)
-        .filter(|t| t.status.state.consumes_resources() && !crate::succession::takes_place(view, t));
+        .filter(|t| t.status.state.consumes_resources() && !crate::task::succession::takes_place(view, t));
     held.fold(Resources::default(), |sum, t| sum.plus(t.spec.resources.reservations))
 }
 
@@ -319,7 +319,8 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
     use crate::scheduler::{GroupKey, filter, needs::Needs, node_info::NodeInfo, score::Score};
     let waits = |t: &&Arc<Task>| t.status.state == TaskState::Pending && t.is_wanted();
     let may_start = |t: &&Arc<Task>| {
-        view.service(&t.service).is_none_or(|service| crate::dependency::unmet(view, service).is_none())
+        view.service(&t.service)
+            .is_none_or(|service| crate::service::dependency::unmet(view, service).is_none())
     };
     let mut waiting: Vec<Arc<Task>> = view.tasks().filter(waits).filter(may_start).cloned().collect();
     // First the tasks of global services, by node; then group by group, slot by slot.
@@ -334,7 +335,7 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
         // A task that is to run at once needs a place of its own.
         let is_held = task.desired_state == TaskState::Ready;
         let old = view.task(&GroupKey::waiting(&task).predecessor).filter(|old| is_held && old.is_live());
-        let starts_first = old.is_some_and(|old| crate::enforcer::handover::starts_first(view, old));
+        let starts_first = old.is_some_and(|old| crate::task::enforcer::handover::starts_first(view, old));
         let best = |without: Option<&Arc<Task>>| {
             let infos = totals(view, &tasks, without);
             let fits = |(_, info): &(usize, &NodeInfo)| {

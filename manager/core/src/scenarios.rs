@@ -8,9 +8,9 @@ use std::time::Duration;
 use expect_test::expect;
 use swarm_types::id::ServiceId;
 use swarm_types::node::{Availability, NodeState};
-use swarm_types::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder};
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing::{self, service};
 
 use crate::scheduler::explain;

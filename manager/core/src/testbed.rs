@@ -9,12 +9,12 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::endpoint::Port;
 use swarm_types::id::{IdSource, NodeId, Seed, ServiceId};
+use swarm_types::network::endpoint::Port;
 use swarm_types::node::{Node, NodeState};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 
@@ -22,19 +22,19 @@ use crate::allocator::Allocator;
 use crate::context::Context;
 use crate::control;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::copies::Copies;
-use crate::enforcer::Enforcer;
-use crate::exposure::Exposure;
-use crate::job_run::JobRuns;
+use crate::domain::exposure::Exposure;
+use crate::job::run::JobRuns;
 use crate::orchestrator::Orchestrator;
 use crate::plan::Plan;
-use crate::pre_deploy::Steps;
-use crate::reaper::Reaper;
-use crate::restart::Restart;
 use crate::scheduler::Scheduler;
-use crate::standby::Standbys;
+use crate::service::pre_deploy::Steps;
+use crate::service::update::Update;
 use crate::store::{Draft, Event, Refused, Store, Transaction, View};
-use crate::update::Update;
+use crate::task::enforcer::Enforcer;
+use crate::task::reaper::Reaper;
+use crate::task::restart::Restart;
+use crate::volume::copies::Copies;
+use crate::volume::standby::control_loop::Standbys;
 
 /// The control loops, in the order of a pass.
 #[derive(Debug, Clone)]

@@ -1,4 +1,10 @@
 //! Backups of the cluster's state: written to a file, sent to a client, and read back to restore the cluster.
+//!
+//! Files in reading order: `own.rs`, `trouble.rs`. In other crates: `types/src/cluster/backup_file.rs`,
+//! `manager/core/src/backup.rs`.
+
+pub mod own;
+pub(crate) mod trouble;
 
 use std::io::{self, BufRead, BufWriter, Write};
 use std::sync::Arc;
@@ -9,8 +15,8 @@ use futures::stream::BoxStream;
 use swarm_backup::{About, Key, OpenError};
 use swarm_identity::ca::Grant;
 use swarm_identity::credentials::Credentials;
-use swarm_manager_core::control::backup_key::{self, KeyRequest};
-use swarm_manager_core::control::restore;
+use swarm_manager_core::backup::key::KeyRequest;
+use swarm_manager_core::backup::{self, restore};
 use swarm_manager_core::store::View;
 use swarm_manager_raft::{LogPosition, StateMachine};
 use swarm_proto::{CHUNK_BYTES, v1};
@@ -20,10 +26,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use crate::audit::Records;
-use crate::authority;
+use crate::certificate;
+use crate::monitoring::audit::Records;
+use crate::raft::state::{ClusterState, Machine, write_view};
 use crate::shared::Shared;
-use crate::state::{ClusterState, Machine, write_view};
 
 pub use swarm_backup::UNSEEN_KEY;
 pub use swarm_manager_core::backup::is_key_unseen;
@@ -47,7 +53,7 @@ pub fn first_keys() -> io::Result<BackupKeys> {
 pub(crate) async fn keys(shared: &Shared, request: KeyRequest) -> Result<Vec<String>, Status> {
     let new =
         Key::generate().map_err(|e| Status::internal(format!("generate a backup key: {e}")))?.secret_text();
-    let keys = shared.write(|draft, _| backup_key::request(draft, request, &new)).await?;
+    let keys = shared.write(|draft, _| backup::key::request(draft, request, &new)).await?;
     if request.rotate {
         tracing::info!("backup key rotated");
     }
@@ -107,7 +113,7 @@ pub(crate) fn write<W: Write>(
         made_at_ms: now.0,
         term,
         key: key.public_text(),
-        authority: authority::digest(cluster),
+        authority: certificate::rotation::digest(cluster),
     };
     let mut content = swarm_backup::create(out, &about, &key)?;
     write_view(view, audit, None, &mut content)?;
@@ -166,7 +172,7 @@ impl Loaded {
     pub fn credentials(&self, grant: &Grant, now: Timestamp) -> Result<Credentials, Status> {
         let view = self.view();
         let cluster = view.cluster().ok_or_else(|| Status::invalid_argument("the backup has no cluster"))?;
-        authority::credentials(cluster, grant, now)
+        certificate::rotation::credentials(cluster, grant, now)
     }
     /// Returns the position at which the log of the restored cluster begins.
     pub(crate) fn log_begin(&self, now: Timestamp) -> LogPosition {

@@ -37,23 +37,20 @@ use swarm_types::time::Timestamp;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::audit::RecordStream;
 use crate::backup::BackupStream;
-use crate::events;
-use crate::images::ProgressStream;
-use crate::logs::{self, LogStream};
-use crate::read_barrier::ReadBarriers;
-use crate::rollout;
+use crate::call::read_barrier::ReadBarriers;
+use crate::image::ProgressStream;
+use crate::monitoring::audit::RecordStream;
+use crate::monitoring::watch::{self, WatchStream};
+use crate::monitoring::{events, rollout};
+use crate::node::logs::{self, LogStream};
 use crate::shared::Shared;
-use crate::volume_backup;
-use crate::volume_move::{self, MoveStream};
-use crate::volume_snapshot;
-use crate::watch::{self, WatchStream};
+use crate::volume::moving::MoveStream;
 
 use served_domains::list_served;
 pub(crate) use service::running;
 
-/// Implements [`v1::control_server::Control`]. Runs on the leader: see [`crate::forward`].
+/// Implements [`v1::control_server::Control`]. Runs on the leader: see [`crate::call::forward`].
 #[derive(Clone)]
 pub struct ControlApi {
     shared: Arc<Shared>,
@@ -147,8 +144,8 @@ impl v1::control_server::Control for ControlApi {
     type PullImageStream = ProgressStream;
     type RemoveImageStream = ProgressStream;
     type MoveVolumeStream = MoveStream;
-    type SaveVolumesNowStream = volume_backup::BackupStream;
-    type RestoreVolumeStream = volume_backup::BackupStream;
+    type SaveVolumesNowStream = crate::volume::backup::BackupStream;
+    type RestoreVolumeStream = crate::volume::backup::BackupStream;
     type CreateBackupStream = BackupStream;
     type CheckNetworksStream = BoxStream<'static, Result<v1::NodeNetworkCheck, Status>>;
 
@@ -336,11 +333,11 @@ impl v1::control_server::Control for ControlApi {
         answer(volume::update(&self.shared, r.into_inner()).await)
     }
     async fn extend_leases(&self, r: Request<v1::ExtendLeasesRequest>) -> Answer<v1::ExtendLeasesResponse> {
-        answer(crate::lease::extend_all(&self.shared, r.into_inner()).await)
+        answer(crate::volume::standby::lease::extend_all(&self.shared, r.into_inner()).await)
     }
     async fn move_volume(&self, r: Request<v1::MoveVolumeRequest>) -> Answer<MoveStream> {
         let over = self.shared.leader.over();
-        let progress = volume_move::start(&self.shared, r.into_inner()).await?;
+        let progress = crate::volume::moving::start(&self.shared, r.into_inner()).await?;
         answer(Ok(while_leading(over, progress)))
     }
     async fn set_volume_backup(
@@ -352,42 +349,42 @@ impl v1::control_server::Control for ControlApi {
     async fn save_volumes_now(
         &self,
         r: Request<v1::SaveVolumesNowRequest>,
-    ) -> Answer<volume_backup::BackupStream> {
+    ) -> Answer<crate::volume::backup::BackupStream> {
         let over = self.shared.leader.over();
-        let progress = volume_backup::save(&self.shared, r.into_inner()).await?;
+        let progress = crate::volume::backup::save(&self.shared, r.into_inner()).await?;
         answer(Ok(while_leading(over, progress)))
     }
     async fn list_volume_backups(
         &self,
         _: Request<v1::ListVolumeBackupsRequest>,
     ) -> Answer<v1::ListVolumeBackupsResponse> {
-        answer(volume_backup::list(&self.shared).await)
+        answer(crate::volume::backup::list(&self.shared).await)
     }
     async fn restore_volume(
         &self,
         r: Request<v1::RestoreVolumeRequest>,
-    ) -> Answer<volume_backup::BackupStream> {
+    ) -> Answer<crate::volume::backup::BackupStream> {
         let over = self.shared.leader.over();
-        let progress = volume_backup::restore(&self.shared, r.into_inner()).await?;
+        let progress = crate::volume::backup::restore(&self.shared, r.into_inner()).await?;
         answer(Ok(while_leading(over, progress)))
     }
     async fn snapshot_volumes(
         &self,
         r: Request<v1::SnapshotVolumesRequest>,
     ) -> Answer<v1::SnapshotVolumesResponse> {
-        answer(volume_snapshot::create(&self.shared, r.into_inner()).await)
+        answer(crate::volume::snapshot::create(&self.shared, r.into_inner()).await)
     }
     async fn list_volume_snapshots(
         &self,
         r: Request<v1::ListVolumeSnapshotsRequest>,
     ) -> Answer<v1::ListVolumeSnapshotsResponse> {
-        answer(volume_snapshot::list(&self.shared, r.into_inner()).await)
+        answer(crate::volume::snapshot::list(&self.shared, r.into_inner()).await)
     }
     async fn remove_volume_snapshot(
         &self,
         r: Request<v1::RemoveVolumeSnapshotRequest>,
     ) -> Answer<v1::RemoveVolumeSnapshotResponse> {
-        answer(volume_snapshot::remove(&self.shared, r.into_inner()).await)
+        answer(crate::volume::snapshot::remove(&self.shared, r.into_inner()).await)
     }
     async fn roll_back_stack_data(
         &self,
@@ -399,19 +396,19 @@ impl v1::control_server::Control for ControlApi {
         &self,
         r: Request<v1::SetBackupTargetRequest>,
     ) -> Answer<v1::SetBackupTargetResponse> {
-        answer(volume_backup::set_target(&self.shared, r.into_inner()).await)
+        answer(crate::volume::backup::set_target(&self.shared, r.into_inner()).await)
     }
     async fn unlock_backup_target(
         &self,
         _: Request<v1::UnlockBackupTargetRequest>,
     ) -> Answer<v1::UnlockBackupTargetResponse> {
-        answer(volume_backup::unlock(&self.shared).await)
+        answer(crate::volume::backup::unlock(&self.shared).await)
     }
     async fn get_backup_target(
         &self,
         _: Request<v1::GetBackupTargetRequest>,
     ) -> Answer<v1::GetBackupTargetResponse> {
-        answer(Ok(volume_backup::target(&self.view().await?)))
+        answer(Ok(crate::volume::backup::target(&self.view().await?)))
     }
     async fn apply(&self, r: Request<v1::ApplyRequest>) -> Answer<v1::ApplyResponse> {
         answer(apply::all(&self.shared, r.into_inner()).await)

@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_manager_core::dispatcher::{CloseReason, HostAddrs, MostSilent};
 use swarm_manager_core::leader::{Effect, Input, Leader, Proposal};
+use swarm_manager_core::node::dispatcher::{CloseReason, HostAddrs, MostSilent};
 use swarm_manager_core::reason::Reason;
 use swarm_manager_core::store::{Event, Key, Object, Transaction};
 use swarm_manager_raft::node::ProposeError;
 use swarm_proto::v1::session_message::Message;
 use swarm_types::id::NodeId;
-use swarm_types::network_set::NetworkProblem;
-use swarm_types::published_ports::OPEN_PORTS;
+use swarm_types::network::published_ports::OPEN_PORTS;
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::time::Timestamp;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -26,12 +26,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use crate::alarm::Alarm;
-use crate::codec;
-use crate::host_probe;
-use crate::network_problems::is_one;
+use crate::node::network_problems::is_one;
+use crate::node::{self, host_probe};
+use crate::raft::state::{Applied, Rejected, Verdict};
 use crate::shared::Shared;
-use crate::state::{Applied, Rejected, Verdict};
-use crate::{removed_volumes, roles, volume_move};
+use crate::{codec, volume};
 use supervision::Supervised;
 
 /// Most inputs that are handled in one go, so that the next event or proposal does not wait for long.
@@ -104,7 +103,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     }
     tracing::info!("this manager is now the leader");
     let (view, events) = shared.state.attach_leader();
-    crate::lease::begin(shared, term, &view);
+    crate::volume::standby::lease::begin(shared, term, &view);
     let inputs = shared.leader.open(term);
     shared.begin_time();
     let core = Leader::new(&view, shared.now(), shared.new_seed()).after(former(shared));
@@ -135,14 +134,14 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
 fn start_loops(shared: &Arc<Shared>) -> Supervised {
     let (mut loops, elected_at) = (Supervised::new(shared), shared.now());
     // A second attempt would also take the rollbacks that calls of this term are performing.
-    loops.spawn_once("stack rollbacks", crate::stack_data::resume(shared.clone()));
-    loops.spawn_loop("volume moves", move |shared| volume_move::resume(shared, elected_at));
-    loops.spawn_loop("standby copies", crate::standby_copy::run);
-    loops.spawn_loop("failover", crate::failover::run);
-    loops.spawn_loop("volume survey", crate::volume_survey::run);
-    loops.spawn_loop("volume backups", |shared| async move { crate::volume_backup::run(&shared).await });
-    loops.spawn_loop("certificates", |shared| async move { crate::domain_certificates::run(&shared).await });
-    loops.spawn_loop("outdated images", crate::images::outdated::remove);
+    loops.spawn_once("stack rollbacks", crate::volume::stack_data::resume(shared.clone()));
+    loops.spawn_loop("volume moves", move |shared| volume::moving::resume(shared, elected_at));
+    loops.spawn_loop("standby copies", crate::volume::standby::copy::run);
+    loops.spawn_loop("failover", crate::volume::standby::failover::run);
+    loops.spawn_loop("volume survey", crate::volume::survey::run);
+    loops.spawn_loop("volume backups", |shared| async move { crate::volume::backup::run(&shared).await });
+    loops.spawn_loop("certificates", |shared| async move { crate::domain::certificate::run(&shared).await });
+    loops.spawn_loop("outdated images", crate::image::outdated::remove);
     loops.spawn_loop("manager address", record_own_address);
     loops
 }
@@ -151,7 +150,7 @@ fn start_loops(shared: &Arc<Shared>) -> Supervised {
 async fn record_own_address(shared: Arc<Shared>) {
     let stored = || shared.raft.status().me().map(|me| me.address.clone());
     while let Some(address) = stored().filter(|address| *address != shared.addr) {
-        if !crate::own_address::is_reverted(&address, &shared.addr)
+        if !crate::node::own_address::is_reverted(&address, &shared.addr)
             && let Err(e) = shared.add_member(shared.node, shared.addr.clone(), 0).await
         {
             tracing::info!(error = e.message(), "new address of this manager is not stored yet, will retry");
@@ -428,9 +427,9 @@ impl Driver {
         let all_here = !self.core.misses_a_node(&view);
         // Some steps wait until all nodes have registered: check again after each event.
         self.roles_due = !all_here;
-        if let Some(step) = roles::next(&self.shared, &view, all_here) {
+        if let Some(step) = node::promotion::next(&self.shared, &view, all_here) {
             let shared = self.shared.clone();
-            self.steps.spawn_once("node roles", async move { roles::perform(&shared, step).await });
+            self.steps.spawn_once("node roles", async move { node::promotion::perform(&shared, step).await });
         }
     }
 
@@ -439,10 +438,10 @@ impl Driver {
             return;
         }
         self.removals_due = false;
-        if removed_volumes::is_any_due(&self.shared.state.view()) {
+        if volume::removed::is_any_due(&self.shared.state.view()) {
             let shared = self.shared.clone();
             self.removals
-                .spawn_once("volume removal", async move { removed_volumes::delete_on_all(&shared).await });
+                .spawn_once("volume removal", async move { volume::removed::delete_on_all(&shared).await });
         }
     }
 

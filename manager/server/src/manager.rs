@@ -21,36 +21,35 @@ use tonic::server::NamedService;
 use tonic::service::Routes;
 use tower::{Service, ServiceBuilder};
 
-use crate::admin_certificate;
-use crate::alerts;
-use crate::author::Identify;
-use crate::authorize::{Authorize, Membership};
-use crate::backup_trouble::BackupTrouble;
-use crate::ca::CaApi;
-use crate::commands::CommandHub;
+use crate::backup::trouble::BackupTrouble;
+use crate::call::admin_certificate;
+use crate::call::author::Identify;
+use crate::call::authorize::{Authorize, Membership};
+use crate::call::forward::Forward;
+use crate::call::gate::GateLayer;
+use crate::call::leadership::Leadership;
+use crate::call::serve::{Calls, calls};
+use crate::certificate::ca::CaApi;
 use crate::control_api::ControlApi;
-use crate::counts::{self, ClusterCounts, MetricsTarget};
-use crate::dispatcher::DispatcherApi;
-use crate::forward::Forward;
-use crate::gate::GateLayer;
-use crate::image_relay;
-use crate::images::Transfers;
+use crate::image::{self, Transfers};
 use crate::leader::line::LeaderLine;
-use crate::leadership::Leadership;
-use crate::lease::TermLeases;
-use crate::network_problems::NetworkProblems;
-use crate::node_calls::NodeProxy;
-use crate::own_backups;
-use crate::raft_api::RaftApi;
-use crate::released_nodes::SentImages;
-use crate::serve::{Calls, calls};
-use crate::sessions::Sessions;
+use crate::monitoring::alert::outage;
+use crate::monitoring::counts::{self, ClusterCounts, MetricsTarget};
+use crate::monitoring::task_access::PortsInUse;
+use crate::node::calls::NodeProxy;
+use crate::node::commands::CommandHub;
+use crate::node::dispatcher::DispatcherApi;
+use crate::node::network_problems::NetworkProblems;
+use crate::node::released::SentImages;
+use crate::node::sessions::Sessions;
+use crate::node::transient_status::TransientStatus;
+use crate::raft::api::RaftApi;
+use crate::raft::start::{Start, found, raft_settings, restore};
+use crate::raft::state::ClusterState;
+use crate::raft::transport::{GrpcTransport, Peers};
 use crate::shared::Shared;
-use crate::start::{Start, found, raft_settings, restore};
-use crate::state::ClusterState;
-use crate::task_access::PortsInUse;
-use crate::transient_status::TransientStatus;
-use crate::transport::{GrpcTransport, Peers};
+use crate::volume::standby::lease::TermLeases;
+use crate::{backup, monitoring};
 
 /// Settings of a manager.
 pub struct Settings {
@@ -140,8 +139,7 @@ impl Manager {
             RaftNode::start(raft_settings, &raft_dir, key, Box::new(machine), t)
         });
         let raft = started.await.map_err(|e| ManagerError::Answer(e.to_string()))??;
-        let outages =
-            alerts::outage::Outages::new(&settings.dir, settings.clock.clone(), state.view().newest_time());
+        let outages = outage::Outages::new(&settings.dir, settings.clock.clone(), state.view().newest_time());
         transport.attach(&raft);
         transport.attach_outages(outages.clone());
         let unlock_key = follow_settings(&state, &raft);
@@ -160,8 +158,8 @@ impl Manager {
             commands: CommandHub::default(),
             node_calls: Arc::default(),
             transfers,
-            image_relays: Arc::new(Semaphore::new(image_relay::AT_ONCE)),
-            image_transfers: crate::image_transfer::ImageTransfers::default(),
+            image_relays: Arc::new(Semaphore::new(image::relay::AT_ONCE)),
+            image_transfers: crate::image::transfer::ImageTransfers::default(),
             dry_runs: Arc::new(Semaphore::new(1)),
             reason_threads: Arc::new(Semaphore::new(2)),
             sent_images: SentImages::default(),
@@ -179,7 +177,7 @@ impl Manager {
         match start {
             Start::Found(founding) => found(&shared, *founding).await?,
             Start::Restore(_, restoring) => restore(&shared, &restoring).await?,
-            Start::Alone => crate::force_new_cluster::take_over(&shared)
+            Start::Alone => crate::raft::force_new_cluster::take_over(&shared)
                 .await
                 .map_err(|e| ManagerError::Alone(e.message().to_owned()))?,
             Start::Join(_) | Start::Restart => {}
@@ -194,7 +192,7 @@ impl Manager {
     /// # Errors
     /// If there is no key for it, or the file cannot be written.
     pub async fn back_up(&self, dir: &Path) -> std::io::Result<PathBuf> {
-        own_backups::make(&self.shared, dir).await.map(|(path, _)| path)
+        backup::own::make(&self.shared, dir).await.map(|(path, _)| path)
     }
 
     /// True if `dir` is the folder of a manager that knows the members of its Raft group. A manager that was killed
@@ -261,7 +259,7 @@ impl Manager {
             .layer(GateLayer(Authorize { members: membership }))
             .layer(GateLayer(Identify(shared.clone())))
             .layer(GateLayer(Forward { leadership }))
-            .layer(GateLayer(crate::user_rights::Confine { members: self.members() }))
+            .layer(GateLayer(crate::call::user_rights::Confine { members: self.members() }))
             .service(routes);
         calls(layered)
     }
@@ -352,9 +350,9 @@ fn start_parts(
     #[allow(clippy::disallowed_methods)]
     let driver = tokio::spawn(crate::leader::run(shared.clone(), stop.clone()));
     #[allow(clippy::disallowed_methods)]
-    let backups = tokio::spawn(own_backups::run(shared.clone(), backups, stop.clone()));
+    let backups = tokio::spawn(backup::own::run(shared.clone(), backups, stop.clone()));
     #[allow(clippy::disallowed_methods)]
-    let alerts = tokio::spawn(alerts::run(shared.clone(), stop.clone()));
+    let alerts = tokio::spawn(monitoring::alert::run(shared.clone(), stop.clone()));
     #[allow(clippy::disallowed_methods)]
     let certificates =
         tokio::spawn(admin_certificate::usage::record(shared.clone(), certificates_used, stop.clone()));

@@ -20,25 +20,24 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use crate::alerts::outage::Outages;
-use crate::author;
-use crate::authorize::Membership;
-use crate::backup_trouble::BackupTrouble;
-use crate::commands::CommandHub;
-use crate::image_transfer::ImageTransfers;
-use crate::images::Transfers;
+use crate::backup::trouble::BackupTrouble;
+use crate::call::authorize::Membership;
+use crate::call::leadership::{Leadership, Target, not_leader};
+use crate::call::{author, status};
+use crate::image::Transfers;
+use crate::image::transfer::ImageTransfers;
 use crate::leader::line::LeaderLine;
-use crate::leadership::{Leadership, Target, not_leader};
-use crate::lease::TermLeases;
-use crate::network_problems::NetworkProblems;
-use crate::node_calls::NodeCalls;
-use crate::released_nodes::SentImages;
-use crate::sessions::Sessions;
-use crate::state::{ClusterState, Rejected, Verdict};
-use crate::status;
-use crate::task_access::PortsInUse;
-use crate::transient_status::TransientStatus;
-use crate::transport::Peers;
+use crate::monitoring::alert::outage::Outages;
+use crate::monitoring::task_access::PortsInUse;
+use crate::node::calls::NodeCalls;
+use crate::node::commands::CommandHub;
+use crate::node::network_problems::NetworkProblems;
+use crate::node::released::SentImages;
+use crate::node::sessions::Sessions;
+use crate::node::transient_status::TransientStatus;
+use crate::raft::state::{ClusterState, Rejected, Verdict};
+use crate::raft::transport::Peers;
+use crate::volume::standby::lease::TermLeases;
 
 /// Pause before a request to a busy leader is repeated.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
@@ -75,7 +74,7 @@ pub(crate) struct Shared {
     pub(crate) ports_in_use: PortsInUse,
     pub(crate) ids: Mutex<IdSource>,
     pub(crate) pace: Mutex<ClusterClock>,
-    /// Certificates of admins that were used, for [`record`](crate::admin_certificate::usage::record).
+    /// Certificates of admins that were used, for [`record`](crate::call::admin_certificate::usage::record).
     pub(crate) certificates_used: mpsc::Sender<PeerIdentity>,
     /// Set when this manager has the changes that were made before its start.
     pub(crate) caught_up: OnceCell<()>,
@@ -126,13 +125,13 @@ impl Shared {
     ) -> Result<T, Status> {
         let mut last = Status::aborted("the command was not applied: try again");
         for _ in 0..WRITE_ATTEMPTS {
-            let mut draft = crate::user_rights::draft(&self.state, self.now());
+            let mut draft = crate::call::user_rights::draft(&self.state, self.now());
             let mut ids = IdSource::new(self.new_seed());
             let mut context = Context { now: draft.now(), ids: &mut ids };
             let answer = decide(&mut draft, &mut context).map_err(|e| {
                 status::denied(&crate::level::with_demotions(draft.base(), self.state.level(), e))
             })?;
-            crate::user_rights::check_changes(&mut draft)?;
+            crate::call::user_rights::check_changes(&mut draft)?;
             if draft.is_empty() {
                 return Ok(answer);
             }
@@ -150,7 +149,7 @@ impl Shared {
                     last = status::propose(&e);
                     tokio::time::sleep(BUSY_PAUSE).await;
                 }
-                // The caller sends the command to that leader: see [`crate::forward`].
+                // The caller sends the command to that leader: see [`crate::call::forward`].
                 Err(ProposeError::NotLeader { leader: Some(leader) }) => {
                     return Err(not_leader(&leader.address));
                 }

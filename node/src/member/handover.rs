@@ -10,7 +10,7 @@ use std::time::Duration;
 use swarm_types::defaults::{SHUTDOWN_HANDOVER, STOP_GRACE_PERIOD, WITHDRAW_TIMEOUT};
 use swarm_types::id::ServiceId;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_worker_agent::Status;
 use tokio::time::{sleep, timeout};
 

@@ -6,7 +6,7 @@ use swarm_manager_server::Peers;
 use swarm_proto::{Traffic, v1};
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
-use swarm_types::standby::{DAEMON_EXTENSION, MANAGER_EXTENSION};
+use swarm_types::volume::standby::{DAEMON_EXTENSION, MANAGER_EXTENSION};
 use tokio::time::timeout;
 use v1::control_client::ControlClient;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_manager_server::counts::ClusterCounts;
+use swarm_manager_server::monitoring::counts::ClusterCounts;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::task_access::{OperationCount, Work};
 

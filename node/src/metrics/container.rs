@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_types::health::{HealthState, HealthStatus};
+use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;

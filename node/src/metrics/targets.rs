@@ -1,7 +1,7 @@
 //! List of the nodes with metrics, for Prometheus's `http_sd_configs`.
 
 use serde_json::{Value, json};
-use swarm_manager_server::counts::MetricsTarget;
+use swarm_manager_server::monitoring::counts::MetricsTarget;
 
 /// Returns the list. Its labels have the names of Prometheus's own discovery of Swarm nodes; it drops them unless a rule
 /// keeps them, so they cannot collide with those of the metrics.

@@ -1,7 +1,7 @@
 //! Facts about this node and its cluster, for metrics.
 
 use swarm_identity::ca::BACKDATE;
-use swarm_manager_server::counts::MetricsTarget;
+use swarm_manager_server::monitoring::counts::MetricsTarget;
 
 use super::{Node, Phase};
 use crate::metrics::Membership;

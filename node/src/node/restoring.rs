@@ -15,7 +15,7 @@ use swarm_manager_server::restore::{
     MissingVolume, former_managers, missing_volumes, node_addrs, nodes_back, older_restrictions,
     valid_certificates, workers,
 };
-use swarm_manager_server::{Peers, Restoring, Start, own_backups};
+use swarm_manager_server::{Peers, Restoring, Start};
 use swarm_proto::{Traffic, client, v1};
 use swarm_sys::error::chain;
 use swarm_types::cluster::Cluster;
@@ -68,7 +68,7 @@ impl Node {
     /// Returns the backups that this machine made as a manager.
     pub(crate) fn backups(&self) -> Result<Vec<v1::OwnBackup>, Status> {
         let dir = self.machine.state.join(BACKUPS);
-        let found = own_backups::list(&dir);
+        let found = backup::own::list(&dir);
         let found = found.map_err(|e| Status::internal(format!("read {}: {e}", dir.display())))?;
         let backups = found.into_iter().map(|backup| v1::OwnBackup {
             path: backup.path.display().to_string(),

@@ -15,7 +15,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::SigSet;
 use nix::sys::stat::{Mode, umask};
-use swarm_types::security_label::DEFAULT_PROFILE;
+use swarm_types::container::security_label::DEFAULT_PROFILE;
 
 use super::host::Installation;
 use super::workspace::Workspace;

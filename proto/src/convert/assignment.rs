@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use swarm_types::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
+use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 
 use super::{Malformed, id, required};
 use crate::v1;

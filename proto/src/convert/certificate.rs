@@ -1,8 +1,8 @@
 //! Certificates for domains: the account at an authority, orders, and what nodes receive.
 
 use bytes::Bytes;
-use swarm_types::acme::{AcmeAccount, CertificateOrder, DomainCertificates};
 use swarm_types::data::Content;
+use swarm_types::domain::acme::{AcmeAccount, CertificateOrder, DomainCertificates};
 use swarm_types::time::Timestamp;
 
 use crate::v1;

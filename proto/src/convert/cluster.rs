@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_types::admin_certificate::{AdminCertificate, Validity};
 use swarm_types::alert::Alerts;
+use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::id::NodeId;
-use swarm_types::published_ports::PublishedPorts;
+use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_backup::BackupTarget;
+use swarm_types::volume::backup::BackupTarget;
 
 use super::network::{net, short, texts};
 use super::{Malformed, id, ms, nested, required};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use swarm_types::container::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{
     ContainerNetwork, ContainerSpec, Device, DnsSettings, Follow, HostName, LogDriver, Mount, MountKind,
     Privileges, Propagation, Ulimit, VolumeMount,
 };
 use swarm_types::data::DataReference;
-use swarm_types::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
-use swarm_types::user_namespace::Userns;
 
 use super::{Malformed, ms};
 use crate::v1;

@@ -3,8 +3,8 @@
 use swarm_types::data::{Content, DataKind, DataObject, DataReference, DataSpec};
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::time::Timestamp;
+use swarm_types::volume::backup::VolumeBackups;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
-use swarm_types::volume_backup::VolumeBackups;
 
 use super::standby::{failover_in, failover_out, standby_in, standby_out};
 use super::volume_snapshot::{deploy_in, deploy_out};

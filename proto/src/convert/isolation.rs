@@ -1,7 +1,7 @@
 //! Isolation of standalone containers.
 
 use swarm_types::id::TaskId;
-use swarm_types::isolation::{Ipc, Isolation};
+use swarm_types::standalone::isolation::{Ipc, Isolation};
 
 use super::{Malformed, id};
 use crate::v1;

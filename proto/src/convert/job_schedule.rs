@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use swarm_types::job_run::{Run, RunResult, Runs};
-use swarm_types::job_schedule::{JobSchedule, Overlap};
-use swarm_types::schedule::Schedule;
+use swarm_types::job::run::{Run, RunResult, Runs};
+use swarm_types::job::schedule::{JobSchedule, Overlap};
 use swarm_types::time::Timestamp;
+use swarm_types::time::schedule::Schedule;
 
 use super::{Malformed, ms};
 use crate::v1;

@@ -1,6 +1,6 @@
 //! Limits of standalone containers that not every kernel has.
 
-use swarm_types::kernel_limits::{DeviceValue, KernelLimits};
+use swarm_types::standalone::kernel_limits::{DeviceValue, KernelLimits};
 
 use crate::v1;
 use v1::kernel_limits::Device;

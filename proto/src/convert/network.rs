@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use swarm_types::endpoint::{
+use swarm_types::id::NetworkId;
+use swarm_types::network::endpoint::{
     Balance, Endpoint, EndpointMode, EndpointSpec, Listener, Port, Protocol, PublishMode,
 };
-use swarm_types::id::NetworkId;
 use swarm_types::network::{
     Attachment, AttachmentSpec, Network, NetworkDriver, NetworkSpec, Subnet, SubnetSpec,
 };

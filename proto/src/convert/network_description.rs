@@ -1,8 +1,8 @@
 //! Network part of a node's description.
 
+use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::network::{NetworkConfig, SubnetSpec};
 use swarm_types::node::NetworkDescription;
-use swarm_types::site::{SiteKind, SitePrefix};
 use swarm_types::standalone::StandaloneRequest;
 
 use super::Malformed;

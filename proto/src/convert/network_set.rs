@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use swarm_types::assignment::AssignmentsKind;
-use swarm_types::network_set::{
+use swarm_types::network::port_source::PortSources;
+use swarm_types::network::set::{
     NetworkChange, NetworkDifference, NetworkPart, NetworkProblem, NetworksMessage, Peer, SelfPart,
     ServiceEndpoint, TaskEndpoint,
 };
-use swarm_types::port_source::PortSources;
+use swarm_types::task::assignment::AssignmentsKind;
 
 use super::cluster::published_ports;
 use super::network::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_types::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
+use swarm_types::task::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
 
 use super::{Malformed, ms};
 use crate::v1;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_types::id::ServiceId;
-use swarm_types::pre_deploy::{Migration, PendingRelease, PreDeploy, Run, RunState, TIMEOUT};
+use swarm_types::service::pre_deploy::{Migration, PendingRelease, PreDeploy, Run, RunState, TIMEOUT};
 use swarm_types::time::Timestamp;
 
 use super::{Malformed, id, ms, nested};
@@ -115,7 +115,7 @@ impl TryFrom<v1::Migration> for Migration {
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::rollout::{Cause, Rollout, RolloutFailure};
+    use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
     use swarm_types::service::{Service, ServiceSpec};
 
     use super::*;

@@ -1,6 +1,6 @@
 //! The result of a service's last change.
 
-use swarm_types::rollout::{Cause, Rollout, RolloutFailure};
+use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
 
 use super::{Malformed, id};
 use crate::v1;

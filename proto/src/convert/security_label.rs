@@ -1,6 +1,6 @@
 //! Conversions of AppArmor profiles and SELinux labels.
 
-use swarm_types::security_label::{LabelOptions, Relabel, SecurityLabels, SelinuxOptions};
+use swarm_types::container::security_label::{LabelOptions, Relabel, SecurityLabels, SelinuxOptions};
 
 use crate::v1;
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use swarm_types::domain::Domain;
 use swarm_types::domain::rule::Rules;
-use swarm_types::endpoint::{Endpoint, EndpointSpec};
-use swarm_types::job_run::Runs;
-use swarm_types::job_schedule::JobSchedule;
-use swarm_types::policy::UpdatePolicy;
-use swarm_types::pre_deploy::{Migration, PendingRelease, PreDeploy};
+use swarm_types::job::run::Runs;
+use swarm_types::job::schedule::JobSchedule;
+use swarm_types::network::endpoint::{Endpoint, EndpointSpec};
+use swarm_types::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
 use swarm_types::service::{
     Dependency, DependencyCondition, LoginRoute, Mode, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
+use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::time::Timestamp;
 
 use super::{Malformed, id, nested, required};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use swarm_types::service::version::{Author, ServiceVersion};
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::service_version::{Author, ServiceVersion};
 use swarm_types::time::Timestamp;
 
 use super::{Malformed, nested};

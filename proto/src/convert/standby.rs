@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use swarm_types::id::{NodeId, TaskId};
-use swarm_types::standby::{Failover, FailoverRequest, HolderAbsence, Lease, Standby, StandbyCopy};
 use swarm_types::time::Timestamp;
+use swarm_types::volume::standby::{Failover, FailoverRequest, HolderAbsence, Lease, Standby, StandbyCopy};
 
 use super::{Malformed, id, ms};
 use crate::v1;

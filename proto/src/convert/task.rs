@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use swarm_types::health::HealthStatus;
-use swarm_types::isolation::Isolation;
-use swarm_types::kernel_limits::KernelLimits;
+use swarm_types::container::health::HealthStatus;
 use swarm_types::meta::Annotations;
 use swarm_types::network::{Attachment, AttachmentSpec};
-use swarm_types::placement::{Constraint, Placement, Platform, Subject};
-use swarm_types::resources::{Limits, Requirements, Resources};
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::isolation::Isolation;
+use swarm_types::standalone::kernel_limits::KernelLimits;
+use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::placement::{Constraint, Placement, Platform, Subject};
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::resources::{Limits, Requirements, Resources};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, ContainerStatus, Task, TaskSpec, TaskStatus};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::network::ports;

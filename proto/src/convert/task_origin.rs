@@ -1,6 +1,6 @@
 //! Origins of tasks.
 
-use swarm_types::task_origin::{Cause, Choice, Criterion, Origin};
+use swarm_types::task::origin::{Cause, Choice, Criterion, Origin};
 
 use crate::v1;
 

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use prost::Message;
-use swarm_types::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::cluster::{Cluster, ClusterSpec};
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::defaults;
 use swarm_types::network::Network;
-use swarm_types::network_set::{NetworkDifference, NetworkProblem, NetworksMessage};
+use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworksMessage};
 use swarm_types::node::{Node, NodeReason};
 use swarm_types::service::{Mode, Service, ServiceSpec};
+use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
@@ -102,7 +102,7 @@ fn objects_come_back_the_same() {
     cluster.backup_keys.0 = vec!["new".into(), "old".into()];
     (cluster.backup_key_shown, cluster.restored_at) = (true, Timestamp(12));
     (cluster.managers_admitted, cluster.old_certs_until) = (4, Timestamp(11));
-    cluster.backup_target = swarm_types::volume_backup::BackupTarget {
+    cluster.backup_target = swarm_types::volume::backup::BackupTarget {
         url: "/backups".into(),
         password: "p".into(),
         login: [("SSH_KEY".into(), "k".into())].into(),

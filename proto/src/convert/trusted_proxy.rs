@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::trusted_proxy::{Sends, TrustedProxy};
+use swarm_types::domain::trusted_proxy::{Sends, TrustedProxy};
 
 use super::Malformed;
 use super::network::net;

@@ -1,8 +1,8 @@
 //! Backups of volumes: their place, the policy of a volume, and its copies.
 
-use swarm_types::schedule::Schedule;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_backup::{BackupMethod, BackupPolicy, BackupTarget, Keep, VolumeBackups};
+use swarm_types::time::schedule::Schedule;
+use swarm_types::volume::backup::{BackupMethod, BackupPolicy, BackupTarget, Keep, VolumeBackups};
 
 use super::Malformed;
 use crate::v1;

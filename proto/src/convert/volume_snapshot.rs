@@ -1,7 +1,7 @@
 //! Snapshots of volumes.
 
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::{DeploySnapshot, SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{DeploySnapshot, SnapshotKind, VolumeSnapshot};
 
 use super::{Malformed, id};
 use crate::v1;

@@ -1824,7 +1824,7 @@ pub struct Task {
     #[prost(string, tag = "16")]
     pub notice: ::prost::alloc::string::String,
 }
-/// Why a task was created, and why it got its node. The numbers are those of types/src/task_origin.rs.
+/// Why a task was created, and why it got its node. The numbers are those of types/src/task/origin.rs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskOrigin {
     #[prost(uint32, tag = "1")]

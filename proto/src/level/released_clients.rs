@@ -1,8 +1,8 @@
 //! Clients of earlier releases: their updates keep the settings that they cannot know, and they can read every list.
 
 use prost::Message;
-use swarm_types::endpoint::Port;
-use swarm_types::port_source::{self, PortSources};
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::port_source::{self, PortSources};
 
 use super::schema::{self, Type};
 use super::{CURRENT, Row, Stored, needed, release, wire};

@@ -6,7 +6,7 @@
 use prost::Message;
 use swarm_types::alert::MessageFormat;
 use swarm_types::cluster::ClusterSpec;
-use swarm_types::schedule::Schedule;
+use swarm_types::time::schedule::Schedule;
 
 use crate::v1;
 

@@ -11,10 +11,10 @@ use swarm_proto::level::{self, CURRENT, Kind, RELEASES, Row, TABLE};
 use swarm_proto::v1;
 use swarm_proto::v1::restart_policy::Condition;
 use swarm_types::cluster::ClusterSpec;
-use swarm_types::port_source;
+use swarm_types::container::user_namespace::Userns;
+use swarm_types::network::port_source;
 use swarm_types::service::ServiceSpec;
 use swarm_types::testing;
-use swarm_types::user_namespace::Userns;
 
 use crate::layout::Field;
 
@@ -309,7 +309,7 @@ fn lists_of_volumes_have_only_schedules_that_ff0f340_parses() {
         hide_schedule(&mut volume);
         let listed = volume.spec.unwrap().backup.unwrap();
         assert_eq!(!listed.schedule.is_empty(), is_shown);
-        let read = |policy| swarm_types::volume_backup::BackupPolicy::try_from(policy).unwrap();
+        let read = |policy| swarm_types::volume::backup::BackupPolicy::try_from(policy).unwrap();
         assert_eq!(read(listed), read(policy));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::endpoint::{self, Protocol};
+use swarm_types::network::endpoint::{self, Protocol};
 
 use crate::message::Position;
 use crate::model::Project;

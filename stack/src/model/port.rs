@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
-use swarm_types::endpoint::{self, Protocol, PublishMode};
+use swarm_types::network::endpoint::{self, Protocol, PublishMode};
 use swarm_types::text::port::{self, PortError};
 
 use crate::extension::Extension;

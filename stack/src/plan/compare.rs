@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use swarm_types::container::user_namespace::{Userns, has_host_label};
 use swarm_types::container::{Follow, Mount, MountKind};
-use swarm_types::endpoint::PublishMode;
 use swarm_types::id::DataId;
+use swarm_types::network::endpoint::PublishMode;
 use swarm_types::service::{Mode, Service, ServiceSpec};
-use swarm_types::user_namespace::{Userns, has_host_label};
 
 use super::Cluster;
 use crate::specs::{NAMESPACE_LABEL, REPLICAS_LABEL, REVISION_LABEL, StackService};
@@ -81,7 +81,7 @@ pub(super) fn as_stored(new: &StackService, old: &Service, cluster: &Cluster) ->
     }
     let from_labels = old.spec.domains.iter().filter(|domain| domain.is_from_label);
     spec.domains.extend(from_labels.cloned());
-    let is_host = |port: &&swarm_types::endpoint::Port| port.mode == PublishMode::Host;
+    let is_host = |port: &&swarm_types::network::endpoint::Port| port.mode == PublishMode::Host;
     let host_ports = spec.endpoint.ports.iter().filter(is_host).copied().collect();
     let job = spec.mode.is_job();
     let task = Arc::make_mut(&mut spec.task);

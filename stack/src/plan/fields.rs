@@ -6,16 +6,16 @@ mod value;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use swarm_types::endpoint::{EndpointSpec, Port};
-use swarm_types::job_schedule::JobSchedule;
+use swarm_types::job::schedule::JobSchedule;
 use swarm_types::meta::Labels;
+use swarm_types::network::endpoint::{EndpointSpec, Port};
 use swarm_types::network::{Network, NetworkSpec};
-use swarm_types::placement::Placement;
-use swarm_types::policy::{FailureAction, RestartPolicy, UpdateOrder, UpdatePolicy};
-use swarm_types::resources::{Limits, Requirements, Resources};
 use swarm_types::service::{DependencyCondition, Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
-use swarm_types::volume_backup::{BackupMethod, BackupPolicy};
+use swarm_types::task::placement::Placement;
+use swarm_types::task::policy::{FailureAction, RestartPolicy, UpdateOrder, UpdatePolicy};
+use swarm_types::task::resources::{Limits, Requirements, Resources};
+use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
 
 use crate::model;
 use crate::specs::{NAMESPACE_LABEL, REVISION_LABEL};

@@ -1,9 +1,9 @@
 //! Changes of the settings of volumes. A deploy turns snapshots and standby copies on, never off.
 
 use swarm_types::container::{Follow, MountKind};
-use swarm_types::standby::{FAILOVER_AFTER, FAILOVER_LABEL, lease_for};
+use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
+use swarm_types::volume::standby::{FAILOVER_AFTER, FAILOVER_LABEL, lease_for};
 use swarm_types::volume::{Volume, VolumeSpec};
-use swarm_types::volume_backup::{BackupMethod, BackupPolicy};
 
 use super::fields::{self, Difference};
 use super::{Cluster, Step};

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use swarm_types::container::health::{HealthSpec, HealthTest};
+use swarm_types::container::security_label::{LabelOptions, Relabel};
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{
     ContainerSpec, Device, DnsSettings, HOST_GATEWAY, HostName, LogDriver, Privileges, Ulimit,
 };
-use swarm_types::health::{HealthSpec, HealthTest};
-use swarm_types::security_label::{LabelOptions, Relabel};
-use swarm_types::user_namespace::Userns;
 
 use super::{NAMESPACE_LABEL, Scope};
 use crate::model::{Healthcheck, Logging, PullPolicy, Service};

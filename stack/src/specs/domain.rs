@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::acme::own_certificate;
 use swarm_types::domain::Domain;
+use swarm_types::domain::acme::own_certificate;
 
 use super::Scope;
 use crate::extension::Extension;

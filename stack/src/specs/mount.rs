@@ -1,7 +1,6 @@
 //! Mounts of a service's containers.
 
-use swarm_types::container::{Follow, Mount, MountKind, Propagation, VolumeMount};
-use swarm_types::tmpfs;
+use swarm_types::container::{Follow, Mount, MountKind, Propagation, VolumeMount, tmpfs};
 
 use super::Scope;
 use super::volume::is_template;

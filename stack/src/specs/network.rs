@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::EndpointMode;
+use swarm_types::network::endpoint::EndpointMode;
 use swarm_types::network::{NetworkDriver, NetworkSpec, SubnetSpec};
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::valid;

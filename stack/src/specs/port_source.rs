@@ -1,6 +1,6 @@
 //! Sources of a service's ports: `ports: [{target: 5432, published: 5432, x-from: [10.0.0.0/8]}]`.
 
-use swarm_types::port_source::{self, PortSources};
+use swarm_types::network::port_source::{self, PortSources};
 use swarm_types::service::ServiceSpec;
 
 use crate::extension::Extension;

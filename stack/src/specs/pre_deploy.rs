@@ -1,6 +1,6 @@
 //! The step before a release: `x-pre_deploy: {command: python manage.py migrate}`.
 
-use swarm_types::pre_deploy::{PreDeploy, split_command};
+use swarm_types::service::pre_deploy::{PreDeploy, split_command};
 use swarm_types::text::duration::{self, Units};
 
 use crate::extension::Extension;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::job_schedule::{JobSchedule, Overlap};
-use swarm_types::policy::RestartCondition;
-use swarm_types::schedule::Schedule;
+use swarm_types::job::schedule::{JobSchedule, Overlap};
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::policy::RestartCondition;
 use swarm_types::text::duration::{self, Units};
-use swarm_types::time_zone::TimeZone;
+use swarm_types::time::schedule::Schedule;
+use swarm_types::time::zone::TimeZone;
 
 use crate::extension::Extension;
 use crate::model::Service;

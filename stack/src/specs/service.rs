@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::{EndpointMode, EndpointSpec};
-use swarm_types::placement::{Constraint, Placement, Platform, Subject};
-use swarm_types::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
-use swarm_types::resources::{Limits, Requirements, Resources};
+use swarm_types::network::endpoint::{EndpointMode, EndpointSpec};
 use swarm_types::service::{Dependency, DependencyCondition, Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::placement::{Constraint, Placement, Platform, Subject};
+use swarm_types::task::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
+use swarm_types::task::resources::{Limits, Requirements, Resources};
 use swarm_types::valid;
 
 use super::{IMAGE_LABEL, REPLICAS_LABEL, Scope, StackService};

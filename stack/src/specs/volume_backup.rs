@@ -1,8 +1,8 @@
 //! Backups of a volume: the key `x-backup`, and the labels of docker-volume-backup.
 
-use swarm_types::backup_command::{PREFIX, STOP, ignored, is_stopped};
-use swarm_types::schedule::Schedule;
-use swarm_types::volume_backup::{BackupMethod, BackupPolicy, Keep};
+use swarm_types::time::schedule::Schedule;
+use swarm_types::volume::backup::{BackupMethod, BackupPolicy, Keep};
+use swarm_types::volume::backup_command::{PREFIX, STOP, ignored, is_stopped};
 
 use super::Scope;
 use crate::extension::Extension;

@@ -123,7 +123,7 @@ fn steps(plan: &Plan) -> Vec<String> {
 
 #[test]
 fn the_user_namespace_that_managers_choose_is_no_change() {
-    use swarm_types::user_namespace::Userns::{Host, Private};
+    use swarm_types::container::user_namespace::Userns::{Host, Private};
     let files = |more: &str| shop(&SHOP.replace("{image: db:1}", &format!("{{image: db:1{more}}}")));
     let db = |cluster: &Cluster| {
         let db = cluster.services.iter().find(|service| service.spec.annotations.name == "shop_db");
@@ -454,7 +454,7 @@ fn a_volume_that_was_created_with_the_same_backup_schedule_needs_no_change() {
     let mut cluster = Cluster::default();
     deploy(&mut cluster, &stack);
     let policy = cluster.volumes[0].spec.backup.as_mut().unwrap();
-    policy.method = swarm_types::volume_backup::BackupMethod::Labelled;
+    policy.method = swarm_types::volume::backup::BackupMethod::Labelled;
     let has_update = |cluster: &Cluster| {
         plan(&stack, cluster, true).unwrap().steps.iter().any(|step| matches!(step, Step::UpdateVolume(..)))
     };

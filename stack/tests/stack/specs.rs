@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use swarm_stack::{Specs, StackService, StackSpec, specs};
+use swarm_types::container::health::HealthTest;
 use swarm_types::container::{ContainerNetwork, MountKind};
 use swarm_types::data::DataKind;
-use swarm_types::endpoint::PublishMode;
-use swarm_types::health::HealthTest;
 use swarm_types::network::NetworkDriver;
-use swarm_types::policy::{FailureAction, RestartCondition};
+use swarm_types::network::endpoint::PublishMode;
 use swarm_types::service::{DependencyCondition, Mode};
+use swarm_types::task::policy::{FailureAction, RestartCondition};
 
 use super::{Machine, lines};
 

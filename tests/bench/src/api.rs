@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use hyper_util::rt::TokioIo;
 use swarm_proto::v1;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use tokio::net::UnixStream;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};

@@ -165,7 +165,7 @@ pub(crate) fn sleepers(name: &str, replicas: u64) -> v1::ServiceSpec {
     v1::ServiceSpec {
         annotations: Some(v1::Annotations { name: name.to_owned(), ..v1::Annotations::default() }),
         task: Some(task),
-        update: Some((&swarm_types::policy::UpdatePolicy::default()).into()),
+        update: Some((&swarm_types::task::policy::UpdatePolicy::default()).into()),
         mode: Some(v1::service_spec::Mode::Replicated(v1::ReplicatedMode { replicas })),
         knows_domains: true,
         ..v1::ServiceSpec::default()

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use nix::time::{ClockId, clock_gettime};
 use swarm_proto::v1;
-use swarm_types::standby::{COPY_EVERY, MAX_AGE};
+use swarm_types::volume::standby::{COPY_EVERY, MAX_AGE};
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 

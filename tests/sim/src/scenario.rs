@@ -12,7 +12,7 @@ use swarm_types::cluster::ClusterSpec;
 use swarm_types::id::TaskId;
 use swarm_types::node::{Availability, NodeState, Role};
 use swarm_types::service::UpdateState;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_worker_core::observed::Exit;
 
 use crate::invariants::{no_status_lost, settles};

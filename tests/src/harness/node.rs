@@ -217,7 +217,7 @@ impl Calls {
                 None => {}
             }
         }
-        let named = swarm_types::backup_file::read(&backup.path);
+        let named = swarm_types::cluster::backup_file::read(&backup.path);
         let (cluster, made_at) = named.ok_or_else(|| Status::invalid_argument(backup.path.clone()))?;
         (backup.cluster_id, backup.made_at_ms) = (cluster.to_string(), made_at.0);
         self.repository.backups().push(backup);

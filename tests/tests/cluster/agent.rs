@@ -7,7 +7,7 @@ use futures::StreamExt;
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, Control, PATIENCE, eventually, service};
 use swarm_types::cluster::ClusterSpec;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_worker_agent::executor::{ExecError, Executor, LogStream};
 use swarm_worker_agent::fake::Script;
 use tonic::{Code, Status};

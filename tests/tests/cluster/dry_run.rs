@@ -6,7 +6,7 @@ use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, Control, eventually, service};
 use swarm_types::node::Availability;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use tonic::{Code, Status};
 use v1::cluster_change::Change;
 use v1::dry_run_command::Command;

@@ -16,7 +16,7 @@ use swarm_tests::harness::{Cluster, PATIENCE, eventually, patient, service, wire
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::rights::Rights;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_worker_runtime::executor::viewer_socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};

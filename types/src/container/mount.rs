@@ -37,7 +37,7 @@ pub enum MountKind {
         size_bytes: u64,
         /// Permission bits of the root directory; 0: 1777.
         mode: u32,
-        /// Further options of mount(8) and tmpfs(5), in the form of [`crate::tmpfs`]: `exec`, `uid=1000`.
+        /// Further options of mount(8) and tmpfs(5), in the form of [`crate::container::tmpfs`]: `exec`, `uid=1000`.
         options: Vec<String>,
     },
     /// A volume.

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-use crate::endpoint::{Port, Protocol, PublishMode};
+use crate::network::endpoint::{Port, Protocol, PublishMode};
 
 /// Reason why a text is not a port, with the part that is wrong. The messages are Docker's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use super::{Invalid, invalid, no_nul};
-use crate::container::{ContainerSpec, Device, LogDriver, Ulimit};
-use crate::container_setting;
-use crate::health::{HealthSpec, HealthTest};
+use crate::container::health::{HealthSpec, HealthTest};
+use crate::container::{self, ContainerSpec, Device, LogDriver, Ulimit};
 use crate::meta::Labels;
 use crate::text::size;
 
@@ -90,7 +89,7 @@ pub(super) fn confinement(spec: &ContainerSpec) -> Result<(), Invalid> {
     privileges.devices.iter().try_for_each(device)?;
     privileges.labels.check().or_else(|why| invalid("security-opt", why))?;
     spec.ulimits.iter().try_for_each(ulimit)?;
-    container_setting::check(spec)?;
+    container::setting::check(spec)?;
     for group in &spec.groups {
         if group.is_empty() {
             return invalid("group", "a group needs a name or number");

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::{Invalid, invalid, no_nul};
 use crate::container::ContainerNetwork;
-use crate::endpoint::{Balance, EndpointMode, EndpointSpec, Port, PublishMode};
+use crate::network::endpoint::{Balance, EndpointMode, EndpointSpec, Port, PublishMode};
 use crate::task::TaskSpec;
 
 /// Checks the endpoint settings of a service.
@@ -107,8 +107,8 @@ pub fn aliases(aliases: &[String]) -> Result<(), Invalid> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::endpoint::Protocol;
     use crate::network::AttachmentSpec;
+    use crate::network::endpoint::Protocol;
 
     fn port(published: u16, target: u16) -> Port {
         Port { published, target, ..Port::default() }

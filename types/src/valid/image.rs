@@ -1,7 +1,7 @@
 //! Checks of image names, with an error message for the user.
 
 use super::{Invalid, invalid};
-use crate::image_name::{ImageName, NotAnImage};
+use crate::image::name::{ImageName, NotAnImage};
 
 pub(super) fn image(image: &str) -> Result<(), Invalid> {
     if image.is_empty() {

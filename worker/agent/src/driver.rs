@@ -8,10 +8,10 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use swarm_types::id::{Seed, TaskId};
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::set::NetworkSet;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::agent::{Agent as Core, Effect, Input, LostReason};
 use swarm_worker_core::observed::Found;

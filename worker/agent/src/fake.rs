@@ -17,12 +17,12 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use swarm_types::container_signal;
-use swarm_types::health::{HealthState, HealthStatus};
+use swarm_types::container;
+use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::node::NodeDescription;
-use swarm_types::placement::Platform;
-use swarm_types::resources::{NANO_CPU, Resources};
+use swarm_types::task::placement::Platform;
+use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::task::{ContainerStatus, Task};
 use tokio::sync::watch;
 
@@ -392,7 +392,7 @@ impl Executor for FakeExecutor {
             let grace = spec.stop_grace_period.unwrap_or(swarm_types::defaults::STOP_GRACE_PERIOD);
             let takes = self.script_of(&known).stop_takes;
             self.pause(takes.min(grace)).await;
-            let asked = container_signal::number(&spec.stop_signal).unwrap_or(15);
+            let asked = container::signal::number(&spec.stop_signal).unwrap_or(15);
             let code = 128 + if takes > grace { 9 } else { asked };
             self.exit(task, code);
             Ok(match self.lock().containers.get(&task).map(|c| c.state.clone()) {

@@ -212,7 +212,7 @@ fn take(live: &mut BTreeMap<TaskId, Arc<Task>>, what: u8, content: &[u8]) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_types::task_state::TaskState;
+    use swarm_types::task::state::TaskState;
 
     fn task(id: &str, state: TaskState) -> Arc<Task> {
         let mut task = Task { id: id.into(), desired_state: TaskState::Running, ..Task::default() };

@@ -10,8 +10,8 @@ use std::path::Path;
 use prost::Message;
 use swarm_proto::v1;
 use swarm_sys::file::{self, Durability};
-use swarm_types::assignment::AssignmentsKind;
-use swarm_types::network_set::{NetworkSet, NetworksMessage};
+use swarm_types::network::set::{NetworkSet, NetworksMessage};
+use swarm_types::task::assignment::AssignmentsKind;
 use tracing::warn;
 
 const MAGIC: &[u8; 8] = b"SWNETWS1";
@@ -61,7 +61,7 @@ fn decode(bytes: &[u8]) -> Option<NetworkSet> {
 mod tests {
     use super::*;
     use std::sync::Arc;
-    use swarm_types::network_set::{Peer, SelfPart};
+    use swarm_types::network::set::{Peer, SelfPart};
 
     fn set() -> NetworkSet {
         let own = SelfPart { node: "n1".into(), index: 3, ..SelfPart::default() };

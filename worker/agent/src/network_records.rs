@@ -11,7 +11,7 @@ use swarm_proto::v1;
 use swarm_sys::file::{self, Durability};
 use swarm_types::id::NetworkId;
 use swarm_types::network::Network;
-use swarm_types::node_network::is_of_node;
+use swarm_types::network::node_network::is_of_node;
 
 /// Folder of the record files.
 #[derive(Debug)]
@@ -57,8 +57,8 @@ impl NetworkRecords {
 #[cfg(test)]
 mod tests {
     use swarm_types::id::{IdSource, Seed};
+    use swarm_types::network::node_network::new_id;
     use swarm_types::network::{NetworkDriver, Subnet};
-    use swarm_types::node_network::new_id;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
-use swarm_types::task_reason::TaskReason;
+use swarm_types::task::reason::TaskReason;
 use swarm_worker_core::step::{Failure, Op, Outcome};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_proto::{MAX_MESSAGE_BYTES, REMOVED_METADATA, v1};
-use swarm_types::assignment::AssignmentsMessage;
 use swarm_types::id::{NodeId, SessionId, TaskId};
-use swarm_types::network_set::{NetworkReport, NetworksMessage};
+use swarm_types::network::set::{NetworkReport, NetworksMessage};
 use swarm_types::node::Node;
 use swarm_types::task::TaskStatus;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::assignment::AssignmentsMessage;
+use swarm_types::task::state::TaskState;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;

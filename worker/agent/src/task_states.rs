@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use swarm_types::id::TaskId;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use tokio::sync::watch;
 
 /// Longest wait for an unknown task: a manager may request the logs of a task shortly before the task itself arrives.

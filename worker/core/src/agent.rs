@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::assignment::AssignmentsMessage;
 use swarm_types::data::DataObject;
 use swarm_types::id::{DataId, Seed, SessionId, TaskId};
-use swarm_types::network_set::{NetworkReport, NetworkSet, NetworksMessage};
+use swarm_types::network::set::{NetworkReport, NetworkSet, NetworksMessage};
+use swarm_types::task::assignment::AssignmentsMessage;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::assignments::{Chain, Verdict, changes};

@@ -8,9 +8,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
+use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 
 /// Position in the session's stream of assignment messages.
 #[derive(Debug, Clone, Default)]

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::id::TaskId;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::backoff::doubled;

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use swarm_types::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
+use swarm_types::container::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
 
 /// Default interval between checks; this and the next three are Docker's defaults.
 const INTERVAL: Duration = Duration::from_secs(30);

@@ -5,7 +5,7 @@
 //! Never:   reads an image.
 //! Start:   [`merge`].
 
-use swarm_types::health::HealthSpec;
+use swarm_types::container::health::HealthSpec;
 use swarm_types::meta::Labels;
 
 use crate::container::ContainerPlan;

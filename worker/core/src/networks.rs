@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::id::NodeId;
-use swarm_types::network_set::{NetworkProblem, NetworkReport, NetworkSet, NetworksMessage};
+use swarm_types::network::set::{NetworkProblem, NetworkReport, NetworkSet, NetworksMessage};
 use swarm_types::node::NetworkDescription;
 use swarm_types::time::Timestamp;
 
@@ -173,8 +173,8 @@ pub struct Gap;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_types::assignment::AssignmentsKind;
-    use swarm_types::network_set::{NetworkChange, SelfPart};
+    use swarm_types::network::set::{NetworkChange, SelfPart};
+    use swarm_types::task::assignment::AssignmentsKind;
 
     fn whole(results_in: u64) -> NetworksMessage {
         let own = SelfPart { index: 7, ..SelfPart::default() };

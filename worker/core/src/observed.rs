@@ -5,7 +5,7 @@
 //! Never:   depends on how a runtime creates a container.
 //! Start:   [`Found`], [`Exit`].
 
-use swarm_types::health::HealthStatus;
+use swarm_types::container::health::HealthStatus;
 use swarm_types::task::ContainerStatus;
 use swarm_types::time::Timestamp;
 

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use swarm_types::standby::COPY_EVERY;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::standby::COPY_EVERY;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use swarm_types::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::id::{Seed, SessionId, TaskId};
+use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::agent::{Agent, Effect, Input, LostReason};

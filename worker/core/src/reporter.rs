@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use swarm_types::id::TaskId;
 use swarm_types::task::TaskStatus;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 /// Most statuses in one call; keeps it well under the 4 MiB limit of a gRPC message.
 pub const MAX_STATUSES: usize = 4096;

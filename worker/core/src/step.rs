@@ -5,9 +5,9 @@
 //! Never:   keeps state; lets a task's state go back; starts a task that has to stop.
 //! Start:   [`next`].
 
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task, TaskStatus};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::observed::{Exit, Found, FoundState};

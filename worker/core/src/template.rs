@@ -8,8 +8,8 @@
 use std::borrow::Cow;
 
 use swarm_types::id::NodeId;
-use swarm_types::placement::Platform;
 use swarm_types::task::Task;
+use swarm_types::task::placement::Platform;
 use swarm_types::template::TemplateError;
 use swarm_types::template::task::{self as template, Fields, Lookup};
 use swarm_types::valid::{HOSTNAME, Invalid};

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 use swarm_types::container::Privileges;
-use swarm_types::security_label::{DEFAULT_PROFILE, DOCKER_PROFILE, UNCONFINED};
-use swarm_types::user_namespace::Userns;
+use swarm_types::container::security_label::{DEFAULT_PROFILE, DOCKER_PROFILE, UNCONFINED};
+use swarm_types::container::user_namespace::Userns;
 
 const PROFILE: &str = include_str!("apparmor/profile.txt");
 const ENABLED: &str = "/sys/module/apparmor/parameters/enabled";

@@ -39,7 +39,7 @@ pub use swarm_worker_shim::config::{self, ContainerConfig};
 pub use swarm_worker_shim::log::Stream as LogStream;
 pub use swarm_worker_shim::record::{Exit, StartFailure, Started};
 
-use swarm_types::kernel_limits::KernelLimits;
+use swarm_types::standalone::kernel_limits::KernelLimits;
 use swarm_types::time::Clock;
 use swarm_worker_shim::bundle::Bundle;
 use swarm_worker_shim::record::{self, Durability};

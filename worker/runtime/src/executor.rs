@@ -69,13 +69,13 @@ use futures::future::{BoxFuture, TryFutureExt};
 use futures::stream::BoxStream;
 use swarm_sys::error::chain;
 use swarm_types::container::HostName;
+use swarm_types::container::health::HealthStatus;
 use swarm_types::data::DataObject;
-use swarm_types::health::HealthStatus;
 use swarm_types::id::{DataId, NodeId, TaskId};
-use swarm_types::kernel_limits::KernelLimits;
 use swarm_types::node::NodeDescription;
-use swarm_types::resources::Limits;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::kernel_limits::KernelLimits;
+use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::resources::Limits;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_worker_agent::executor::{
     ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, LeaseService, LogLine,

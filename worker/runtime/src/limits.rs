@@ -1,7 +1,7 @@
 //! Limits of a container, as its supervisor takes them.
 
-use swarm_types::resources;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::resources;
 use swarm_worker_shim::config::Limits;
 
 /// Returns the limits of a container, or of a build's step.

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use swarm_types::security_label::SelinuxOptions;
+use swarm_types::container::security_label::SelinuxOptions;
 
 pub(crate) use relabel::{label_file, label_source, label_volume};
 

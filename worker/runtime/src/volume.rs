@@ -40,7 +40,7 @@ use std::sync::{Arc, Mutex};
 
 use swarm_sys::{file, lock, tree};
 use swarm_types::container::VolumeMount;
-use swarm_types::container_volume::DATA_DIR;
+use swarm_types::container::volume::DATA_DIR;
 use swarm_types::meta::Labels;
 use swarm_types::time::Clock;
 use swarm_worker_shim::record::{Durability, read};

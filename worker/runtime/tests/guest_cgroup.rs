@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use support::{Place, archive, within};
-use swarm_types::health::HealthTest;
+use swarm_types::container::health::HealthTest;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::user_namespace::Userns;
 use swarm_worker_agent::executor::Executor;
 use swarm_worker_agent::executor::saved_volume::Repository;
 use swarm_worker_shim::enter::ExecConfig;

@@ -305,7 +305,8 @@ impl ContainerConfig {
             cgroup: CgroupPlan::default(),
             network: Network::None,
             user_namespace: UserNamespace::Host,
-            requires_user_namespace: privileges.userns == swarm_types::user_namespace::Userns::Required,
+            requires_user_namespace: privileges.userns
+                == swarm_types::container::user_namespace::Userns::Required,
             extra_ids: Vec::new(),
             has_unknown_ids: false,
             sysctls: spec.sysctls.clone(),

@@ -283,7 +283,7 @@ pub(crate) fn fall_back(bundle: &Bundle, failure: StartFailure) -> Done {
     let mut config =
         read().map_err(|e| StartFailure::setup(format!("read the container's settings: {}", reason(&e))))?;
     if config.requires_user_namespace {
-        return Err(StartFailure::setup(swarm_types::user_namespace::refusal(&failure.message)));
+        return Err(StartFailure::setup(swarm_types::container::user_namespace::refusal(&failure.message)));
     }
     let reset = || -> io::Result<()> {
         if let Some(ids) = config.id_map() {

@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::Mode;
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
-use swarm_types::security_label::{DEFAULT_PROFILE, UNCONFINED};
+use swarm_types::container::security_label::{DEFAULT_PROFILE, UNCONFINED};
 
 use crate::config::ContainerConfig;
 use crate::exec::reason;

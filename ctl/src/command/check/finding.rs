@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use swarm_proto::v1::{ManagerStatus, NodeNetworkCheck};
 use swarm_types::alert::Alerts;
+use swarm_types::cluster::version::{self, is_older};
 use swarm_types::node::{Node, NodeState};
 use swarm_types::time::Timestamp;
-use swarm_types::version::{self, is_older};
 
 use crate::output::human;
 pub(crate) use alert::of_trouble;

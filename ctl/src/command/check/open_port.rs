@@ -1,7 +1,7 @@
 //! Published ports that are open although rules of their host close them: the cluster has `--published-ports=open`.
 
 use swarm_proto::v1::NodeNetworkCheck;
-use swarm_types::published_ports::OPEN_PORTS;
+use swarm_types::network::published_ports::OPEN_PORTS;
 
 use crate::client::Client;
 

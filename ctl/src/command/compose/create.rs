@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Method;
 use serde_json::Value;
 use swarm_gateway_model::request::create::{Create, Host, MountField};
-use swarm_types::container_volume::is_anonymous;
+use swarm_types::container::volume::is_anonymous;
 
 use super::body::{self, Request};
 use super::label;

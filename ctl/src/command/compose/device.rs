@@ -2,7 +2,7 @@
 
 use swarm_gateway_model::request::create::{DeviceField, Host};
 use swarm_stack::model::{Device, DeviceMapping, Service};
-use swarm_types::cdi;
+use swarm_types::container::cdi;
 
 use crate::flags::device_request::{self, DeviceRequest};
 

@@ -9,7 +9,7 @@ use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, LIST, Listed};
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::client::{Client, Tasks, standalone, task_name};

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use serde_json::json;
 use swarm_proto::v1::{GetUsageRequest, GetUsageResponse, TaskUsage};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use crate::client::{Client, Tasks, task_name};
 use crate::error::{Failure, Outcome};

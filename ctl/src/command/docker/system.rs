@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use http::Method;
 use serde_json::{Value, json};
-use swarm_types::placement::go_architecture;
+use swarm_types::task::placement::go_architecture;
 use swarm_types::time::Timestamp;
 
 use super::logs::seconds;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use swarm_proto::v1::{ListDomainsRequest, SetAcmeAccountRequest};
-use swarm_types::acme;
+use swarm_types::domain::acme;
 
 use crate::client::Client;
 use crate::error::{Failure, Outcome};

@@ -85,7 +85,7 @@ fn private_rule<'a>(labels: &'a Labels, key: &str, entry_points: &str) -> Option
 #[cfg(test)]
 mod tests {
     use swarm_types::domain::Domain;
-    use swarm_types::endpoint::Port;
+    use swarm_types::network::endpoint::Port;
     use swarm_types::testing::service;
 
     use super::*;

@@ -57,7 +57,7 @@ mod tests {
     use std::sync::Arc;
 
     use expect_test::expect;
-    use swarm_types::endpoint::Port;
+    use swarm_types::network::endpoint::Port;
     use swarm_types::network::{Attachment, Subnet};
     use swarm_types::testing;
 

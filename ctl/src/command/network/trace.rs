@@ -6,9 +6,9 @@ mod rules;
 
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
-use swarm_types::endpoint::Protocol;
 use swarm_types::id::NodeId;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::endpoint::Protocol;
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::Task;

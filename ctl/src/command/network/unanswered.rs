@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
-use swarm_types::endpoint::Port;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::set::NetworkProblem;
 
 use crate::client::Client;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde_json::json;
-use swarm_types::cronjob_label;
-use swarm_types::job_run::Run;
+use swarm_types::job::cronjob_label;
+use swarm_types::job::run::Run;
 use swarm_types::service::Service;
-use swarm_types::time::Timestamp;
-use swarm_types::time_zone::{self, TimeZone};
+use swarm_types::time::zone::TimeZone;
+use swarm_types::time::{self, Timestamp};
 
 use crate::client::Client;
 use crate::command::service;
@@ -91,7 +91,7 @@ fn jobs(mut services: Vec<Service>, now: Timestamp) -> (Listing, Vec<String>) {
         }
     }
     if !rows.is_empty() {
-        notes.push(format!("Time zones: IANA {}", time_zone::version()));
+        notes.push(format!("Time zones: IANA {}", time::zone::version()));
     }
     (Listing { columns: JOBS, rows }, notes)
 }

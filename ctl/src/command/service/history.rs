@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde_json::json;
 use swarm_proto::v1::GetServiceHistoryRequest;
 use swarm_stack::plan::Difference;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::network::Network;
 use swarm_types::service::ServiceSpec;
-use swarm_types::service_version::ServiceVersion;
-use swarm_types::user_namespace::Userns;
+use swarm_types::service::version::ServiceVersion;
 
 use crate::client::Client;
 use crate::command::network;
@@ -135,7 +135,7 @@ fn listing(entries: &[Entry], networks: &[Network]) -> Listing {
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::service_version::Author;
+    use swarm_types::service::version::Author;
     use swarm_types::testing;
     use swarm_types::time::Timestamp;
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 use swarm_gateway_model::image_reference::is_same;
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{ImageInfo, ListImagesRequest, NodeImages, PullImageRequest};
-use swarm_types::image_name::ImageName;
-use swarm_types::placement::Platform;
+use swarm_types::image::name::ImageName;
 use swarm_types::service::ServiceSpec;
+use swarm_types::task::placement::Platform;
 
 use crate::client::Client;
 use crate::output::human;

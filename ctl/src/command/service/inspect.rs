@@ -1,7 +1,7 @@
 //! `swarmctl service inspect`: shows the details of services.
 
 use serde_json::{Value, json};
-use swarm_types::rollout::Rollout;
+use swarm_types::service::rollout::Rollout;
 
 use crate::client::Client;
 use crate::command::inspect::{Found, InspectFlags};

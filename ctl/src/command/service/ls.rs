@@ -5,7 +5,7 @@ use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::service::{LIST, ServiceFilter};
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{ListServicesRequest, ServiceEntry};
-use swarm_types::port_source::PortSources;
+use swarm_types::network::port_source::PortSources;
 use swarm_types::service::Service;
 
 use crate::client::Client;

@@ -18,7 +18,7 @@ mod update;
 use clap::Subcommand;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListServicesRequest, UpdateServiceRequest, cluster_change};
-use swarm_types::rollout::Rollout;
+use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Service, ServiceSpec};
 
 use crate::client::{Client, UPDATE_TRIES};

@@ -15,7 +15,7 @@ pub(super) fn migration_note(service: &Service, wanted: &ServiceSpec) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::pre_deploy::Migration;
+    use swarm_types::service::pre_deploy::Migration;
     use swarm_types::testing;
     use swarm_types::time::Timestamp;
 

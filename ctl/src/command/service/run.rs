@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_proto::v1::RunServiceRequest;
-use swarm_types::job_run::{Run, RunResult};
+use swarm_types::job::run::{Run, RunResult};
 use swarm_types::service::Service;
 use swarm_types::time::Timestamp;
 

@@ -1,6 +1,6 @@
 //! `swarmctl service update` and `rollback`: change a service, or undo its last change.
 
-use swarm_types::pre_deploy::RunState;
+use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
 
 use super::Change;

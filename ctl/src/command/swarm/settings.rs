@@ -5,9 +5,9 @@ use std::time::Duration;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{self, GetClusterRequest, UpdateClusterRequest};
 use swarm_types::cluster::ClusterSpec;
-use swarm_types::published_ports::PublishedPorts;
-use swarm_types::trusted_proxy::TrustedProxy;
-use swarm_types::user_namespace::Userns;
+use swarm_types::container::user_namespace::Userns;
+use swarm_types::domain::trusted_proxy::TrustedProxy;
+use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::valid::Invalid;
 
 use crate::client::{Client, UPDATE_TRIES};

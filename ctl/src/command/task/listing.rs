@@ -8,7 +8,7 @@ use swarm_gateway_model::filter::task::{LIST, TaskFilter};
 use swarm_proto::v1::ListTasksResponse;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::user_namespace;
@@ -155,7 +155,7 @@ mod tests {
     use std::sync::Arc;
 
     use expect_test::expect;
-    use swarm_types::health::{HealthState, HealthStatus};
+    use swarm_types::container::health::{HealthState, HealthStatus};
     use swarm_types::meta::Annotations;
     use swarm_types::task::ContainerStatus;
 
@@ -226,7 +226,7 @@ mod tests {
         for (name, list) in [("swarm.from.8080:80", "10.0.0.0/8"), ("swarm.from.8081:80", "fd00::/8")] {
             owner.spec.annotations.labels.insert(name.into(), list.into());
         }
-        swarm_types::port_source::mark(&mut owner.spec);
+        swarm_types::network::port_source::mark(&mut owner.spec);
         owner.endpoint.ports.clone_from(&owner.spec.endpoint.ports);
         let mut one = task("t1", 1, 0, TaskState::Running, "");
         one.service = owner.id;

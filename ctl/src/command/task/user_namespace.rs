@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use swarm_proto::v1::GetClusterRequest;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
-use swarm_types::user_namespace::Userns;
+use swarm_types::task::state::TaskState;
 
 use crate::client::Client;
 use crate::error::Outcome;

@@ -1,7 +1,7 @@
 //! The upgrade of a single node.
 
 use serde_json::Value;
-use swarm_types::upgrade::{Member, PATIENCE};
+use swarm_types::cluster::upgrade::{Member, PATIENCE};
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::error::{Failure, Outcome};

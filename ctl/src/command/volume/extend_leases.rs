@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_proto::v1::ExtendLeasesRequest;
-use swarm_types::standby::{FAILOVER_MAX, MANAGER_EXTENSION};
+use swarm_types::volume::standby::{FAILOVER_MAX, MANAGER_EXTENSION};
 
 use crate::client::Client;
 use crate::error::{Failure, Outcome};

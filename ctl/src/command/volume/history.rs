@@ -8,8 +8,8 @@ use swarm_proto::v1::{
     ListVolumeSnapshotsRequest, VolumeBackup, VolumeSnapshotEntry,
 };
 use swarm_types::time::Timestamp;
-use swarm_types::time_zone::TimeZone;
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::time::zone::TimeZone;
+use swarm_types::volume::snapshot::SnapshotKind;
 
 use super::Known;
 use crate::client::Client;

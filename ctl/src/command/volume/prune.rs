@@ -3,7 +3,7 @@
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::volume::{PRUNE, VolumePrune};
 use swarm_proto::v1::OwnVolume;
-use swarm_types::container_volume::{ANONYMOUS_LABEL, is_anonymous};
+use swarm_types::container::volume::{ANONYMOUS_LABEL, is_anonymous};
 
 use super::{Known, node, rm};
 use crate::client::Client;

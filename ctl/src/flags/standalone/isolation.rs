@@ -4,8 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use swarm_gateway_model::request::create::{DeviceField, Host};
-use swarm_types::cdi;
-use swarm_types::container::Device;
+use swarm_types::container::{Device, cdi};
 
 use crate::flags::device_request::{self, DeviceRequest};
 use crate::flags::{capability, device};

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use serde_json::json;
 use swarm_gateway_model::request::create::{Binding, Create, Endpoint};
 use swarm_types::container::{DnsSettings, HOST_GATEWAY, HostName};
-use swarm_types::endpoint::Port;
+use swarm_types::network::endpoint::Port;
 use swarm_types::text::port;
 
 use crate::flags::host;

@@ -1,10 +1,10 @@
 //! Summary of a service's containers. Leaves out settings with default values.
 
+use swarm_types::container::health::{HealthSpec, HealthTest};
+use swarm_types::container::setting::{SETTINGS, Value};
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{ContainerSpec, Follow, LogDriver, Mount, MountKind, Privileges};
-use swarm_types::container_setting::{SETTINGS, Value};
-use swarm_types::health::{HealthSpec, HealthTest};
 use swarm_types::service::Service;
-use swarm_types::user_namespace::Userns;
 
 use super::Sheet;
 use crate::output::human;

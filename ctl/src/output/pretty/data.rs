@@ -1,8 +1,8 @@
 //! Summaries of secrets, configs and volumes.
 
 use swarm_types::data::{DataKind, DataObject};
+use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
 use swarm_types::volume::{LOCAL, Volume};
-use swarm_types::volume_backup::{BackupMethod, BackupPolicy};
 
 use super::Sheet;
 

@@ -2,9 +2,9 @@
 
 use swarm_types::id::NodeId;
 use swarm_types::node::Node;
-use swarm_types::standby::MAX_AGE;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
+use swarm_types::volume::standby::MAX_AGE;
 
 use super::Sheet;
 
@@ -81,7 +81,7 @@ pub(crate) fn volume_states(volume: &Volume, related: &[&Volume], nodes: &[Node]
 mod tests {
     use std::time::Duration;
 
-    use swarm_types::standby::{Failover, Standby, StandbyCopy};
+    use swarm_types::volume::standby::{Failover, Standby, StandbyCopy};
 
     use super::*;
 

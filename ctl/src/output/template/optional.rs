@@ -1,7 +1,7 @@
 //! Fields that JSON omits when they are empty, with their empty values.
 
-use swarm_types::container::ContainerSpec;
-use swarm_types::container_setting::{self, SETTINGS};
+use swarm_types::container::setting::SETTINGS;
+use swarm_types::container::{self, ContainerSpec};
 use swarm_types::template::Value;
 
 /// The optional fields of each type of object, besides those of [`SETTINGS`]. The type is the noun of a command, or the
@@ -233,9 +233,9 @@ fn settings(kind: &str) -> impl Iterator<Item = (&'static str, Zero)> {
     let all = all.filter(|setting| !setting.service.contains('.'));
     all.map(|setting| {
         let zero = match (setting.value)(&ContainerSpec::default()) {
-            container_setting::Value::Number(_) | container_setting::Value::Size(_) => Zero::Number,
-            container_setting::Value::Words(_) | container_setting::Value::Addresses(_) => Zero::List,
-            container_setting::Value::Pairs(_) => Zero::Map,
+            container::setting::Value::Number(_) | container::setting::Value::Size(_) => Zero::Number,
+            container::setting::Value::Words(_) | container::setting::Value::Addresses(_) => Zero::List,
+            container::setting::Value::Pairs(_) => Zero::Map,
         };
         (setting.service, zero)
     })

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::v1::ImageInfo;
-use swarm_types::container_volume::named;
+use swarm_types::container::volume::named;
 use swarm_types::node::Node;
 
 use super::{Filters, task};

@@ -6,8 +6,8 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
 use swarm_types::meta::Labels;
 use swarm_types::network::Network;
+use swarm_types::network::node_network::bridge;
 use swarm_types::node::Node;
-use swarm_types::node_network::bridge;
 
 use super::Filters;
 use super::prune::PruneFilter;

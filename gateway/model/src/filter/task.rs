@@ -2,7 +2,7 @@
 
 use swarm_types::service::Service;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use super::Filters;
 use crate::request::Refused;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::Deserialize;
+use swarm_types::container::health::{HealthSpec, HealthTest};
 use swarm_types::container::{
     ContainerSpec, Follow, HOST_GATEWAY, HostName, LogDriver, Mount, MountKind, Privileges, Propagation,
     Ulimit, VolumeMount,
 };
 use swarm_types::data::{DataKind, DataReference};
-use swarm_types::health::{HealthSpec, HealthTest};
 
 use super::create::{BindOptions, Driver, Health, MountField, TmpfsOptions, UlimitField, VolumeOptions};
 use super::{Refused, invalid, keep, keep_each, nanos};

@@ -132,7 +132,7 @@ sparse! {
         blkio_device_read_iops: Vec<OfDevice>,
         #[serde(rename = "BlkioDeviceWriteIOps")]
         blkio_device_write_iops: Vec<OfDevice>,
-        /// Values of [`SETTINGS`](swarm_types::container_setting::SETTINGS), which are written and read by a loop over
+        /// Values of [`SETTINGS`](swarm_types::container::setting::SETTINGS), which are written and read by a loop over
         /// that table. Other fields of the spec do not count.
         #[serde(skip)]
         settings: ContainerSpec,

@@ -8,16 +8,16 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::{EndpointMode, EndpointSpec, Port, Protocol, PublishMode};
+use swarm_types::container::user_namespace::{Userns, has_host_label};
 use swarm_types::id::NetworkId;
 use swarm_types::meta::Annotations;
+use swarm_types::network::endpoint::{EndpointMode, EndpointSpec, Port, Protocol, PublishMode};
 use swarm_types::network::{AttachmentSpec, Network};
-use swarm_types::placement::{Constraint, Placement, Platform, Subject};
-use swarm_types::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
-use swarm_types::resources::{Limits, Requirements, Resources};
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
-use swarm_types::user_namespace::{Userns, has_host_label};
+use swarm_types::task::placement::{Constraint, Placement, Platform, Subject};
+use swarm_types::task::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
+use swarm_types::task::resources::{Limits, Requirements, Resources};
 
 use super::container::{Container, keep_unchanged};
 use super::create::Driver;
@@ -213,7 +213,7 @@ fn read_effective(spec: Value, networks: &[Network]) -> Result<ServiceSpec, Refu
 /// Adds the values without effect that the client has sent. Others may lose digits when the service is stored.
 fn with_sent(mut spec: ServiceSpec, sent: &Value) -> Result<ServiceSpec, Refused> {
     // An older manager then refuses the ports with sources, where it would open them to all.
-    swarm_types::port_source::mark(&mut spec);
+    swarm_types::network::port_source::mark(&mut spec);
     let stored = ServiceSpec::try_from(v1::ServiceSpec::from(&spec));
     let stored = stored.map_err(|e| Refused::Invalid(e.to_string()))?;
     spec.sent = differences(sent, &effective(&stored));

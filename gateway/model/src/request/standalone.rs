@@ -17,14 +17,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarm_proto::v1;
+use swarm_types::container::security_label::LabelOptions;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{
     ContainerNetwork, ContainerSpec, DnsSettings, HOST_GATEWAY, HostName, LogDriver, Mount, Privileges,
 };
 use swarm_types::meta::Annotations;
 use swarm_types::network::AttachmentSpec;
-use swarm_types::security_label::LabelOptions;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::user_namespace::Userns;
 use swarm_types::valid;
 
 use super::create::{Create, DeviceField, Host, Restart, UlimitField};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use swarm_types::container::{ContainerNetwork, MountKind};
-use swarm_types::endpoint::Balance;
 use swarm_types::network::Network;
+use swarm_types::network::endpoint::Balance;
 use swarm_types::service::{Mode, ServiceSpec};
 
 use super::*;
@@ -83,7 +83,7 @@ fn what_a_client_did_not_change_stays() {
 
 #[test]
 fn only_the_label_changes_the_user_namespace() {
-    use swarm_types::user_namespace::{USERNS_LABEL, Userns};
+    use swarm_types::container::user_namespace::{USERNS_LABEL, Userns};
     let mut stored = service::read(sent(), &[front()]).unwrap();
     let changed = |stored: &ServiceSpec, body| {
         service::read_change(body, stored, &[front()]).unwrap().task.container.privileges.userns
@@ -185,7 +185,7 @@ fn the_clusters_settings_change_where_they_are_named() {
     assert!(locked.autolock && cluster::read_change(json!({"Name": "default"}), &locked).unwrap().autolock);
     let off = json!({"EncryptionConfig": {"AutoLockManagers": false}});
     assert_eq!(cluster::read_change(off, &locked).unwrap(), stored);
-    let published_ports = swarm_types::published_ports::PublishedPorts::Strict;
+    let published_ports = swarm_types::network::published_ports::PublishedPorts::Strict;
     let strict = swarm_types::cluster::ClusterSpec { published_ports, ..stored.clone() };
     assert_eq!(cluster::read_change(json!({"Name": "default"}), &strict).unwrap(), strict);
     // A client that sends its settings again requests the authority only once.

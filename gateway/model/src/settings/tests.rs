@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
 use swarm_proto::v1;
-use swarm_types::resources::Limits;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::Task;
+use swarm_types::task::resources::Limits;
 
 use super::*;
 use crate::request;

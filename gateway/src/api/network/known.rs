@@ -5,8 +5,8 @@
 use swarm_gateway_model::node_network::{self, beginning, named};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
+use swarm_types::network::node_network::{BRIDGE, bridge};
 use swarm_types::network::{Network, NetworkDriver, NetworkSpec};
-use swarm_types::node_network::{BRIDGE, bridge};
 
 use crate::api::{all, sent};
 use crate::daemon::Daemon;

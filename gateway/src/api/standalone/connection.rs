@@ -8,8 +8,8 @@ use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
 use swarm_types::network::AttachmentSpec;
-use swarm_types::node_network::{bridge, is_of_node};
-use swarm_types::{link_local, mac_address};
+use swarm_types::network::node_network::{bridge, is_of_node};
+use swarm_types::standalone::{link_local, mac_address};
 
 use super::{others, own};
 use crate::api::container::Found;

@@ -6,10 +6,10 @@ use swarm_gateway_model::image;
 use swarm_gateway_model::request::standalone::{Joined, Link, VolumesFrom};
 use swarm_proto::v1;
 use swarm_proto::v1::standalone_container as wire;
+use swarm_types::container::volume::named;
 use swarm_types::container::{HostName, Mount, MountKind};
-use swarm_types::container_volume::named;
 use swarm_types::id::NetworkId;
-use swarm_types::node_network::{bridge, has_names};
+use swarm_types::network::node_network::{bridge, has_names};
 
 use crate::api::container::{Found, find, image_of, shown};
 use crate::daemon::Daemon;

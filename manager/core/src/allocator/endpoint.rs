@@ -8,8 +8,8 @@
 use std::net::IpAddr;
 
 use swarm_types::defaults::DYNAMIC_PORTS;
-use swarm_types::endpoint::{Endpoint, EndpointMode, Port, PublishMode};
 use swarm_types::id::{NetworkId, ServiceId};
+use swarm_types::network::endpoint::{Endpoint, EndpointMode, Port, PublishMode};
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::service::Service;
 

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use swarm_types::id::{NetworkId, NodeId};
+use swarm_types::network::site::{self, SiteKind};
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::node::Node;
-use swarm_types::site::{self, SiteKind};
 
 use super::address::{Owner, Releases};
 use super::range::RangeSet;

@@ -10,8 +10,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use swarm_types::defaults::{self, DYNAMIC_PORTS};
-use swarm_types::endpoint::{Port, Protocol, PublishMode};
 use swarm_types::id::ServiceId;
+use swarm_types::network::endpoint::{Port, Protocol, PublishMode};
 use swarm_types::node::Node;
 
 use super::range::RangeSet;

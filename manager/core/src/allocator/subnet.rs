@@ -13,8 +13,8 @@ use swarm_types::cluster::ClusterSpec;
 use swarm_types::defaults;
 use swarm_types::hash::fnv;
 use swarm_types::id::{ClusterId, IdSource, NetworkId, Seed};
+use swarm_types::network::site::{self, SitePrefix, overlap};
 use swarm_types::network::{Network, NetworkDriver, NetworkSpec, Subnet, SubnetSpec};
-use swarm_types::site::{self, SitePrefix, overlap};
 
 use super::address::{addr_of, number};
 use super::range::RangeSet;

@@ -14,8 +14,8 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::{Attachment, AttachmentSpec, Network};
 use swarm_types::task::Task;
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 
 use super::waiting::Blocker;
 use super::{Allocator, Full, is_new};

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_types::admin_certificate::{AdminCertificate, Validity};
 use swarm_types::cluster::Cluster;
+use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
 use swarm_types::time::Timestamp;
 
 use super::{Denied, cluster};

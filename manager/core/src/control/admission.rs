@@ -11,16 +11,16 @@ use std::sync::Arc;
 
 use swarm_types::container::ContainerNetwork;
 use swarm_types::data::DataReference;
-use swarm_types::endpoint::{Port, PublishMode};
 use swarm_types::id::{DataId, NetworkId, ServiceId};
+use swarm_types::network::endpoint::{Port, PublishMode};
+use swarm_types::network::site::overlap;
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::service::{Mode, ServiceSpec};
-use swarm_types::site::overlap;
 
 use super::encryption::{cannot_encrypt, encrypts};
-use super::{Denied, domain, label_domain, outbound, port_of_domains, resolve};
+use super::{Denied, outbound, resolve};
 use crate::allocator::{endpoint, port};
-use crate::certificate;
+use crate::domain::{self, certificate, label_domain};
 use crate::store::{Draft, Key, View};
 
 /// Checks the networks and ports of a service, replaces names of networks with ids, and completes the template
@@ -34,15 +34,15 @@ use crate::store::{Draft, Key, View};
 /// name.
 pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -> Result<(), Denied> {
     outbound::choose(draft, id, spec);
-    super::cronjob::admit(draft, id, spec);
+    crate::job::cronjob::admit(draft, id, spec);
     super::port_source::admit(draft, id, spec)?;
     label_domain::read(draft, id, spec);
     refer(draft, spec)?;
     label_domain::admit_certificates(draft, id, spec)?;
     label_domain::middleware::admit(draft, id, spec)?;
     certificate::admit(draft, spec)?;
-    super::standby::check_service(draft, id, spec)?;
-    super::volume::define(draft, spec)?;
+    crate::volume::standby::check_service(draft, id, spec)?;
+    crate::volume::control::define(draft, spec)?;
     let networks = networks(draft, spec)?;
     let host_ports: Vec<Port> =
         spec.endpoint.ports.iter().filter(|p| p.mode == PublishMode::Host).copied().collect();
@@ -68,12 +68,12 @@ pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -
         [false, true].into_iter().any(|is_restricted| before.contains(&Port { is_restricted, ..*port }))
     };
     let new = spec.endpoint.ports.iter().filter(|port| !had(port)).copied().collect::<Vec<_>>();
-    let reserved = |port| reserved(draft, port).or_else(|| domain::needs(draft, port));
-    let ends_sites = || port_of_domains::refusal(draft, id, spec, &new);
+    let reserved = |port| reserved(draft, port).or_else(|| domain::control::needs(draft, port));
+    let ends_sites = || domain::port::refusal(draft, id, spec, &new);
     if let Some(why) = new.iter().find_map(reserved).or_else(ends_sites) {
         return Err(Denied::Precondition(why));
     }
-    domain::admit(draft, id, spec)?;
+    domain::control::admit(draft, id, spec)?;
     namesakes(draft, spec)?;
     needs_ingress(draft, spec)?;
     ports(draft, id, &new)
@@ -242,12 +242,12 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
         warnings.extend(cannot_encrypt(view));
     }
     warnings.extend(label_domain::middleware::warnings(view, spec));
-    warnings.extend(super::volume_shared::warning(view, spec));
+    warnings.extend(crate::volume::shared::warning(view, spec));
     warnings.extend(super::daemon_socket::warning(spec));
-    warnings.extend(super::cronjob::warning(spec));
+    warnings.extend(crate::job::cronjob::warning(spec));
     warnings.extend(label_domain::warnings(view, spec));
-    warnings.extend(domain::warning(view, spec));
-    warnings.extend(domain::access_warnings(view, spec));
+    warnings.extend(domain::control::warning(view, spec));
+    warnings.extend(domain::control::access_warnings(view, spec));
     if view.ingress_network().is_none() && gateway(spec, &networks) {
         warnings.push(
             "there is no ingress network, so the tasks of this service have no outbound access: after you \

@@ -15,7 +15,7 @@ use swarm_types::time::Timestamp;
 
 use super::mailto::Mailto;
 use super::{Denied, cluster};
-use crate::alert::Changes;
+use crate::monitoring::alert::Changes;
 use crate::store::{Draft, View};
 
 /// Most receivers.
@@ -67,7 +67,10 @@ pub fn note(draft: &mut Draft, changes: &Changes) -> Result<(), Denied> {
 pub fn note_outage(draft: &mut Draft, length: Duration, is_reported: bool) -> Result<(), Denied> {
     let (mut cluster, ended) = (cluster::get(draft)?, draft.now());
     // An earlier leader may have stored it before it stepped down.
-    if cluster.alerts.last_outage.is_some_and(|last| ended.since(last.ended) < crate::alert::outage::SHORTEST)
+    if cluster
+        .alerts
+        .last_outage
+        .is_some_and(|last| ended.since(last.ended) < crate::monitoring::alert::outage::SHORTEST)
     {
         return Ok(());
     }
@@ -354,7 +357,7 @@ fn is_subject(view: &View, name: &str) -> bool {
 /// Returns the alerts for users. Those of a removed service are omitted: they are stored until their end is reported.
 pub fn listed(view: &View) -> Option<Alerts> {
     let mut alerts = public(&view.cluster()?.alerts);
-    alerts.all.retain(|key, _| !crate::alert::is_of_removed_service(key, view));
+    alerts.all.retain(|key, _| !crate::monitoring::alert::is_of_removed_service(key, view));
     Some(alerts)
 }
 

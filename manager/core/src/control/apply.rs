@@ -15,9 +15,12 @@ use swarm_types::network::NetworkSpec;
 use swarm_types::service::{LoginRoute, Service, ServiceSpec};
 use swarm_types::volume::VolumeSpec;
 
-use super::{Denied, data, in_sequence, label_domain, network, pre_deploy, resolve, service, volume};
+use super::{Denied, data, in_sequence, network, resolve, service};
 use crate::context::Context;
+use crate::domain::label_domain;
+use crate::service::pre_deploy;
 use crate::store::Draft;
+use crate::volume;
 
 /// One command.
 #[derive(Debug, Clone)]
@@ -91,16 +94,16 @@ pub fn apply(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> 
         has_spec.then(|| ServiceId::new(&applied.id))
     };
     let services: Vec<ServiceId> = commands.iter().zip(&applied).filter_map(service).collect();
-    pre_deploy::join_deploy(draft, &services)?;
+    pre_deploy::control::join_deploy(draft, &services)?;
     label_domain::follow(draft);
-    super::cronjob::follow(draft);
+    crate::job::cronjob::follow(draft);
     Ok(applied)
 }
 
 fn run(draft: &mut Draft, command: &Command, ctx: &mut Context<'_>) -> Result<String, Denied> {
     Ok(match command {
         Command::CreateNetwork(spec) => network::create(draft, spec.clone(), ctx)?.to_string(),
-        Command::CreateVolume(spec) => volume::create(draft, spec.clone())?.to_string(),
+        Command::CreateVolume(spec) => volume::control::create(draft, spec.clone())?.to_string(),
         Command::CreateData(kind, spec) => data::create(draft, *kind, spec.clone(), ctx)?.to_string(),
         Command::UpdateData { kind, name, content, put_labels, remove_labels } => {
             let known = resolve::data(draft, *kind, name)?.clone();

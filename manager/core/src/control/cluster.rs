@@ -8,8 +8,8 @@
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::container::NODE_BRIDGE_LEVEL;
 use swarm_types::id::{ClusterId, NodeId};
+use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::node::{Availability, ManagerMembership, Node, NodeDescription, NodeSpec, NodeStatus, Role};
-use swarm_types::published_ports::PublishedPorts;
 use swarm_types::valid;
 
 use super::{Denied, in_sequence};
@@ -116,7 +116,7 @@ pub fn join(draft: &mut Draft, joining: &Joining) -> Result<(), Denied> {
     }
 }
 
-pub(super) fn new_node(id: NodeId, role: Role, availability: Availability, addr: String) -> Node {
+pub(crate) fn new_node(id: NodeId, role: Role, availability: Availability, addr: String) -> Node {
     Node {
         id,
         spec: NodeSpec { role, availability, ..NodeSpec::default() },

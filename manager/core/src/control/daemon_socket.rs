@@ -13,7 +13,7 @@ use swarm_types::service::ServiceSpec;
 const OWN_SOCKETS: [&str; 2] = ["/run/swarmd.sock", "/var/run/swarmd.sock"];
 
 /// Returns a warning if a service mounts the socket. A read-only mount does not limit the calls on a socket.
-pub(super) fn warning(spec: &ServiceSpec) -> Option<String> {
+pub(crate) fn warning(spec: &ServiceSpec) -> Option<String> {
     let mount = spec.task.container.mounts.iter().find(|mount| {
         let source = mount.source.as_str();
         matches!(mount.kind, MountKind::Bind { .. })

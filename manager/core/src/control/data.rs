@@ -13,10 +13,11 @@ use swarm_types::meta::Labels;
 use swarm_types::service::Service;
 use swarm_types::valid;
 
+use super::Denied;
 use super::service::replace_spec;
-use super::{Denied, label_domain};
-use crate::certificate::user_of;
 use crate::context::Context;
+use crate::domain::certificate::user_of;
+use crate::domain::label_domain;
 use crate::store::{Draft, View};
 
 /// Creates a secret or config.

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
-use swarm_types::pre_deploy::RunState;
+use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::version::{Author, ServiceVersion};
 use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
-use swarm_types::service_version::{Author, ServiceVersion};
 use swarm_types::time::Timestamp;
 
 use super::{Denied, all_managers_know};

@@ -12,41 +12,23 @@ pub mod admin_certificate;
 pub mod admission;
 pub mod alert;
 pub mod apply;
-pub mod backup_key;
 pub mod cluster;
-mod cronjob;
 mod daemon_socket;
 pub mod data;
-pub(crate) mod domain;
 pub(crate) mod encryption;
 pub mod history;
-pub mod job_run;
-pub mod label_domain;
 pub mod mailto;
 pub mod network;
 pub mod node;
 mod outbound;
-mod port_of_domains;
 pub(crate) mod port_source;
-pub(crate) mod pre_deploy;
 pub mod registry_login;
 pub mod resolve;
-pub mod restore;
 pub mod service;
 pub mod site;
-pub mod stack_data;
 pub mod stack_limit;
-pub mod standby;
-mod traefik;
 pub mod unlock_key;
 mod user_namespace;
-pub mod volume;
-pub mod volume_backup;
-pub mod volume_left;
-pub mod volume_move;
-mod volume_shared;
-pub mod volume_snapshot;
-pub mod volume_survey;
 
 use std::sync::Arc;
 
@@ -127,7 +109,7 @@ impl Denied {
         }
     }
 
-    fn not_found(kind: &'static str, name: impl ToString) -> Denied {
+    pub(crate) fn not_found(kind: &'static str, name: impl ToString) -> Denied {
         Denied::NotFound { kind, name: name.to_string() }
     }
 }

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::endpoint::PublishMode;
 use swarm_types::id::{NetworkId, NodeId, ServiceId};
+use swarm_types::network::endpoint::PublishMode;
 use swarm_types::network::{Network, NetworkDriver, NetworkSpec};
 use swarm_types::node::{Node, NodeState};
 use swarm_types::service::Service;

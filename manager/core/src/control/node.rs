@@ -3,7 +3,7 @@
 //! Reads:   nodes, the lifetime of the cluster's certificates.
 //! Writes:  Node.spec; removal of nodes; Cluster.removed_nodes and managers_admitted; Network.released of the nodes'
 //!          addresses; Volume.left_at and the copies of removed nodes.
-//! Never:   changes the actual role or membership: those follow (see [`crate::role`]).
+//! Never:   changes the actual role or membership: those follow (see [`crate::node::promotion`]).
 //! Start:   [`update`], [`remove`].
 
 use swarm_types::cluster::Cluster;
@@ -12,10 +12,11 @@ use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, Node, NodeDescription, NodeSpec, NodeState, Role};
 use swarm_types::valid;
 
-use super::{Denied, in_sequence, volume_left};
+use super::{Denied, in_sequence};
 use crate::allocator::address::Releases;
-use crate::role::{Member, keeps_quorum};
+use crate::node::promotion::{Member, keeps_quorum};
 use crate::store::{Draft, Key};
+use crate::volume;
 
 /// Replaces the spec of a node: labels, availability, role. `version` is the version of the node on which the spec is
 /// based; `members` is the Raft group as its leader sees it.
@@ -40,7 +41,7 @@ pub fn update(
         admit_manager(draft)?;
     }
     if node.spec.availability != Availability::Drain && spec.availability == Availability::Drain {
-        volume_left::leave_behind(draft, id);
+        volume::left::leave_behind(draft, id);
     }
     node.spec = spec;
     draft.put_node(node);
@@ -129,8 +130,8 @@ pub fn remove(draft: &mut Draft, id: &NodeId, force: bool) -> Result<(), Denied>
     for network in releases.networks(draft, now) {
         draft.put_network(network);
     }
-    volume_left::leave_behind(draft, id);
-    volume_left::lose_copies(draft, id);
+    volume::left::leave_behind(draft, id);
+    volume::left::lose_copies(draft, id);
     draft.delete_node(id);
     super::cluster::complete_rotation(draft);
     Ok(())

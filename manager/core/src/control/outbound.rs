@@ -18,7 +18,7 @@ use crate::store::View;
 
 /// Keeps one of the two ways that [`request_way_out`](swarm_types::task::TaskSpec::request_way_out) offers: the node's bridge
 /// if all nodes support it.
-pub(super) fn choose(view: &View, id: &ServiceId, spec: &mut ServiceSpec) {
+pub(crate) fn choose(view: &View, id: &ServiceId, spec: &mut ServiceSpec) {
     let is_offered = spec.task.node_bridge && spec.task.container.network == ContainerNetwork::Bridge;
     if !is_offered || view.service(id).is_some() {
         return;

@@ -1,16 +1,16 @@
 //! Sources of ports: marks the ports that have some, once all nodes support them.
 //!
 //! Reads:   the stored service, the versions of the nodes.
-//! Writes:  [`Port::is_restricted`](swarm_types::endpoint::Port::is_restricted) of the given spec.
+//! Writes:  [`Port::is_restricted`](swarm_types::network::endpoint::Port::is_restricted) of the given spec.
 //! Never:   denies a change of a service that has a restricted port already.
 //! Start:   [`admit`].
 
 use std::sync::Arc;
 
-use swarm_types::endpoint::Port;
 use swarm_types::id::ServiceId;
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::port_source::{LEVEL, PortSources, mark};
 use swarm_types::node::Node;
-use swarm_types::port_source::{LEVEL, PortSources, mark};
 use swarm_types::service::ServiceSpec;
 
 use super::Denied;
@@ -20,7 +20,7 @@ use crate::store::View;
 ///
 /// # Errors
 /// Fails if the service gets its first one while a node is older: the port would be closed there.
-pub(super) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) -> Result<(), Denied> {
+pub(crate) fn admit(view: &View, id: &ServiceId, spec: &mut ServiceSpec) -> Result<(), Denied> {
     mark(spec);
     let has_sources = |spec: &ServiceSpec| spec.endpoint.ports.iter().any(|port| port.is_restricted);
     let had_sources = view.service(id).is_some_and(|stored| {
@@ -57,7 +57,7 @@ pub(crate) fn mark_allocated(ports: &mut [Port], sources: &PortSources, declared
 mod tests {
     use std::time::Duration;
 
-    use swarm_types::endpoint::PublishMode;
+    use swarm_types::network::endpoint::PublishMode;
     use swarm_types::service::Service;
     use swarm_types::testing;
 

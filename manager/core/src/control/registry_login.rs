@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::hash::fnv;
-use swarm_types::image_name::ImageName;
+use swarm_types::image::name::ImageName;
 use swarm_types::meta::{Annotations, Labels};
 
 use super::{Denied, data};

@@ -12,11 +12,14 @@ use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus
 use swarm_types::task::TaskSpec;
 use swarm_types::valid;
 
-use super::{Denied, admission, in_sequence, label_domain, pre_deploy, user_namespace, volume};
+use super::{Denied, admission, in_sequence, user_namespace};
 use crate::allocator::address::Releases;
 use crate::allocator::endpoint;
 use crate::context::Context;
+use crate::domain::label_domain;
+use crate::service::pre_deploy;
 use crate::store::Draft;
+use crate::volume;
 
 /// Creates a service.
 ///
@@ -26,7 +29,7 @@ use crate::store::Draft;
 pub fn create(draft: &mut Draft, spec: ServiceSpec, ctx: &mut Context<'_>) -> Result<ServiceId, Denied> {
     let id = create_alone(draft, spec, ctx, "")?;
     label_domain::follow(draft);
-    super::cronjob::follow(draft);
+    crate::job::cronjob::follow(draft);
     Ok(id)
 }
 
@@ -43,10 +46,10 @@ pub(super) fn create_alone(
         return Err(Denied::AlreadyExists { kind: "service", name });
     }
     let id = ServiceId::new(format!("{prefix}{}", &ctx.ids.next_id()[prefix.len()..]));
-    volume::choose_follow(None, &mut spec);
+    volume::control::choose_follow(None, &mut spec);
     admission::admit(draft, &id, &mut spec)?;
     user_namespace::choose(draft, None, &mut spec)?;
-    let pending = pre_deploy::first(&spec, draft.now());
+    let pending = pre_deploy::control::first(&spec, draft.now());
     draft.put_service(Service { id, spec, spec_version: 1, pending, ..Service::default() });
     Ok(id)
 }
@@ -62,7 +65,7 @@ pub(super) fn create_alone(
 pub fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) -> Result<(), Denied> {
     update_alone(draft, id, version, spec)?;
     label_domain::follow(draft);
-    super::cronjob::follow(draft);
+    crate::job::cronjob::follow(draft);
     Ok(())
 }
 
@@ -82,11 +85,11 @@ pub(super) fn update_alone(
     if !same_kind(service.spec.mode, spec.mode) {
         return Err(Denied::Unsupported("service mode change is not allowed"));
     }
-    volume::choose_follow(Some(&service.spec), &mut spec);
+    volume::control::choose_follow(Some(&service.spec), &mut spec);
     admission::admit(draft, id, &mut spec)?;
     user_namespace::choose(draft, Some(&service.spec), &mut spec)?;
     let is_first = service.is_unreleased();
-    if pre_deploy::defer(&mut service, &spec, draft.now())? {
+    if pre_deploy::control::defer(&mut service, &spec, draft.now())? {
         draft.put_service(service);
         return Ok(());
     }
@@ -117,7 +120,7 @@ pub(super) fn update_alone(
 pub fn rollback(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), Denied> {
     rollback_alone(draft, id, version)?;
     label_domain::follow(draft);
-    super::cronjob::follow(draft);
+    crate::job::cronjob::follow(draft);
     Ok(())
 }
 
@@ -125,7 +128,7 @@ pub fn rollback(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), D
 pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), Denied> {
     let mut service = get(draft, id)?;
     in_sequence(service.meta.version, service.spec_at, version)?;
-    if pre_deploy::defer_rollback(&mut service, draft.now()) {
+    if pre_deploy::control::defer_rollback(&mut service, draft.now()) {
         draft.put_service(service);
         return Ok(());
     }
@@ -143,7 +146,7 @@ pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) ->
         message: "manually requested rollback".into(),
         ..UpdateStatus::default()
     });
-    pre_deploy::note_rollback(&mut service, from, draft.now());
+    pre_deploy::control::note_rollback(&mut service, from, draft.now());
     draft.put_service(service);
     Ok(())
 }
@@ -155,7 +158,7 @@ pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) ->
 pub fn remove(draft: &mut Draft, id: &ServiceId) -> Result<(), Denied> {
     remove_alone(draft, id)?;
     label_domain::follow(draft);
-    super::cronjob::follow(draft);
+    crate::job::cronjob::follow(draft);
     Ok(())
 }
 
@@ -197,7 +200,7 @@ pub fn replace_spec(service: &mut Service, mut spec: ServiceSpec) {
         && previous.task != spec.task
     {
         previous.mode = spec.mode;
-        crate::access::keep_restrictions(previous, &service.spec, &spec);
+        crate::domain::access::keep_restrictions(previous, &service.spec, &spec);
         service.spec = spec;
         return;
     }
@@ -211,7 +214,7 @@ fn differs_only_in_exposure(old: &TaskSpec, new: &TaskSpec) -> bool {
 }
 
 /// Returns a spec without the values that have no effect.
-pub(super) fn without_sent(spec: &ServiceSpec) -> ServiceSpec {
+pub(crate) fn without_sent(spec: &ServiceSpec) -> ServiceSpec {
     ServiceSpec { sent: String::new(), ..spec.clone() }
 }
 
@@ -223,7 +226,7 @@ fn same_kind(a: Mode, b: Mode) -> bool {
     a.as_str() == b.as_str()
 }
 
-pub(super) fn is_paused_or_rolled_back(status: Option<&UpdateStatus>) -> bool {
+pub(crate) fn is_paused_or_rolled_back(status: Option<&UpdateStatus>) -> bool {
     let state = status.map(|status| status.state);
     matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused | UpdateState::RollbackCompleted))
 }

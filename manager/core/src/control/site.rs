@@ -5,10 +5,10 @@
 //! Never:   chooses a subnet: the allocator does, and avoids these prefixes where it can.
 //! Start:   [`problems`].
 
+use swarm_types::network::set::NetworkProblem;
+use swarm_types::network::site::{self, SiteKind, SitePrefix};
 use swarm_types::network::{Network, NetworkDriver};
-use swarm_types::network_set::NetworkProblem;
 use swarm_types::node::Node;
-use swarm_types::site::{self, SiteKind, SitePrefix};
 
 use super::Denied;
 use crate::store::View;
@@ -34,7 +34,7 @@ pub(super) fn refuse(view: &View, network: &Network) -> Result<(), Denied> {
 }
 
 /// Returns a warning for each subnet of a new network that hides prefixes of a host.
-pub(super) fn warnings(view: &View, network: &Network) -> Vec<String> {
+pub(crate) fn warnings(view: &View, network: &Network) -> Vec<String> {
     let warn = |subnet: ipnet::IpNet| {
         let hides = |node: &&std::sync::Arc<Node>| hidden(node, &subnet).next().is_some();
         let mut nodes = view.nodes().filter(hides);

@@ -11,18 +11,19 @@ mod domain_rule;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::cronjob_label;
+use swarm_types::container::user_namespace::REQUIRED_LEVEL;
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::domain::Domain;
-use swarm_types::image_name::ImageName;
+use swarm_types::image::name::ImageName;
+use swarm_types::job::cronjob_label;
 use swarm_types::meta::{Annotations, STACK_LABEL, removal_record, stack_of_removal_record};
 use swarm_types::network::Network;
 use swarm_types::rights::{Right, Rights, UserRole};
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
-use swarm_types::user_namespace::REQUIRED_LEVEL;
 use swarm_types::volume::Volume;
 
-use super::{Denied, all_managers_know, label_domain, registry_login, resolve, user_namespace};
+use super::{Denied, all_managers_know, registry_login, resolve, user_namespace};
+use crate::domain::label_domain;
 use crate::store::{Change, Draft, Key, View};
 
 pub use allow_list::forbidden;

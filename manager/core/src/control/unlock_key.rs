@@ -34,8 +34,8 @@ pub fn follow_settings(draft: &mut Draft, rotate: bool, new: &str) -> Result<(),
 mod tests {
     use swarm_types::cluster::Cluster;
 
-    use super::super::backup_key::tests::draft;
     use super::*;
+    use crate::backup::key::tests::draft;
 
     #[test]
     fn the_key_follows_the_settings() {

@@ -7,9 +7,9 @@
 
 use std::sync::Arc;
 
+use swarm_types::container::user_namespace::{USERNS_LABEL, Userns, has_host_label};
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::TaskSpec;
-use swarm_types::user_namespace::{USERNS_LABEL, Userns, has_host_label};
 use swarm_types::valid::invalid;
 
 use super::Denied;
@@ -22,7 +22,7 @@ use crate::store::View;
 ///
 /// # Errors
 /// Fails if the label has another value than `host`, or contradicts the request.
-pub(super) fn choose(
+pub(crate) fn choose(
     view: &View,
     before: Option<&ServiceSpec>,
     spec: &mut ServiceSpec,

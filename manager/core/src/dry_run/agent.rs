@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
 use swarm_types::node::NodeState;
-use swarm_types::policy::RestartCondition;
 use swarm_types::service::DependencyCondition;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::state::TaskState;
 
 use crate::store::View;
 

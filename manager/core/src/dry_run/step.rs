@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::id::{ServiceId, TaskId};
 use swarm_types::node::NodeState;
-use swarm_types::pre_deploy;
-use swarm_types::service::Service;
+use swarm_types::service::{Service, pre_deploy};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use super::is_updating;
 use crate::plan::Plan;

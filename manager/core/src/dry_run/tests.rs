@@ -5,17 +5,17 @@
 //! Never:   is part of a build.
 //! Start:   [`forecast`].
 
-use swarm_types::job_schedule::JobSchedule;
+use swarm_types::job::schedule::JobSchedule;
 use swarm_types::node::NodeState;
-use swarm_types::policy::RestartCondition;
-use swarm_types::pre_deploy::PreDeploy;
-use swarm_types::schedule::Schedule;
+use swarm_types::service::pre_deploy::PreDeploy;
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::policy::RestartCondition;
 use swarm_types::testing::service;
+use swarm_types::time::schedule::Schedule;
 
 use super::*;
-use crate::control;
 use crate::testbed::Testbed;
+use crate::{control, job};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -77,7 +77,7 @@ fn a_requested_run_is_shown_and_the_next_one_of_its_schedule_is_not() {
     spec.schedule = Some(Box::new(JobSchedule::new(Schedule::parse("hourly").unwrap())));
     let job = world.service(spec);
     world.settle_now();
-    let lines = forecast(&world, |draft| control::job_run::request(draft, &job).map(drop));
+    let lines = forecast(&world, |draft| job::control::request(draft, &job).map(drop));
     assert_eq!(lines.len(), 2, "{lines:#?}");
     assert!(lines[0].starts_with("1 start job.") && lines[1].starts_with("2 complete job."), "{lines:#?}");
 }

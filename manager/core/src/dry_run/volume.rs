@@ -2,17 +2,18 @@
 //!
 //! Reads:   volumes, the tasks that use them.
 //! Writes:  the same as the leader between two copies.
-//! Never:   decides on a step: `control::volume_move` and `control::volume_backup` do.
+//! Never:   decides on a step: `volume::moving` and `volume::backup` do.
 //! Start:   [`advance`].
 
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeMove};
 
 use super::{Action, Step};
-use crate::control::stack_data::failed;
-use crate::control::volume_backup::{self, Restore};
-use crate::control::volume_move::{self, Action as Next};
 use crate::store::{Draft, View};
+use crate::volume;
+use crate::volume::backup::Restore;
+use crate::volume::moving::Action as Next;
+use crate::volume::stack_data::failed;
 
 /// Takes the next step for each volume that is being moved, saved or restored, unless it waits for tasks.
 pub(super) fn advance(draft: &mut Draft) -> Vec<Step> {
@@ -23,14 +24,16 @@ pub(super) fn advance(draft: &mut Draft) -> Vec<Step> {
         let name = &volume.spec.annotations.name;
         let result = match moving.purpose {
             Purpose::Move => advance_move(draft, volume, &moving),
-            Purpose::Restore | Purpose::Save if !volume_backup::running_users(&view, name).is_empty() => None,
+            Purpose::Restore | Purpose::Save if !volume::backup::running_users(&view, name).is_empty() => {
+                None
+            }
             Purpose::Restore => {
                 let restore = Restore { id: volume.id, moving, is_new: false, generation: volume.generation };
-                let restored = volume_backup::restored(draft, &restore).ok();
+                let restored = volume::backup::restored(draft, &restore).ok();
                 restored.map(|()| (Action::Restore, "from its backup".to_owned()))
             }
             Purpose::Save => {
-                volume_backup::release(draft, &[(volume.id, moving)]);
+                volume::backup::release(draft, &[(volume.id, moving)]);
                 None
             }
         };
@@ -44,23 +47,23 @@ pub(super) fn advance(draft: &mut Draft) -> Vec<Step> {
 /// Takes the next step of a move. Returns the action and its reason if the data arrives, or the move fails.
 fn advance_move(draft: &mut Draft, volume: &Volume, moving: &VolumeMove) -> Option<(Action, String)> {
     let (id, from) = (&volume.id, draft.node_name(&moving.from));
-    let why = match volume_move::next(draft, volume, moving, draft.now()) {
+    let why = match volume::moving::next(draft, volume, moving, draft.now()) {
         Next::Wait(_) => return None,
         Next::End => {
-            volume_move::end(draft, id, moving);
+            volume::moving::end(draft, id, moving);
             return None;
         }
         Next::Copy if moving.step == MoveStep::Copying => {
-            volume_move::stop(draft, id, moving).err()?.to_string()
+            volume::moving::stop(draft, id, moving).err()?.to_string()
         }
-        Next::Copy => match volume_move::arrive(draft, id, moving) {
+        Next::Copy => match volume::moving::arrive(draft, id, moving) {
             Ok(_) => return Some((Action::Move, format!("from {from}"))),
             Err(denied) => denied.to_string(),
         },
         Next::GoBack(why) | Next::GiveUp(why) => why,
     };
-    if moving.step != MoveStep::Starting || volume_move::go_back(draft, id, moving).is_err() {
-        volume_move::end(draft, id, moving);
+    if moving.step != MoveStep::Starting || volume::moving::go_back(draft, id, moving).is_err() {
+        volume::moving::end(draft, id, moving);
     }
     Some((Action::GiveUp, format!("{why}; its tasks continue with the data on {from}")))
 }
@@ -69,7 +72,7 @@ fn advance_move(draft: &mut Draft, volume: &Volume, moving: &VolumeMove) -> Opti
 pub(super) fn next_deadline(view: &View, now: Timestamp) -> Option<Timestamp> {
     let deadlines = view.volumes().filter_map(|volume| {
         let moving = volume.moving.filter(|moving| moving.purpose == Purpose::Move)?;
-        match volume_move::next(view, volume, &moving, now) {
+        match volume::moving::next(view, volume, &moving, now) {
             Next::Wait(until) => until,
             Next::Copy | Next::GiveUp(_) | Next::GoBack(_) | Next::End => None,
         }

@@ -5,12 +5,12 @@ use proptest::prelude::*;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, Node};
 use swarm_types::service::Service;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 
 use super::tests::Cluster;
 use crate::control;
-use crate::dispatcher::is_assigned;
+use crate::node::dispatcher::is_assigned;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 

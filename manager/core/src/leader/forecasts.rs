@@ -12,18 +12,19 @@ use std::sync::Arc;
 
 use swarm_types::id::{Seed, TaskId};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing::service;
 use swarm_types::volume::{MoveStep, Purpose};
 
 use super::Proposal;
 use super::tests::Cluster;
 use crate::context::Context;
-use crate::control::volume_backup::{self, Restore};
-use crate::control::{Denied, volume_move};
+use crate::control::Denied;
 use crate::dry_run::{Action, DryRun, Step};
 use crate::reason::Reason;
 use crate::store::{Change, Draft, Key, View};
+use crate::volume;
+use crate::volume::backup::Restore;
 
 const NODES: [&str; 3] = ["w1", "w2", "w3"];
 
@@ -44,12 +45,12 @@ fn settle(cluster: &mut Cluster) {
             let (id, Some(moving)) = (volume.id, volume.moving) else { continue };
             cluster.command(|draft, _| match moving.step {
                 _ if moving.purpose == Purpose::Restore => {
-                    volume_backup::restored(draft, &Restore { id, moving, is_new: false, generation: 0 })
+                    volume::backup::restored(draft, &Restore { id, moving, is_new: false, generation: 0 })
                 }
-                MoveStep::Copying => volume_move::stop(draft, &id, &moving).map(|_| ()),
-                MoveStep::Stopped => volume_move::arrive(draft, &id, &moving).map(|_| ()),
+                MoveStep::Copying => volume::moving::stop(draft, &id, &moving).map(|_| ()),
+                MoveStep::Stopped => volume::moving::arrive(draft, &id, &moving).map(|_| ()),
                 MoveStep::Starting | MoveStep::Returning => {
-                    volume_move::end(draft, &id, &moving);
+                    volume::moving::end(draft, &id, &moving);
                     Ok(())
                 }
             });

@@ -5,14 +5,14 @@
 //! Never:   contains types of the wire format.
 //! Start:   [`Input`], [`Effect`].
 
-use swarm_types::assignment::AssignmentsMessage;
 use swarm_types::id::{NodeId, SessionId, TaskId};
-use swarm_types::network_set::{NetworkProblem, NetworkReport, NetworksMessage};
+use swarm_types::network::set::{NetworkProblem, NetworkReport, NetworksMessage};
 use swarm_types::node::NodeDescription;
 use swarm_types::task::TaskStatus;
+use swarm_types::task::assignment::AssignmentsMessage;
 use swarm_types::time::Timestamp;
 
-use crate::dispatcher::{CloseReason, HostAddrs, MostSilent};
+use crate::node::dispatcher::{CloseReason, HostAddrs, MostSilent};
 use crate::reason::Reason;
 use crate::store::{Event, Key, Transaction};
 

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use swarm_types::endpoint::EndpointMode;
 use swarm_types::id::{NetworkId, ServiceId};
+use swarm_types::network::endpoint::EndpointMode;
+use swarm_types::network::set::NetworkSet;
 use swarm_types::network::{Attachment, AttachmentSpec, Network};
-use swarm_types::network_set::NetworkSet;
 use swarm_types::standalone::{StandalonePlace, StandalonePlaces, StandaloneRequest};
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 
 use super::tests::Cluster;
 use crate::control;
-use crate::dispatcher::Networks;
+use crate::node::dispatcher::Networks;
 
 const NET: &str = "back";
 

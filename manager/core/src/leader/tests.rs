@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use super::*;
 use crate::control;
-use crate::dispatcher::CloseReason;
+use crate::node::dispatcher::CloseReason;
 use crate::reason::Reason;
 use crate::store::{Draft, Object, Refused, Store, Transaction};
-use swarm_types::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::id::ServiceId;
-use swarm_types::network_set::{NetworkSet, NetworksMessage};
+use swarm_types::network::set::{NetworkSet, NetworksMessage};
 use swarm_types::node::{Availability, NodeState, Role};
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 
 /// Session of an agent, and its content as received from the leader.

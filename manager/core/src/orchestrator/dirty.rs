@@ -36,7 +36,7 @@ fn may_stay(view: &View, task: &Task, service: &Service) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_types::placement::Constraint;
+    use swarm_types::task::placement::Constraint;
     use swarm_types::testing::service;
 
     #[test]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use swarm_types::service::Service;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use super::mode::{belongs_on, lowest_free};
 use super::new_task::{Start, create, set_desired};
@@ -18,8 +18,8 @@ use super::slot::numbered;
 use crate::context::Context;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::rules::{Decision, decide};
 use crate::store::SlotKey;
+use crate::task::rules::{Decision, decide};
 
 /// True if the task belongs to the current run, which is that of the service's current template.
 fn is_of_this_run(service: &Service, task: &Task) -> bool {

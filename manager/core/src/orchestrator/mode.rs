@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::node::Node;
 use swarm_types::service::Service;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use super::slot::{Slot, numbered};
-use crate::absence::is_lost;
+use crate::node::absence::is_lost;
 use crate::scheduler::filter;
 use crate::store::View;
 

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::service::{Service, UpdateState};
+use swarm_types::task::origin::Cause;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, Task, TaskStatus};
-use swarm_types::task_origin::Cause;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::context::Context;
-use crate::job_run;
+use crate::job;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::store::{SlotKey, View};
@@ -62,7 +62,7 @@ pub(crate) fn create_in_run(
     if let Some(earlier) = earlier {
         (task.spec, task.spec_version) = (earlier.spec.clone(), earlier.spec_version);
     }
-    job_run::assign(&mut task, due);
+    job::run::assign(&mut task, due);
     task.origin.cause = cause(Reason::RunBegun);
     plan.put_task(task, Reason::RunBegun);
 }
@@ -129,7 +129,7 @@ fn replacement(view: &View, service: &Service, old: &Task, start: Start, ctx: &m
         task.service_annotations = old.service_annotations.clone();
     }
     if !old.run.is_zero() && service.is_scheduled() {
-        job_run::assign(&mut task, old.run);
+        job::run::assign(&mut task, old.run);
     }
     task
 }

@@ -8,12 +8,12 @@
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
-use swarm_types::policy::RestartCondition;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::state::TaskState;
 
-use crate::rules::{Decision, decide};
 use crate::store::{SlotKey, View};
+use crate::task::rules::{Decision, decide};
 
 /// The tasks of one slot, oldest first.
 #[derive(Debug, Clone, Default)]
@@ -100,8 +100,8 @@ fn ended_by_itself(task: &Task) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_types::policy::RestartPolicy;
     use swarm_types::task::TaskSpec;
+    use swarm_types::task::policy::RestartPolicy;
     use swarm_types::time::Timestamp;
 
     fn task(

@@ -1,7 +1,7 @@
 //! Law: no task starts with an older copy of a volume, or none, while a node with a newer one can take it.
 
 use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
-use swarm_types::task_volume::{Owner, volumes};
+use swarm_types::task::volume::{Owner, volumes};
 
 use super::*;
 

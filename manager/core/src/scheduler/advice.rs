@@ -14,9 +14,9 @@ use swarm_types::volume::{Purpose, Volume};
 
 use super::needs::Needs;
 use super::volume::{Home, home};
-use crate::control::stack_data::failed;
-use crate::control::standby::{absence, restored};
 use crate::store::View;
+use crate::volume::stack_data::failed;
+use crate::volume::standby::{absence, restored};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

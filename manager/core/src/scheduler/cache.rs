@@ -8,7 +8,7 @@
 use swarm_types::defaults;
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::task::Task;
-use swarm_types::task_volume::{Owner, volumes};
+use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 
 use super::GroupKey;

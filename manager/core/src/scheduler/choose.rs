@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use swarm_types::task::TaskSpec;
-use swarm_types::task_origin::{Choice, Criterion};
+use swarm_types::task::origin::{Choice, Criterion};
 use swarm_types::time::Timestamp;
 
 use super::GroupKey;

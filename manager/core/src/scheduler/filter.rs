@@ -11,16 +11,16 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use swarm_types::endpoint::Port;
 use swarm_types::id::ServiceId;
+use swarm_types::network::endpoint::Port;
 use swarm_types::node::{Availability, Node, NodeState};
-use swarm_types::placement::{Constraint, Platform};
-use swarm_types::resources::{NANO_CPU, Resources};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::placement::{Constraint, Platform};
+use swarm_types::task::resources::{NANO_CPU, Resources};
 
 use super::needs::Needs;
 use super::node_info::NodeInfo;
-use crate::outdated_tag::is_outdated;
+use crate::image::outdated_tag::is_outdated;
 
 /// Reason why a task may not run on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -26,19 +26,19 @@ use std::sync::Arc;
 
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::id::{NodeId, ServiceId, TaskId};
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
+use swarm_types::task::volume::differ_by_slot;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
-use swarm_types::task_volume::differ_by_slot;
 
 use crate::context::Context;
-use crate::control::volume::note_nodes;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::dependency::{self, Waiting};
-use crate::enforcer::handover::{self, may_be_needless};
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::service::dependency::{self, Waiting};
 use crate::store::{Event, Object, View};
+use crate::task::enforcer::handover::{self, may_be_needless};
+use crate::volume::control::note_nodes;
 use filter::{Kind, Summary, check};
 use needs::Needs;
 use node_info::NodeTable;

@@ -12,19 +12,18 @@ use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::NodeId;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
+use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
-use swarm_types::volume::VolumeMove;
-use swarm_types::volume_snapshot;
+use swarm_types::volume::{self, VolumeMove};
 
 use super::advice::{minute, state};
 use super::cache;
 use super::filter::FilterReason;
 use super::volume::{Company, Home, home};
 use crate::control::encryption::encrypts;
-use crate::control::standby::failover;
 use crate::store::View;
+use crate::volume::standby::failover;
 
 /// Requirements of a task for its node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -102,14 +101,14 @@ impl Needs {
     fn read(view: &View, spec: &TaskSpec, owner: Owner<'_>, is_global: bool) -> Needs {
         let container = &spec.container;
         let mut needs = Needs {
-            level: crate::rules::needed_level(spec),
+            level: crate::task::rules::needed_level(spec),
             host_access: container.needs_privileges(),
             volumes: volume_needs(view, spec, owner, is_global),
             ..NONE.clone()
         };
         let mut known = needs.volumes.iter().filter_map(|volume| view.volume_by_name(&volume.name));
         if known.any(|volume| volume.spec.needs_reflinks(false)) {
-            needs.level = needs.level.max(volume_snapshot::LEVEL);
+            needs.level = needs.level.max(volume::snapshot::LEVEL);
         }
         let ingress = if spec.gateway { view.ingress_network() } else { None };
         let on = spec.networks.iter().filter_map(|a| view.network(&a.network)).chain(ingress);
@@ -268,7 +267,7 @@ fn folders(view: &View, task: &Task) -> BTreeMap<u64, NodeId> {
     }
     let mut last: BTreeMap<u64, (Timestamp, NodeId)> = BTreeMap::new();
     let ran = |task: &&Arc<Task>| !task.status.running_since.is_zero();
-    for task in crate::pre_deploy::with_step(view, task).filter(ran) {
+    for task in crate::service::pre_deploy::with_step(view, task).filter(ran) {
         let run = (task.status.running_since, task.node);
         let known = last.entry(task.slot).or_insert(run);
         *known = run.max(*known);

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::defaults;
-use swarm_types::endpoint::Port;
 use swarm_types::id::{NodeId, ServiceId, TaskId};
+use swarm_types::network::endpoint::Port;
 use swarm_types::node::Node;
-use swarm_types::resources::Resources;
+use swarm_types::task::resources::Resources;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::GroupKey;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::service::Service;
+use swarm_types::task::origin::Choice;
+use swarm_types::task::state::TaskState;
+use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::task_origin::Choice;
-use swarm_types::task_state::TaskState;
-use swarm_types::task_volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 
 use super::GroupKey;

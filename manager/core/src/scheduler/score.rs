@@ -6,7 +6,7 @@
 //! Start:   [`Score`].
 
 use swarm_types::defaults;
-use swarm_types::task_origin::{Choice, Criterion};
+use swarm_types::task::origin::{Choice, Criterion};
 
 use super::GroupKey;
 use super::needs::Needs;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
 use swarm_types::node::Node;
-use swarm_types::placement::Subject;
+use swarm_types::task::placement::Subject;
 
 use super::node_info::NodeInfo;
 

@@ -15,12 +15,12 @@ use swarm_types::id::NodeId;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::TaskSpec;
-use swarm_types::task_volume::{Owner, volumes};
+use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::volume::Volume;
 
 use super::filter;
-use crate::control::standby::restored;
 use crate::store::View;
+use crate::volume::standby::restored;
 
 /// Nodes on which a task can continue with the data of a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]

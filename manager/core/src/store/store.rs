@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use swarm_types::data::DataObject;
 use swarm_types::domain::is_port_of_domains;
-use swarm_types::endpoint::Port;
 use swarm_types::id::ServiceId;
 use swarm_types::meta::{Annotations, Meta};
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::{Network, Subnet};
 use swarm_types::service::Service;
 use swarm_types::task::{Task, TaskSpec};

@@ -5,7 +5,7 @@ use swarm_types::meta::Annotations;
 use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 

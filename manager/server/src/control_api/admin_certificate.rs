@@ -9,15 +9,15 @@ use swarm_identity::role::Role;
 use swarm_manager_core::control;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
-use swarm_types::admin_certificate::AdminCertificate;
 use swarm_types::cluster::Cluster;
+use swarm_types::cluster::admin_certificate::AdminCertificate;
 use swarm_types::id::NodeId;
 use swarm_types::rights::Rights;
 use tonic::{Request, Status};
 
 use super::cluster::{admin_name, current};
-use crate::admin_certificate::{listed_rights, of_call, validity};
-use crate::authority;
+use crate::call::admin_certificate::{listed_rights, of_call, validity};
+use crate::certificate;
 use crate::shared::Shared;
 
 pub(super) async fn issue(
@@ -90,7 +90,7 @@ fn sign(
     let after = cluster.revoked_admins.get(&name).map(|revoked| revoked.plus(Duration::from_secs(1)));
     let now = shared.now().max(after.unwrap_or_default());
     let grant = Grant { node: name, role: Role::Admin, cluster: cluster.id, ttl, addr: None };
-    let cert_pem = authority::issue_with(cluster, csr, &grant, rights, now)?;
+    let cert_pem = certificate::rotation::issue_with(cluster, csr, &grant, rights, now)?;
     let chain = certs_from_pem(&cert_pem).ok();
     let issued = PeerIdentity::from_chain(chain.as_deref()).ok().flatten();
     let issued = issued.ok_or_else(|| Status::internal("read the certificate that was just signed"))?;

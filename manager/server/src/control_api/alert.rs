@@ -7,7 +7,7 @@ use swarm_manager_core::store::View;
 use swarm_proto::{convert, v1};
 use tonic::Status;
 
-use crate::alerts;
+use crate::monitoring;
 use crate::shared::Shared;
 
 pub(super) fn list(view: &View) -> v1::ListAlertsResponse {
@@ -48,7 +48,7 @@ pub(super) async fn test(
     shared: &Shared,
     request: v1::TestAlertsRequest,
 ) -> Result<v1::TestAlertsResponse, Status> {
-    let sent = alerts::test(shared, &request.receiver).await?;
+    let sent = monitoring::alert::test(shared, &request.receiver).await?;
     let sent = sent.into_iter().map(|(receiver, error)| v1::SentTest { receiver, error }).collect();
     Ok(v1::TestAlertsResponse { sent })
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use swarm_manager_core::access;
 use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, Safeguards, apply};
-use swarm_manager_core::control::stack_data::{failed, rollback};
 use swarm_manager_core::control::{admission, network};
+use swarm_manager_core::domain::access;
 use swarm_manager_core::store::View;
+use swarm_manager_core::volume::stack_data::{failed, rollback};
 use swarm_proto::convert::data_kind;
 use swarm_proto::v1;
 use swarm_types::data::Content;
@@ -15,10 +15,10 @@ use tonic::Status;
 use v1::cluster_change::Change;
 
 use super::service::keep_newer_fields;
-use crate::domain_certificates::check_own;
+use crate::call::status::malformed;
+use crate::domain::certificate::check_own;
 use crate::shared::Shared;
-use crate::stack_data;
-use crate::status::malformed;
+use crate::volume::stack_data;
 
 pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1::ApplyResponse, Status> {
     shared.barrier().await?;
@@ -54,7 +54,9 @@ pub(super) async fn roll_back_with_data(
     let mut kept = Vec::new();
     if !dry_run {
         for one in &checked.1 {
-            kept.extend(Box::pin(crate::standby_choice::keep_last_copy(shared, &one.volume, None)).await?);
+            kept.extend(
+                Box::pin(crate::volume::standby::choice::keep_last_copy(shared, &one.volume, None)).await?,
+            );
         }
     }
     let ((applied, mut warnings), volumes) =

@@ -1,6 +1,6 @@
 //! Commands for backups and their keys.
 
-use swarm_manager_core::control::backup_key::KeyRequest;
+use swarm_manager_core::backup::key::KeyRequest;
 use swarm_proto::v1;
 use tonic::Status;
 

@@ -12,9 +12,9 @@ use swarm_types::cluster::{Cluster, ClusterSpec};
 use swarm_types::id::NodeId;
 use tonic::Status;
 
-use crate::authority;
+use crate::call::status::malformed;
+use crate::certificate;
 use crate::shared::Shared;
-use crate::status::malformed;
 
 pub(super) fn current(view: &View) -> Result<&Cluster, Status> {
     view.cluster().map(AsRef::as_ref).ok_or_else(|| Status::unavailable("the cluster has no state yet"))
@@ -54,7 +54,8 @@ pub(super) async fn update(
     };
     let worker = request.rotate_worker_token.then(|| new_token(&cluster)).transpose()?;
     let manager = request.rotate_manager_token.then(|| new_token(&cluster)).transpose()?;
-    let next = request.rotate_root.then(|| authority::next(&cluster, shared.now())).transpose()?;
+    let next =
+        request.rotate_root.then(|| certificate::rotation::next(&cluster, shared.now())).transpose()?;
     shared
         .write(|draft, _| {
             if let Some(spec) = spec.clone() {

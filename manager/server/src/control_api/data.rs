@@ -9,9 +9,9 @@ use swarm_proto::v1;
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use tonic::Status;
 
-use crate::domain_certificates::check_content;
+use crate::call::status::{denied, malformed};
+use crate::domain::certificate::check_content;
 use crate::shared::Shared;
-use crate::status::{denied, malformed};
 
 fn resolve<'a>(view: &'a View, kind: DataKind, reference: &'a str) -> Result<&'a Arc<DataObject>, Status> {
     control::resolve::data(view, kind, reference).map_err(|e| denied(&e))

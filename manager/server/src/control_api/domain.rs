@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use swarm_identity::server_certificate::ServerCertificate;
 use swarm_manager_acme::ExternalAccount;
-use swarm_manager_core::certificate;
-use swarm_manager_core::control::label_domain::{self, Unserved};
+use swarm_manager_core::domain::certificate;
+use swarm_manager_core::domain::label_domain::{self, Unserved};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_sys::error::chain;
-use swarm_types::acme::{self, AcmeAccount, CertificateOrder};
 use swarm_types::cluster::Cluster;
+use swarm_types::domain::acme::{self, AcmeAccount, CertificateOrder};
 use swarm_types::domain::{Domain, certificate_end};
 use swarm_types::time::Timestamp;
 use tonic::Status;
 
 use super::served_domains::list_served;
-use crate::domain_check;
+use crate::domain;
 use crate::shared::Shared;
 
 /// Problem of a wildcard while an authority issues the certificates.
@@ -185,7 +185,7 @@ pub(super) async fn check(
 ) -> Result<v1::CheckDomainResponse, Status> {
     let domain: Domain = request.name.parse().map_err(|e| Status::invalid_argument(format!("{e}")))?;
     let name = domain.name;
-    let finding = domain_check::finding;
+    let finding = domain::check::finding;
     let all = list_served(shared, view).await.domains;
     let (in_vain, all): (Vec<_>, Vec<_>) = all.into_iter().partition(is_in_vain);
     let own = serving(&all, &name);
@@ -215,7 +215,7 @@ pub(super) async fn check(
             format!("{name} resolves to the loopback address, so the cluster CA issues its certificate");
         findings.push(finding(true, text));
     } else {
-        findings.extend(domain_check::check(view, &name, &shared.new_id()).await.findings);
+        findings.extend(domain::check::check(view, &name, &shared.new_id()).await.findings);
     }
     let issuer = if first.issuer.is_empty() { "the cluster CA" } else { &first.issuer };
     let until = Timestamp(first.expires_ms);
@@ -235,7 +235,7 @@ pub(super) async fn check(
 mod tests {
     use swarm_manager_core::store::Draft;
     use swarm_types::domain::HTTPS;
-    use swarm_types::endpoint::Port;
+    use swarm_types::network::endpoint::Port;
     use swarm_types::service::Service;
     use swarm_types::testing;
 

@@ -5,14 +5,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use swarm_manager_core::access;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::apply::{Command as Change, apply};
-use swarm_manager_core::control::volume_left::{self, effects, take_along};
 use swarm_manager_core::control::{self, Denied, resolve};
+use swarm_manager_core::domain::access;
 use swarm_manager_core::dry_run::{DryRun, Step, upgrade_node};
-use swarm_manager_core::role::Member;
+use swarm_manager_core::node::promotion::Member;
 use swarm_manager_core::store::Draft;
+use swarm_manager_core::volume::left::{effects, take_along};
+use swarm_manager_core::{job, volume};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeSpec, Role};
@@ -20,10 +21,10 @@ use tokio::sync::oneshot;
 use tonic::{Request, Status};
 use v1::dry_run_command::Command as Wire;
 
-use crate::roles;
+use crate::call::status::{denied, malformed};
+use crate::node;
 use crate::shared::Shared;
-use crate::status::{denied, malformed};
-use crate::volume_backup::{CheckedRestore, check_restore};
+use crate::volume::backup::{CheckedRestore, check_restore};
 
 /// Time after which a dry run returns the steps so far.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -79,7 +80,7 @@ fn check_rights(request: &Request<v1::DryRunRequest>) -> Result<(), Status> {
             Wire::RestoreVolume(_) => "/swarm.v1.Control/RestoreVolume",
             Wire::RunService(_) => "/swarm.v1.Control/RunService",
         };
-        crate::user_rights::check_path(request.extensions(), path)?;
+        crate::call::user_rights::check_path(request.extensions(), path)?;
     }
     Ok(())
 }
@@ -130,8 +131,11 @@ async fn check(shared: &Arc<Shared>, command: v1::DryRunCommand) -> Result<Comma
             let spec: NodeSpec = spec.try_into().map_err(malformed)?;
             let is_demoted = spec.role == Role::Worker
                 && shared.state.view().node(&id).is_some_and(|node| node.spec.role == Role::Manager);
-            let members =
-                if is_demoted { roles::members_after_contact(shared).await } else { roles::members(shared) };
+            let members = if is_demoted {
+                node::promotion::members_after_contact(shared).await
+            } else {
+                node::promotion::members(shared)
+            };
             Command::UpdateNode { id, version: request.version, spec: Box::new(spec), members }
         }
         Wire::RemoveNode(request) => Command::RemoveNode(request),
@@ -156,31 +160,31 @@ fn write(draft: &mut Draft, context: &mut Context<'_>, command: Command) -> Resu
                 && before.node(&id).is_some_and(|node| node.spec.availability != Availability::Drain);
             control::node::update(draft, &id, version, *spec, &members)?;
             if is_drain {
-                warnings = effects(&before, &id, volume_left::Change::Drain, context.now);
+                warnings = effects(&before, &id, volume::left::Change::Drain, context.now);
                 take_along(draft, &id);
             }
         }
         Command::RemoveNode(request) => {
             let id = resolve::node(&before, &request.reference)?.id;
             control::node::remove(draft, &id, request.force)?;
-            warnings = effects(&before, &id, volume_left::Change::Removal, context.now);
+            warnings = effects(&before, &id, volume::left::Change::Removal, context.now);
         }
         Command::MoveVolume(request) => {
             let volume = resolve::volume(&before, &request.reference)?;
             let to = resolve::node(&before, &request.to_node)?.id;
             // The real command follows a move to that node that is under way.
             if volume.moving.is_none_or(|moving| moving.to != to) {
-                control::volume_move::begin(draft, &volume.id, to)?;
+                volume::moving::begin(draft, &volume.id, to)?;
             }
         }
         Command::RestoreVolume(restores) => {
             for restore in restores {
-                control::volume_backup::begin_restore(draft, &restore.name, restore.node, restore.is_new)?;
+                volume::backup::begin_restore(draft, &restore.name, restore.node, restore.is_new)?;
             }
         }
         Command::UpgradeNode(reference) => upgrade_node(draft, &resolve::node(&before, &reference)?.id)?,
         Command::RunService(reference) => {
-            control::job_run::request(draft, &resolve::service(&before, &reference)?.id)?;
+            job::control::request(draft, &resolve::service(&before, &reference)?.id)?;
         }
     }
     Ok(warnings)

@@ -5,7 +5,7 @@ use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use tonic::Status;
 
-use crate::status::denied;
+use crate::call::status::denied;
 
 pub(super) fn get(
     view: &View,

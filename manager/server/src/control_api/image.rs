@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control::registry_login::{self, Login};
-use swarm_manager_core::outdated_tag::is_same;
+use swarm_manager_core::image::outdated_tag::is_same;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use tonic::{Status, Streaming};
 use v1::load_image_request::Message;
 
-use crate::images::{self, ProgressStream};
-use crate::node_client::ImageCall;
+use crate::image::{self, ProgressStream, outdated};
+use crate::node::client::ImageCall;
 use crate::shared::Shared;
 
 pub(super) async fn load(
@@ -24,11 +24,11 @@ pub(super) async fn load(
             return Err(Status::invalid_argument("the archive header must precede its data"));
         }
     };
-    let nodes = images::nodes(view, &header.nodes)?;
+    let nodes = image::nodes(view, &header.nodes)?;
     let id = shared.new_id();
     let transfer = shared.transfers.receive(id.clone(), &mut chunks).await?;
-    let progress = images::everywhere(shared, view, nodes, &ImageCall::Load(id), transfer);
-    Ok(if header.nodes.is_empty() { images::outdated::mark_after(shared, progress, None) } else { progress })
+    let progress = image::everywhere(shared, view, nodes, &ImageCall::Load(id), transfer);
+    Ok(if header.nodes.is_empty() { outdated::mark_after(shared, progress, None) } else { progress })
 }
 
 pub(super) fn pull(
@@ -37,7 +37,7 @@ pub(super) fn pull(
     request: v1::PullImageRequest,
 ) -> Result<ProgressStream, Status> {
     let request_names_none = request.nodes.is_empty();
-    let mut nodes = images::nodes(view, &request.nodes)?;
+    let mut nodes = image::nodes(view, &request.nodes)?;
     let v1::PullImageRequest { image, auth, only_look, .. } = request;
     if only_look && request_names_none {
         // One node can answer for all; this one is available.
@@ -48,8 +48,8 @@ pub(super) fn pull(
         true => ImageCall::Find(v1::FindImageRequest { image, auth, only_tags: false }),
         false => ImageCall::Pull(v1::PullOwnImageRequest { image, auth, ..Default::default() }),
     };
-    let progress = images::everywhere(shared, view, nodes, &call, ());
-    Ok(if tag.is_some() { images::outdated::mark_after(shared, progress, tag) } else { progress })
+    let progress = image::everywhere(shared, view, nodes, &call, ());
+    Ok(if tag.is_some() { outdated::mark_after(shared, progress, tag) } else { progress })
 }
 
 pub(super) fn remove(
@@ -57,7 +57,7 @@ pub(super) fn remove(
     view: &View,
     request: v1::RemoveImageRequest,
 ) -> Result<ProgressStream, Status> {
-    let nodes = images::nodes(view, &request.nodes)?;
+    let nodes = image::nodes(view, &request.nodes)?;
     // Nodes without a task of the service would lose their copy, and could then not take over its tasks.
     if request.nodes.is_empty()
         && !request.force
@@ -69,7 +69,7 @@ pub(super) fn remove(
         )));
     }
     let call = v1::RemoveOwnImageRequest { image: request.image, force: request.force };
-    Ok(images::everywhere(shared, view, nodes, &ImageCall::Remove(call), ()))
+    Ok(image::everywhere(shared, view, nodes, &ImageCall::Remove(call), ()))
 }
 
 pub(super) async fn list(
@@ -77,8 +77,8 @@ pub(super) async fn list(
     view: &View,
     request: &v1::ListImagesRequest,
 ) -> Result<v1::ListImagesResponse, Status> {
-    let nodes = images::nodes(view, &request.nodes)?;
-    Ok(v1::ListImagesResponse { nodes: images::list(shared, nodes).await })
+    let nodes = image::nodes(view, &request.nodes)?;
+    Ok(v1::ListImagesResponse { nodes: image::list(shared, nodes).await })
 }
 
 pub(super) async fn put_login(

@@ -1,14 +1,14 @@
 //! Commands for the middlewares of the cluster.
 
-use swarm_manager_core::access;
-use swarm_manager_core::control::label_domain::middleware::{self, Change, Entry, Sites};
+use swarm_manager_core::domain::access;
+use swarm_manager_core::domain::label_domain::middleware::{self, Change, Entry, Sites};
 use swarm_manager_core::store::{Draft, View};
 use swarm_proto::v1;
 use swarm_types::domain::middleware::Middlewares;
 use tonic::Status;
 
+use crate::call::status::denied;
 use crate::shared::Shared;
-use crate::status::denied;
 
 pub(super) async fn change(
     shared: &Shared,

@@ -10,13 +10,13 @@ use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::{NetworkId, NodeId};
 use swarm_types::network::NetworkSpec;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::{Node, NodeState};
 use tonic::Status;
 
-use crate::network_problems;
+use crate::call::status::{denied, malformed};
+use crate::node::network_problems;
 use crate::shared::Shared;
-use crate::status::{denied, malformed};
 
 /// Time limit for a node's comparison of its kernel's networks with the planned ones.
 const CHECK_PATIENCE: Duration = Duration::from_secs(30);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control;
-use swarm_manager_core::control::volume_left::{Change, effects, left_behind, suggested_moves, take_along};
 use swarm_manager_core::store::View;
+use swarm_manager_core::volume::left::{Change, effects, left_behind, suggested_moves, take_along};
 use swarm_manager_raft::MemberRole;
 use swarm_manager_raft::node::MemberStatus;
 use swarm_proto::v1;
@@ -12,11 +12,10 @@ use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, Node, NodeSpec, Role};
 use tonic::Status;
 
-use crate::alerts::outage::is_in_election;
-use crate::roles;
+use crate::call::status::{denied, malformed};
+use crate::monitoring::alert::outage::is_in_election;
 use crate::shared::Shared;
-use crate::status::{denied, malformed};
-use crate::volume_move;
+use crate::{node, volume};
 
 fn entry(shared: &Shared, view: &View, node: &Node) -> v1::NodeEntry {
     let (id, status) = (&node.id, shared.raft.status());
@@ -90,7 +89,11 @@ pub(super) async fn update(
     let spec: NodeSpec = spec.try_into().map_err(malformed)?;
     let demoted = spec.role == Role::Worker
         && shared.state.view().node(&id).is_some_and(|node| node.spec.role == Role::Manager);
-    let members = if demoted { roles::members_after_contact(shared).await } else { roles::members(shared) };
+    let members = if demoted {
+        node::promotion::members_after_contact(shared).await
+    } else {
+        node::promotion::members(shared)
+    };
     let version = request.version;
     let before = shared.state.view();
     if let Some(node) = before.node(&id).filter(|_| spec.role == Role::Manager) {
@@ -100,7 +103,7 @@ pub(super) async fn update(
     let is_drain = !is_drained(&before) && spec.availability == Availability::Drain;
     let warnings = if is_drain { effects(&before, &id, Change::Drain, shared.now()) } else { Vec::new() };
     let wanted = spec.clone();
-    volume_move::begin_with(shared, move |draft| {
+    volume::moving::begin_with(shared, move |draft| {
         control::node::update(draft, &id, version, wanted.clone(), &members)?;
         Ok(if is_drain { take_along(draft, &id) } else { Vec::new() })
     })

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use swarm_manager_core::alert::{Measured, outdated};
+use swarm_manager_core::monitoring::alert::{Measured, outdated};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 
 use super::domain::list;
-use crate::alerts;
+use crate::monitoring;
 use crate::shared::Shared;
 
 /// Returns the domains with the certificates that clients get from the nodes now.
 pub(super) async fn list_served(shared: &Arc<Shared>, view: &View) -> v1::ListDomainsResponse {
     let mut listed = list(view, shared.now());
     if !listed.domains.is_empty() {
-        let measured = Measured { served: alerts::served(shared).await, ..Measured::default() };
+        let measured = Measured { served: monitoring::alert::served(shared).await, ..Measured::default() };
         correct(&mut listed.domains, view, &measured);
     }
     listed
@@ -37,7 +37,7 @@ fn correct(domains: &mut [v1::DomainEntry], view: &View, measured: &Measured) {
 
 #[cfg(test)]
 mod tests {
-    use swarm_manager_core::alert::Served;
+    use swarm_manager_core::monitoring::alert::Served;
     use swarm_manager_core::store::Draft;
     use swarm_types::cluster::Cluster;
     use swarm_types::service::Service;
@@ -54,7 +54,7 @@ mod tests {
         draft.put_service(Service { id: "s".into(), spec: spec.build(), ..Service::default() });
         draft.put_node(testing::node("w1"));
         draft.put_node(testing::node("w2"));
-        let present = swarm_manager_core::certificate::for_nodes(&draft).issuer;
+        let present = swarm_manager_core::domain::certificate::for_nodes(&draft).issuer;
         let served = |expires, id: &str| {
             [("a.example".to_owned(), Served { expires: Timestamp(expires), id: id.into() })].into()
         };

@@ -3,23 +3,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_manager_core::absence::is_lost;
-use swarm_manager_core::access;
-use swarm_manager_core::control;
-use swarm_manager_core::rollout::{self, Since};
+use swarm_manager_core::domain::access;
+use swarm_manager_core::monitoring::rollout::{self, Since};
+use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::store::View;
+use swarm_manager_core::{control, job};
 use swarm_proto::level::released_clients;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::service::{Mode, Service, ServiceSpec};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use tonic::Status;
 
-use crate::domain_certificates::check_own;
+use crate::call::status::{denied, malformed};
+use crate::domain::certificate::check_own;
 use crate::shared::Shared;
-use crate::status::{denied, malformed};
 
 /// Returns the service with that name or id.
 pub(super) fn resolve<'a>(view: &'a View, reference: &'a str) -> Result<&'a Arc<Service>, Status> {
@@ -120,7 +120,7 @@ pub(super) async fn run(
 ) -> Result<v1::RunServiceResponse, Status> {
     shared.barrier().await?;
     let id = resolve(&shared.state.view(), &request.reference)?.id;
-    let due = shared.write(|draft, _| control::job_run::request(draft, &id)).await?;
+    let due = shared.write(|draft, _| job::control::request(draft, &id)).await?;
     tracing::info!(service.id = %id, "run requested");
     Ok(v1::RunServiceResponse { due_ms: due.0 })
 }

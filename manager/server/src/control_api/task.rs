@@ -8,14 +8,14 @@ use swarm_manager_core::scheduler::{self, GroupKey};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, TaskId};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use tonic::Status;
 
-use crate::logs::Selection;
+use crate::call::status::denied;
+use crate::node::logs::Selection;
 use crate::shared::Shared;
-use crate::status::denied;
 
 /// Most tasks in the store for which a list is made in the caller's thread.
 const FEW_TASKS: usize = 128;

@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_manager_core::context::Context;
-use swarm_manager_core::control;
-use swarm_manager_core::control::standby::Settings;
-use swarm_manager_core::control::volume::Choice;
 use swarm_manager_core::store::{Draft, View};
+use swarm_manager_core::volume::control::Choice;
+use swarm_manager_core::volume::standby::{self, Settings};
+use swarm_manager_core::{control, volume};
 use swarm_proto::level::released_clients::hide_schedule;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
-use swarm_types::standby::FailoverRequest;
+use swarm_types::volume::backup::PolicyChange;
+use swarm_types::volume::standby::FailoverRequest;
 use swarm_types::volume::{Volume, VolumeSpec};
-use swarm_types::volume_backup::PolicyChange;
 use tonic::Status;
 
+use crate::call::status::{denied, malformed};
 use crate::shared::Shared;
-use crate::stack_data::try_out;
-use crate::status::{denied, malformed};
-use crate::{removed_volumes, standby_choice, standby_copy};
+use crate::volume::stack_data::try_out;
+use crate::volume::standby::copy::removal;
 
 /// Longest wait for the answer of a node on whether a volume has reflinks.
 const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ fn entry(view: &View, volume: &Volume) -> v1::VolumeEntry {
     let name = |id: &NodeId| view.node(id).map_or(id.to_string(), |node| node.display_name().to_owned());
     v1::VolumeEntry {
         volume: Some(volume.into()),
-        services: control::volume::services_with(view, &volume.spec.annotations.name),
+        services: volume::control::services_with(view, &volume.spec.annotations.name),
         node_names: volume.nodes.iter().map(name).collect(),
     }
 }
@@ -41,7 +41,7 @@ pub(super) async fn create(
 ) -> Result<v1::CreateVolumeResponse, Status> {
     let spec = request.spec.ok_or_else(|| Status::invalid_argument("spec: missing"))?;
     let spec: VolumeSpec = spec.try_into().map_err(malformed)?;
-    let id = shared.write(|draft, _| control::volume::create(draft, spec.clone())).await?;
+    let id = shared.write(|draft, _| volume::control::create(draft, spec.clone())).await?;
     tracing::info!(volume.name = spec.annotations.name, "volume created");
     Ok(v1::CreateVolumeResponse { volume_id: id.to_string() })
 }
@@ -55,14 +55,14 @@ pub(super) async fn update(
     let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
     let name = &volume.spec.annotations.name;
     let settings = Settings { snapshots: request.snapshots, standby: request.standby };
-    if let Some(node) = control::volume::standby_node_to_confirm(&view, &volume, settings) {
-        Box::pin(standby_copy::removal::confirm_holder(shared, name, node)).await?;
+    if let Some(node) = volume::control::standby_node_to_confirm(&view, &volume, settings) {
+        Box::pin(removal::confirm_holder(shared, name, node)).await?;
     }
     let mut warnings = if request.dry_run {
         let mut draft = Draft::new(view.clone(), shared.now());
-        control::standby::update(&mut draft, &volume.id, settings).map_err(|e| denied(&e))?
+        standby::update(&mut draft, &volume.id, settings).map_err(|e| denied(&e))?
     } else {
-        let warnings = shared.write(|draft, _| control::standby::update(draft, &volume.id, settings)).await?;
+        let warnings = shared.write(|draft, _| standby::update(draft, &volume.id, settings)).await?;
         tracing::info!(volume.name = name, "volume updated");
         warnings
     };
@@ -106,12 +106,12 @@ pub(super) async fn remove(
     let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
     let name = &volume.spec.annotations.name;
     if !request.node.is_empty() {
-        let node = control::volume::holder(&view, &volume, &request.node).map_err(|e| denied(&e))?;
+        let node = volume::control::holder(&view, &volume, &request.node).map_err(|e| denied(&e))?;
         return remove_copy(shared, &volume, node).await;
     }
-    let users = control::volume::services_with(&view, name);
+    let users = volume::control::services_with(&view, name);
     let holders = if users.is_empty() { holders(shared, &view, name).await? } else { BTreeSet::new() };
-    shared.write(|draft, _| control::volume::remove(draft, &volume.id, &holders)).await?;
+    shared.write(|draft, _| volume::control::remove(draft, &volume.id, &holders)).await?;
     tracing::info!(volume.name = name, "volume removed");
     let view = shared.state.view();
     let removals = view.nodes().filter(|node| node.removed_volumes.contains_key(name));
@@ -124,7 +124,7 @@ pub(super) async fn remove(
                  is {state}"
             ));
         }
-        let problem = removed_volumes::delete_on(shared, node, Some(name.as_str())).await.err()?;
+        let problem = crate::volume::removed::delete_on(shared, node, Some(name.as_str())).await.err()?;
         Some(format!(
             "removal of volume {name} from node {node_name} is incomplete and will be retried: {}",
             problem.message()
@@ -184,12 +184,12 @@ async fn remove_copy(
         )));
     }
     if volume.standby.is_some() {
-        try_out(shared, |draft, _| control::volume::forget_copy(draft, &volume.id, &node))?;
+        try_out(shared, |draft, _| volume::control::forget_copy(draft, &volume.id, &node))?;
         if shared.state.view().node(&node).is_some() {
-            standby_copy::removal::confirm_holder(shared, name, node).await?;
+            removal::confirm_holder(shared, name, node).await?;
         }
     }
-    shared.write(|draft, _| control::volume::forget_copy(draft, &volume.id, &node)).await?;
+    shared.write(|draft, _| volume::control::forget_copy(draft, &volume.id, &node)).await?;
     // The data of a node that was removed from the cluster is out of reach.
     let is_known = shared.state.view().node(&node).is_some();
     let removed = if is_known { remove_on(shared, node, volume).await } else { Ok(()) };
@@ -213,7 +213,7 @@ pub(super) async fn use_copy(
     let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
     let choice = match request.node.as_str() {
         "" => Choice::Empty,
-        node => Choice::Of(control::volume::holder(&view, &volume, node).map_err(|e| denied(&e))?),
+        node => Choice::Of(volume::control::holder(&view, &volume, node).map_err(|e| denied(&e))?),
     };
     let name = &volume.spec.annotations.name;
     if let Choice::Of(node) = choice
@@ -224,7 +224,9 @@ pub(super) async fn use_copy(
         } else {
             FailoverRequest::AfterLeases
         };
-        if let Some(notice) = Box::pin(standby_choice::take(shared, &volume, node, when)).await? {
+        if let Some(notice) =
+            Box::pin(crate::volume::standby::choice::take(shared, &volume, node, when)).await?
+        {
             tracing::info!(volume.name = name, node.id = %node, "standby copy selected for its tasks");
             return Ok(use_response(shared, name, notice));
         }
@@ -237,15 +239,16 @@ pub(super) async fn use_copy(
     let found = Box::pin(node_with_data(shared, &volume, choice)).await?;
     let decide = |draft: &mut Draft, _: &mut Context<'_>| {
         if let Some(node) = found {
-            control::volume::found_data(draft, &volume.id, node);
+            volume::control::found_data(draft, &volume.id, node);
         }
-        control::volume::use_copy(draft, &volume.id, choice)
+        volume::control::use_copy(draft, &volume.id, choice)
     };
     let mut notice = String::new();
     if volume.standby.is_some() {
         try_out(shared, decide)?;
         let node = if let Choice::Of(node) = choice { Some(node) } else { None };
-        notice = Box::pin(standby_choice::keep_unless_on(shared, &volume, node)).await?.join("; ");
+        notice =
+            Box::pin(crate::volume::standby::choice::keep_unless_on(shared, &volume, node)).await?.join("; ");
     }
     shared.write(decide).await?;
     tracing::info!(
@@ -259,7 +262,7 @@ pub(super) async fn use_copy(
 /// Adds a warning to the notice if the choice has separated the volumes of a service.
 fn use_response(shared: &Shared, name: &str, notice: String) -> v1::UseVolumeResponse {
     let mut notices = if notice.is_empty() { Vec::new() } else { vec![notice] };
-    notices.extend(control::volume_left::split(&shared.state.view(), name));
+    notices.extend(volume::left::split(&shared.state.view(), name));
     v1::UseVolumeResponse { notice: notices.join("; ") }
 }
 
@@ -295,7 +298,7 @@ pub(super) async fn set_backup(
     let v1::SetVolumeBackupRequest { reference, schedule, keep, method, dump } = request;
     let id = control::resolve::volume(&shared.state.view(), &reference).map_err(|e| denied(&e))?.id;
     let change = PolicyChange::read(schedule, keep, method, dump).map_err(Status::invalid_argument)?;
-    let policy = shared.write(|draft, _| control::volume_backup::change_policy(draft, &id, &change)).await?;
+    let policy = shared.write(|draft, _| volume::backup::change_policy(draft, &id, &change)).await?;
     Ok(v1::SetVolumeBackupResponse { policy: Some((&policy).into()) })
 }
 

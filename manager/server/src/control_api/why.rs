@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use swarm_manager_core::monitoring::why::{Finding, Kind, Query, Remedy};
 use swarm_manager_core::store::View;
-use swarm_manager_core::why::{Finding, Kind, Query, Remedy};
 use swarm_proto::v1;
 use swarm_types::task::Task;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
+use crate::call::status::denied;
 use crate::shared::Shared;
-use crate::status::denied;
 
 /// Finds the reasons on a thread of its own: a trial on many nodes must not hold up heartbeats.
 pub(super) async fn get(

@@ -9,7 +9,7 @@ use swarm_types::id::{NodeId, SessionId};
 use swarm_types::time::Timestamp;
 use tokio::sync::{mpsc, watch};
 
-use crate::leadership::Target;
+use crate::call::leadership::Target;
 
 /// Channel to the leader's driver, for the gRPC services.
 pub(crate) struct LeaderLine {

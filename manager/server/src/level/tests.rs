@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use swarm_manager_core::role::{RoleStep, next_step, to_demote};
+use swarm_manager_core::node::promotion::{RoleStep, next_step, to_demote};
 use swarm_manager_raft::StateMachine;
 use swarm_types::cluster::Cluster;
 use swarm_types::service::Service;
@@ -8,7 +8,7 @@ use swarm_types::testing;
 
 use super::*;
 use crate::codec;
-use crate::state::{ClusterState, Machine};
+use crate::raft::state::{ClusterState, Machine};
 
 fn at_level(mut node: Node, level: u32) -> Node {
     (node.description.container_level, node.description.engine_version) = (level, "0.1.0".into());
@@ -102,7 +102,7 @@ fn the_settings_of_the_cluster_count_only_when_they_are_on() {
     for (needed, set) in settings {
         for level in 0..CURRENT {
             let mut cluster = Cluster::default();
-            cluster.spec.published_ports = swarm_types::published_ports::PublishedPorts::Open;
+            cluster.spec.published_ports = swarm_types::network::published_ports::PublishedPorts::Open;
             cluster.spec.user_namespaces = None;
             set(&mut cluster);
             let mut draft = Draft::new(with_manager(level), Timestamp(2));
@@ -192,7 +192,7 @@ fn releases_cannot_read_a_backup_with_settings_that_one_of_them_lacks() {
         let mut draft = Draft::new(View::default(), Timestamp(1));
         draft.put_service(service);
         let (mut bytes, (state, mut machine)) = (Vec::new(), ClusterState::new());
-        crate::state::write_view(&draft, &state.audit.until(&draft), None, &mut bytes).unwrap();
+        crate::raft::state::write_view(&draft, &state.audit.until(&draft), None, &mut bytes).unwrap();
         machine.restore(&mut &bytes[..]).unwrap();
         assert_eq!(state.view().service(&"s".into()).unwrap().spec, draft.service(&"s".into()).unwrap().spec);
         let is_renamed = String::from_utf8_lossy(&bytes).contains(swarm_backup::NEWER_SERVICE_SUFFIX);

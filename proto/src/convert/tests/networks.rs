@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use swarm_types::acme::DomainCertificates;
-use swarm_types::endpoint::{Balance, EndpointMode};
+use swarm_types::domain::acme::DomainCertificates;
+use swarm_types::network::endpoint::{Balance, EndpointMode};
+use swarm_types::network::set::{NetworkChange, NetworkPart, Peer, SelfPart, ServiceEndpoint, TaskEndpoint};
 use swarm_types::network::{Network, NetworkDriver, NetworkSpec, Subnet};
-use swarm_types::network_set::{NetworkChange, NetworkPart, Peer, SelfPart, ServiceEndpoint, TaskEndpoint};
 use swarm_types::time::Timestamp;
 
 use super::samples::{full_listeners, full_places, full_ports, full_subnet};
@@ -60,7 +60,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
             tls_challenges: [("b.example".into(), "09".into())].into(),
         },
         data_port: 7777,
-        published_ports: swarm_types::published_ports::PublishedPorts::Strict,
+        published_ports: swarm_types::network::published_ports::PublishedPorts::Strict,
         mtu: 9000,
         key_epoch: 5,
         keys: vec!["k3".into()],
@@ -110,7 +110,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
         vips: vec!["fd00::9".parse().unwrap()],
         ports: full_ports(),
         domains: vec!["a.example/b:9000".parse().unwrap()],
-        sources: swarm_types::port_source::PortSources::from_labels(
+        sources: swarm_types::network::port_source::PortSources::from_labels(
             &[("swarm.from.8080:80".into(), "10.0.0.0/8".into())].into(),
         )
         .unwrap(),
@@ -130,7 +130,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
 
 #[test]
 fn a_restricted_port_has_no_numbers_for_a_released_version() {
-    use swarm_types::endpoint::Port;
+    use swarm_types::network::endpoint::Port;
     let port = Port { target: 80, published: 8080, is_restricted: true, ..Port::default() };
     let sent = crate::v1::Port::from(&port);
     assert_eq!((sent.target, sent.published), (0, 0));

@@ -5,38 +5,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Receiver, Trouble};
+use swarm_types::container::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
 use swarm_types::container::{
     ContainerNetwork, Device, HostName, LogDriver, Mount, MountKind, Privileges, Propagation, Ulimit,
     VolumeMount,
 };
 use swarm_types::data::{DataKind, DataObject, DataReference, DataSpec};
-use swarm_types::endpoint::{
+use swarm_types::meta::Annotations;
+use swarm_types::network::endpoint::{
     Balance, Endpoint, EndpointMode, EndpointSpec, Listener, Port, Protocol, PublishMode,
 };
-use swarm_types::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
-use swarm_types::isolation::{Ipc, Isolation};
-use swarm_types::kernel_limits::{DeviceValue, KernelLimits};
-use swarm_types::meta::Annotations;
+use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, SubnetSpec};
 use swarm_types::node::{
     Availability, ManagerMembership, NetworkDescription, Node, NodeReason, NodeState, Role,
 };
-use swarm_types::placement::{Constraint, Platform, Subject};
-use swarm_types::policy::{FailureAction, RestartCondition, UpdateOrder};
-use swarm_types::resources::{Limits, Resources};
-use swarm_types::schedule::Schedule;
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
-use swarm_types::site::{SiteKind, SitePrefix};
+use swarm_types::standalone::isolation::{Ipc, Isolation};
+use swarm_types::standalone::kernel_limits::{DeviceValue, KernelLimits};
+use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::standalone::{StandalonePlace, StandalonePlaces, StandaloneRequest};
-use swarm_types::standalone_settings::StandaloneSettings;
-use swarm_types::standby::{Failover, Standby, StandbyCopy};
+use swarm_types::task::placement::{Constraint, Platform, Subject};
+use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::resources::{Limits, Resources};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, ContainerStatus, Task, TaskSpec, TaskStatus};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
+use swarm_types::time::schedule::Schedule;
+use swarm_types::volume::backup::{BackupMethod, BackupPolicy, Keep, VolumeBackups};
+use swarm_types::volume::snapshot::DeploySnapshot;
+use swarm_types::volume::standby::{Failover, Standby, StandbyCopy};
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
-use swarm_types::volume_backup::{BackupMethod, BackupPolicy, Keep, VolumeBackups};
-use swarm_types::volume_snapshot::DeploySnapshot;
 
 /// A spec in which no field has its default value.
 pub(super) fn full_spec() -> TaskSpec {
@@ -67,7 +67,7 @@ pub(super) fn full_spec() -> TaskSpec {
     c.groups = vec!["video".into()];
     (c.tty, c.init) = (true, true);
     c.privileges = Privileges {
-        userns: swarm_types::user_namespace::Userns::Private,
+        userns: swarm_types::container::user_namespace::Userns::Private,
         cap_add: vec!["CAP_NET_ADMIN".into()],
         cap_drop: vec!["ALL".into()],
         no_new_privileges: true,
@@ -160,8 +160,8 @@ pub(super) fn full_reference() -> DataReference {
     }
 }
 
-fn full_label_options() -> swarm_types::security_label::LabelOptions {
-    use swarm_types::security_label::{LabelOptions, Relabel};
+fn full_label_options() -> swarm_types::container::security_label::LabelOptions {
+    use swarm_types::container::security_label::{LabelOptions, Relabel};
     let relabel = [("/a".to_owned(), Relabel::Shared), ("data".to_owned(), Relabel::Private)].into();
     let mut all = LabelOptions { apparmor: "web".into(), relabel, ..LabelOptions::default() };
     for option in ["disable", "user:u", "role:r", "type:p", "filetype:f", "level:s0"] {
@@ -276,11 +276,11 @@ fn full_standby() -> Standby {
         since: Timestamp(17),
         error: "slow".into(),
         obstacle: "full".into(),
-        absence: Some(swarm_types::standby::HolderAbsence {
+        absence: Some(swarm_types::volume::standby::HolderAbsence {
             last_contact: Timestamp(18),
             is_planned: true,
             leases_end_at: Timestamp(19),
-            request: Some(swarm_types::standby::FailoverRequest::Immediately),
+            request: Some(swarm_types::volume::standby::FailoverRequest::Immediately),
         }),
     }
 }
@@ -312,9 +312,9 @@ pub(super) fn full_task() -> Task {
     task.desired_state = TaskState::Remove;
     task.attempt = Attempt { count: 3, window_start: Timestamp(9) };
     task.start_after = Timestamp(11);
-    task.origin.cause = swarm_types::task_origin::Cause::NodeDrained;
-    let criterion = swarm_types::task_origin::Criterion::Tasks;
-    task.origin.choice = swarm_types::task_origin::Choice { criterion, fitting: 3, chosen: 1, second: 2 };
+    task.origin.cause = swarm_types::task::origin::Cause::NodeDrained;
+    let criterion = swarm_types::task::origin::Criterion::Tasks;
+    task.origin.choice = swarm_types::task::origin::Choice { criterion, fitting: 3, chosen: 1, second: 2 };
     task.relieves = "t0".into();
     task.notice = "far away".into();
     task.status = TaskStatus {
@@ -331,7 +331,7 @@ pub(super) fn full_task() -> Task {
             pid: 1,
             exit_code: -1,
             oom_killed: true,
-            security: Some(Box::new(swarm_types::security_label::SecurityLabels {
+            security: Some(Box::new(swarm_types::container::security_label::SecurityLabels {
                 apparmor_profile: "web".into(),
                 process_label: "u:r:p:s0".into(),
                 mount_label: "u:r:f:s0".into(),
@@ -369,7 +369,7 @@ pub(super) fn full_service() -> Service {
     spec.update.max_failure_permille = 5;
     spec.domains[0].rules = ",strip-path=/b,user=ann:$2y$05$x,user-header=x-user".parse().unwrap();
     spec.domains[0].ends_within_word = true;
-    spec.rollback = Some(swarm_types::policy::UpdatePolicy { parallelism: 7, ..Default::default() });
+    spec.rollback = Some(swarm_types::task::policy::UpdatePolicy { parallelism: 7, ..Default::default() });
     spec.certificates = [("a.example".into(), "tls".into())].into();
     spec.endpoint = EndpointSpec {
         mode: EndpointMode::Dnsrr,
@@ -394,8 +394,8 @@ pub(super) fn full_service() -> Service {
     }
 }
 
-pub(super) fn full_account() -> swarm_types::acme::AcmeAccount {
-    swarm_types::acme::AcmeAccount {
+pub(super) fn full_account() -> swarm_types::domain::acme::AcmeAccount {
+    swarm_types::domain::acme::AcmeAccount {
         directory: "https://a.example/dir".into(),
         mail: "ops@a.example".into(),
         roots_pem: "root".into(),
@@ -406,10 +406,13 @@ pub(super) fn full_account() -> swarm_types::acme::AcmeAccount {
     }
 }
 
-pub(super) fn admin_certificate() -> swarm_types::admin_certificate::AdminCertificate {
-    swarm_types::admin_certificate::AdminCertificate {
+pub(super) fn admin_certificate() -> swarm_types::cluster::admin_certificate::AdminCertificate {
+    swarm_types::cluster::admin_certificate::AdminCertificate {
         name: "alice".into(),
-        validity: swarm_types::admin_certificate::Validity { issued: Timestamp(1), expires: Timestamp(2) },
+        validity: swarm_types::cluster::admin_certificate::Validity {
+            issued: Timestamp(1),
+            expires: Timestamp(2),
+        },
         used: Timestamp(3),
         is_temporary: true,
         is_for_docker: true,
@@ -418,8 +421,8 @@ pub(super) fn admin_certificate() -> swarm_types::admin_certificate::AdminCertif
     }
 }
 
-pub(super) fn full_order() -> swarm_types::acme::CertificateOrder {
-    swarm_types::acme::CertificateOrder {
+pub(super) fn full_order() -> swarm_types::domain::acme::CertificateOrder {
+    swarm_types::domain::acme::CertificateOrder {
         url: "https://a.example/1".into(),
         key: vec![1, 2].into(),
         failures: 3,

@@ -1,13 +1,13 @@
 //! Fields of a service's containers.
 
+use swarm_types::container::health::{HealthSpec, HealthTest};
+use swarm_types::container::setting::{SETTINGS, Value};
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{
     ContainerNetwork, ContainerSpec, HOST_GATEWAY, HostName, LogDriver, Mount, MountKind, Privileges,
     Propagation, Ulimit, VolumeMount,
 };
-use swarm_types::container_setting::{SETTINGS, Value};
 use swarm_types::data::DataReference;
-use swarm_types::health::{HealthSpec, HealthTest};
-use swarm_types::user_namespace::Userns;
 
 use super::is_own;
 use super::value::{Fields, size, word};

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::set::NetworkSet;
 use swarm_worker_network_kernel::{Kernel, Settings};
 use swarm_worker_network_plan::kernel::{Place, Plan};
 use swarm_worker_network_plan::planner::{LocalTask, Planner};

@@ -7,7 +7,7 @@ use swarm_manager_core::store::View;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeState};
 use swarm_types::task::Task;
-use swarm_types::task_volume::{Owner, volumes};
+use swarm_types::task::volume::{Owner, volumes};
 
 /// Time after which every plan was made with the present state of a node.
 const SETTLED: Duration = Duration::from_secs(10);

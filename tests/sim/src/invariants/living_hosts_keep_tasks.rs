@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use swarm_manager_core::absence::{SHUT_DOWN, has_left};
+use swarm_manager_core::node::absence::{SHUT_DOWN, has_left};
 use swarm_types::defaults;
 use swarm_types::node::{Node, NodeState};
 

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use swarm_manager_core::store::View;
 use swarm_types::id::{DataId, NetworkId};
-use swarm_types::policy::FailureAction;
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::policy::FailureAction;
 
 use crate::sim::command::Command;
 use crate::sim::user::{Fate, User};

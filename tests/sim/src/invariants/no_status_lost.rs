@@ -5,7 +5,7 @@
 //! SHUTDOWN counts as SHUTDOWN, whatever its exit code. A removed node has no managers to report to; a node
 //! that cannot find the managers does not report.
 
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use crate::invariants::settles::restless;
 use crate::sim::Sim;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use swarm_manager_core::store::View;
-use swarm_manager_core::succession::takes_place;
+use swarm_manager_core::task::succession::takes_place;
 use swarm_types::id::NodeId;
-use swarm_types::resources::Resources;
 use swarm_types::task::Task;
+use swarm_types::task::resources::Resources;
 
 /// Checks a node that just got a task.
 ///

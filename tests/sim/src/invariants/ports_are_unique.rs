@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use swarm_manager_core::store::View;
-use swarm_manager_core::succession::takes_place;
-use swarm_types::endpoint::{Port, PublishMode};
+use swarm_manager_core::task::succession::takes_place;
+use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::task::Task;
 
 /// Checks all services and nodes.

@@ -13,18 +13,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use swarm_manager_core::absence::is_lost;
+use swarm_manager_core::monitoring::rollout::{self, Since};
+use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::orchestrator::{mode, slot::Slot};
-use swarm_manager_core::rollout::{self, Since};
 use swarm_manager_core::store::{SlotKey, View};
 use swarm_manager_raft::MemberRole;
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::node::{NodeState, Role};
-use swarm_types::policy::RestartCondition;
-use swarm_types::rollout::Rollout;
+use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::state::TaskState;
 
 use crate::sim::Sim;
 use crate::sim::user::Fate;

@@ -12,14 +12,14 @@
 
 use std::collections::BTreeMap;
 
-use swarm_manager_core::absence::is_lost;
+use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::store::View;
 use swarm_types::id::NodeId;
-use swarm_types::policy::UpdateOrder;
-use swarm_types::pre_deploy::Step;
+use swarm_types::service::pre_deploy::Step;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::policy::UpdateOrder;
+use swarm_types::task::state::TaskState;
 
 /// Checks the slots of a service that just got a task. `before` is the store without the task, `base` the
 /// version of the store that the plan was made from.

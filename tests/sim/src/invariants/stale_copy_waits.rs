@@ -1,6 +1,6 @@
 //! A copy that lags by more than the limit takes over only on a user's command.
 
-use swarm_types::standby::{FAILOVER_AFTER, MAX_LAG};
+use swarm_types::volume::standby::{FAILOVER_AFTER, MAX_LAG};
 
 use crate::sim::Sim;
 use crate::sim::contents::Writes;

@@ -2,11 +2,11 @@
 //! ended with exit code 0. No connection goes to the task of a step.
 
 use swarm_manager_core::store::{Event, Object, View};
-use swarm_types::network_set::TaskEndpoint;
-use swarm_types::pre_deploy::{RunState, Step};
+use swarm_types::network::set::TaskEndpoint;
 use swarm_types::service::Service;
+use swarm_types::service::pre_deploy::{RunState, Step};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 /// Checks one event of a transaction that has changed `before` to `view`.
 ///

@@ -6,7 +6,7 @@
 //! journal, which is not synced (worker/agent/src/journal.rs): the state before the failure counts.
 
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use crate::sim::Sim;
 use crate::sim::net::Host;

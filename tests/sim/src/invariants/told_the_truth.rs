@@ -1,8 +1,8 @@
 //! At rest the network state of every node is that of the store: a set updated by differences equals a complete
 //! one (ADR 12).
 
-use swarm_manager_core::dispatcher::Networks;
-use swarm_types::network_set::NetworkSet;
+use swarm_manager_core::node::dispatcher::Networks;
+use swarm_types::network::set::NetworkSet;
 use swarm_types::time::Timestamp;
 
 use crate::sim::Sim;

@@ -4,7 +4,7 @@ use swarm_manager_core::store::{Event, Object, View};
 use swarm_manager_raft::core::Entry;
 use swarm_types::hash::fnv;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use super::{
     data_is_followed, living_hosts_keep_tasks, no_acknowledged_write_lost, node_not_oversubscribed,

@@ -9,11 +9,11 @@
 use std::sync::Arc;
 
 use swarm_manager_core::orchestrator::slot::{Slot, key_of};
-use swarm_manager_core::rules::{has_succeeded, unfit};
 use swarm_manager_core::scheduler::filter::fits_forever;
 use swarm_manager_core::store::View;
+use swarm_manager_core::task::rules::{has_succeeded, unfit};
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 /// Checks a change of a task. `view` is the store after it.
 ///

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::placement::Constraint;
-use swarm_types::policy::{FailureAction, RestartCondition, UpdateOrder};
-use swarm_types::resources::NANO_CPU;
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::placement::Constraint;
+use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
+use swarm_types::task::resources::NANO_CPU;
 
 use super::bad;
 use crate::sim::command::Change;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use swarm_manager_core::absence::is_lost;
+use swarm_manager_core::node::absence::is_lost;
 use swarm_types::service::Mode;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use crate::sim::Sim;
 

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use swarm_types::slewed_clock;
-use swarm_types::time::Timestamp;
+use swarm_types::time::{Timestamp, slewed_clock};
 
 /// Time at which all simulations begin.
 pub const START: u64 = 1_800_000_000_000;

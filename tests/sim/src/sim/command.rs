@@ -5,7 +5,8 @@ use std::sync::Arc;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::cluster::Joining;
 use swarm_manager_core::control::{self, Denied, resolve};
-use swarm_manager_core::role::{self, Member};
+use swarm_manager_core::node;
+use swarm_manager_core::node::promotion::Member;
 use swarm_manager_core::store::Draft;
 use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::id::NodeId;
@@ -136,11 +137,11 @@ impl Command {
                 control::cluster::join(draft, &Joining { node: *node, role: *role, availability, addr })
             }
             Command::SetRole(node, role) => {
-                role::set_role(draft, node, *role);
+                node::promotion::set_role(draft, node, *role);
                 Ok(())
             }
             Command::SetMembership(node, membership) => {
-                role::set_membership(draft, node, membership.clone());
+                node::promotion::set_membership(draft, node, membership.clone());
                 Ok(())
             }
         }

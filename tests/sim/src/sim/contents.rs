@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_manager_core::control::standby::unrecorded::Holdings;
+use swarm_manager_core::volume::standby::unrecorded::Holdings;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
 use swarm_worker_core::pool::standby_bases_to_remove;
 
 use super::Sim;

@@ -1,14 +1,14 @@
 //! Events of the simulation, and the messages on its network.
 
 use bytes::Bytes;
-use swarm_types::assignment::AssignmentsMessage;
 use swarm_types::id::{NodeId, SessionId, TaskId};
-use swarm_types::network_set::{NetworkReport, NetworksMessage};
+use swarm_types::network::set::{NetworkReport, NetworksMessage};
 use swarm_types::node::NodeDescription;
-use swarm_types::standby::Lease;
 use swarm_types::task::TaskStatus;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::assignment::AssignmentsMessage;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
+use swarm_types::volume::standby::Lease;
 use swarm_worker_core::observed::Exit;
 
 use super::command::{Answer, Command};

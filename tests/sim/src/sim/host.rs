@@ -2,16 +2,16 @@
 
 use swarm_manager_core::control::cluster::{self, Founding, Joining};
 use swarm_manager_core::leader::{Input, SessionInput};
-use swarm_manager_core::role;
+use swarm_manager_core::node;
 use swarm_manager_core::store::{Draft, Store};
 use swarm_manager_raft::{Change, Core, Member, MemberRole, Members, SnapshotMeta};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::id::{NodeId, SessionId, TaskId};
+use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::node::{Availability, ManagerMembership, NetworkDescription, NodeDescription, Role};
-use swarm_types::placement::Platform;
-use swarm_types::resources::{NANO_CPU, Resources};
-use swarm_types::site::{SiteKind, SitePrefix};
 use swarm_types::task::TaskStatus;
+use swarm_types::task::placement::Platform;
+use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Timestamp;
 
 use super::Sim;
@@ -109,7 +109,7 @@ impl Sim {
             if manages {
                 let (raft_id, addr) = (n as u64 + 1, format!("h{n}"));
                 let membership = ManagerMembership { raft_id, addr: addr.clone() };
-                role::set_membership(&mut draft, &host.node, membership);
+                node::promotion::set_membership(&mut draft, &host.node, membership);
                 let role = MemberRole::Voter;
                 members.apply(&Change::Add(Member { raft_id, node_id: host.node, address: addr, role }));
             }

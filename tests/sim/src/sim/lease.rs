@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use swarm_types::container::MountKind;
 use swarm_types::id::TaskId;
-use swarm_types::standby::Lease;
 use swarm_types::task::Task;
+use swarm_types::volume::standby::Lease;
 use swarm_worker_core::observed::Exit;
 
 use super::Sim;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarm_manager_core::leader::Input as LeaderInput;
 use swarm_types::id::SessionId;
-use swarm_types::network_set::{NetworkReport, NetworkSet};
+use swarm_types::network::set::{NetworkReport, NetworkSet};
 use swarm_worker_core::agent::Input;
 
 use super::Sim;

@@ -1,6 +1,6 @@
 //! Graceful shutdown of a host, as `node/src/member/handover.rs` performs it.
 
-use swarm_manager_core::control::standby::switchover;
+use swarm_manager_core::volume::standby::switchover;
 use swarm_worker_core::agent::LostReason;
 use swarm_worker_core::observed::Exit;
 

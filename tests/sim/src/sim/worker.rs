@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::id::{DataId, IdSource, Seed, SessionId, TaskId};
-use swarm_types::network_set::{NetworkReport, NetworkSet};
+use swarm_types::network::set::{NetworkReport, NetworkSet};
 use swarm_types::node::NodeDescription;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
-use swarm_types::task_reason::TaskReason;
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::agent::{Agent, Effect, Input, LostReason};
 use swarm_worker_core::observed::{Exit, FoundState};

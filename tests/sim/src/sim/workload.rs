@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
-use swarm_types::endpoint::{Port, PublishMode};
 use swarm_types::meta::Annotations;
+use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::{AttachmentSpec, NetworkSpec, SubnetSpec};
 use swarm_types::node::{Availability, Role};
-use swarm_types::policy::{FailureAction, RestartCondition, UpdateOrder};
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
 
 use super::Sim;
 use super::command::{Change, Command, NodeChange};

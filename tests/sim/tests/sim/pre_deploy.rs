@@ -13,9 +13,9 @@ use swarm_types::cluster::ClusterSpec;
 use swarm_types::id::TaskId;
 use swarm_types::network::{AttachmentSpec, NetworkSpec};
 use swarm_types::node::NodeState;
-use swarm_types::pre_deploy::{PreDeploy, Step};
 use swarm_types::service::ServiceSpec;
-use swarm_types::task_state::TaskState;
+use swarm_types::service::pre_deploy::{PreDeploy, Step};
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 use swarm_worker_core::observed::Exit;
 

@@ -11,13 +11,13 @@ use swarm_tests_sim::sim::command::Command;
 use swarm_tests_sim::sim::user::Fate;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::id::TaskId;
-use swarm_types::job_schedule::{JobSchedule, Overlap};
+use swarm_types::job::schedule::{JobSchedule, Overlap};
 use swarm_types::node::NodeState;
-use swarm_types::policy::RestartCondition;
-use swarm_types::schedule::Schedule;
 use swarm_types::service::Mode;
+use swarm_types::task::policy::RestartCondition;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
+use swarm_types::time::schedule::Schedule;
 
 /// Least number of due times that are checked, unless `SIM_RUNS` is set.
 const RUNS: usize = 400;

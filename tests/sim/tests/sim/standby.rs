@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_manager_core::control;
+use swarm_manager_core::volume::standby;
 use swarm_tests_sim::sim::Sim;
 use swarm_tests_sim::sim::command::Command;
 use swarm_tests_sim::sim::event::What;
@@ -11,9 +11,9 @@ use swarm_tests_sim::sim::net::Host;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::node::NodeState;
-use swarm_types::standby::{FAILOVER_LABEL, MANAGER_EXTENSION};
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
+use swarm_types::volume::standby::{FAILOVER_LABEL, MANAGER_EXTENSION};
 use swarm_types::volume::{Volume, VolumeSpec};
 
 const SEEDS: u64 = 8;
@@ -68,7 +68,7 @@ fn cluster(seed: u64, failover_after: &str) -> Sim {
     until(&mut sim, "the volume", |sim| {
         if let Some(host) = leader(sim) {
             sim.propose_change(host, |draft| {
-                control::volume::create(draft, spec.clone()).expect("the spec is valid");
+                swarm_manager_core::volume::control::create(draft, spec.clone()).expect("the spec is valid");
             });
         }
         sim.view().volume_by_name("data").is_some()
@@ -155,7 +155,7 @@ fn without_managers_the_task_stops_unless_the_leases_were_extended() {
         let host = at_rest(sim);
         if is_extended {
             let (first, id) = (leader(sim).expect("the cluster is at rest"), volume(sim).id);
-            sim.propose_change(first, |draft| control::standby::extend(draft, &id, MANAGER_EXTENSION));
+            sim.propose_change(first, |draft| standby::extend(draft, &id, MANAGER_EXTENSION));
             pass(sim, 1000);
         }
         (0..MANAGERS).for_each(|manager| sim.kill(manager, false));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use swarm_types::network_set::{NetworkReport, NetworkSet};
+use swarm_types::network::set::{NetworkReport, NetworkSet};
 use tracing::{Instrument, debug, error, warn};
 
 use super::{Done, Driver};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 pub use swarm_proto::v1::BuildContextFile;
 use swarm_types::container::Ulimit;
 use swarm_types::id::NetworkId;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::settings::StandaloneSettings;
 use tokio::sync::{mpsc, oneshot};
 
 use super::RegistryAuth;

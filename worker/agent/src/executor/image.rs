@@ -9,7 +9,7 @@ pub use swarm_proto::v1::{
 use swarm_types::container::ContainerSpec;
 use swarm_types::id::TaskId;
 use swarm_types::meta::Labels;
-use swarm_types::placement::Platform;
+use swarm_types::task::placement::Platform;
 use swarm_types::time::Timestamp;
 
 use super::build::{Build, BuildEvent};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_types::id::TaskId;
-use swarm_types::standby::Lease;
+use swarm_types::volume::standby::Lease;
 use tokio::sync::watch;
 
 /// Leases of the containers on this node. The runtime enforces them, and the agent renews them.

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use swarm_types::domain::Domain;
-use swarm_types::endpoint::Port;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::node_network::NodeNetworks;
+use swarm_types::network::set::{NetworkDifference, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
-use swarm_types::network_set::{NetworkDifference, NetworkSet};
-use swarm_types::node_network::NodeNetworks;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use tokio::sync::watch;
@@ -132,7 +132,7 @@ pub struct DomainCertificate {
     pub key: Vec<u8>,
     /// End of the certificate.
     pub expires: Timestamp,
-    /// See [`DomainCertificates`](swarm_types::acme::DomainCertificates): its id if it is the same for all nodes, otherwise
+    /// See [`DomainCertificates`](swarm_types::domain::acme::DomainCertificates): its id if it is the same for all nodes, otherwise
     /// that of the authority.
     pub id: String,
 }

@@ -102,7 +102,7 @@ pub struct SaveVolumes {
     pub cluster: String,
     /// ID of the cluster.
     pub cluster_id: String,
-    /// Volumes whose containers run the commands in their labels ([`swarm_types::backup_command`]), each with the value of the
+    /// Volumes whose containers run the commands in their labels ([`swarm_types::volume::backup_command`]), each with the value of the
     /// label `exec-label` that these containers must have; empty: any.
     pub commands: BTreeMap<String, String>,
     /// True if another call saves the rest, after which the last commands are run.
@@ -115,7 +115,7 @@ pub struct SaveVolumes {
 pub struct RestoreVolume {
     /// Place of the copy.
     pub repository: Repository,
-    /// ID of its snapshot, or the name of a volume with replaced data ([`swarm_types::replaced_volume`]).
+    /// ID of its snapshot, or the name of a volume with replaced data ([`swarm_types::volume::replaced`]).
     pub snapshot: String,
     /// Name of the volume to make.
     pub name: String,

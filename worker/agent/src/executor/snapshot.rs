@@ -8,7 +8,7 @@ use futures::stream::BoxStream;
 use swarm_types::id::SnapshotId;
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
 
 use super::ExecError;
 

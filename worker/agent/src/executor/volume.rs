@@ -10,7 +10,7 @@ use swarm_types::id::{SnapshotId, TaskId};
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeSpec;
-use swarm_types::volume_snapshot::VolumeSnapshot;
+use swarm_types::volume::snapshot::VolumeSnapshot;
 
 use super::ExecError;
 use super::saved_volume::{NoSavedVolumes, SavedVolumes};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_types::id::TaskId;
-use swarm_types::standby::Lease;
+use swarm_types::volume::standby::Lease;
 use tokio::sync::watch;
 
 use crate::executor::LeaseService;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt};
 use swarm_types::id::NetworkId;
+use swarm_types::network::node_network::NodeNetworks;
+use swarm_types::network::set::{NetworkDifference, NetworkSet};
 use swarm_types::network::{Network, NetworkSpec};
-use swarm_types::network_set::{NetworkDifference, NetworkSet};
-use swarm_types::node_network::NodeNetworks;
 use swarm_types::time::Timestamp;
 use tokio::sync::watch;
 

@@ -4,7 +4,7 @@ use async_stream::try_stream;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use swarm_proto::v1;
-use swarm_types::backup_file;
+use swarm_types::cluster::backup_file;
 use tonic::{Status, Streaming};
 use v1::save_volumes_response::Message as Output;
 

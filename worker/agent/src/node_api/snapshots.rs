@@ -8,7 +8,7 @@ use futures::StreamExt;
 use swarm_proto::v1;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::check_id;
+use swarm_types::volume::snapshot::check_id;
 use tonic::{Status, Streaming};
 
 use super::{Answers, status};

@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt};
 use swarm_proto::v1;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::{VolumeSnapshot, check_id};
+use swarm_types::volume::snapshot::{VolumeSnapshot, check_id};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarm_proto::v1;
 use swarm_types::id::{SessionId, TaskId};
-use swarm_types::standby::{Lease, RENEW_EVERY};
+use swarm_types::volume::standby::{Lease, RENEW_EVERY};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use swarm_types::health::HealthState;
+use swarm_types::container::health::HealthState;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::Network;
 use swarm_types::time::Timestamp;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use swarm_types::resources::Limits;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::resources::Limits;
 
 use super::{Container, Refusal, StandaloneContainers, State};
 use crate::executor::ExecError;

@@ -8,7 +8,7 @@ use swarm_proto::v1::standalone_container as wire;
 use swarm_types::container::HostName;
 use swarm_types::id::TaskId;
 use swarm_types::network::AttachmentSpec;
-use swarm_types::node_network::{LINK, bridge, has_names};
+use swarm_types::network::node_network::{LINK, bridge, has_names};
 use swarm_types::task::Task;
 
 use super::node_network::is_on;

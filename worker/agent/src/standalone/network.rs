@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
+use swarm_types::network::node_network::is_of_node;
 use swarm_types::network::{Attachment, AttachmentSpec};
-use swarm_types::node_network::is_of_node;
 use swarm_types::task::Task;
 
 use super::{Refusal, StandaloneContainers};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
+use swarm_types::network::node_network::{NodeNetworks, bridge, has_names, is_of_node};
 use swarm_types::network::{AttachmentSpec, NetworkSpec};
-use swarm_types::node_network::{NodeNetworks, bridge, has_names, is_of_node};
 use swarm_types::task::{Task, TaskSpec};
 
 use super::network::pid;

@@ -100,7 +100,7 @@ impl Records {
 mod tests {
     use std::sync::Arc;
 
-    use swarm_types::user_namespace::Userns;
+    use swarm_types::container::user_namespace::Userns;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Tests of standalone containers with a `FakeExecutor`.
 
-use swarm_types::health::HealthState;
+use swarm_types::container::health::HealthState;
 use swarm_types::id::Seed;
 use swarm_types::meta::Annotations;
 use swarm_types::network::{AttachmentSpec, NetworkSpec};

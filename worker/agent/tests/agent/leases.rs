@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_types::id::TaskId;
-use swarm_types::standby::Lease;
+use swarm_types::volume::standby::Lease;
 
 use crate::World;
 use crate::dispatcher::wait_for;

@@ -15,7 +15,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_proto::{Traffic, v1};
 use swarm_types::id::{Seed, TaskId};
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_agent::executor::{ExecError, Executor, LogStream};
 use swarm_worker_agent::fake::{FakeExecutor, Script};

@@ -1,7 +1,7 @@
 //! The network set on its way from a manager to the kernel, and the reports back.
 
 use swarm_proto::v1;
-use swarm_types::network_set::{NetworkDifference, NetworkProblem};
+use swarm_types::network::set::{NetworkDifference, NetworkProblem};
 use v1::command::Command;
 use v1::session_message::Message;
 

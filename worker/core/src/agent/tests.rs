@@ -1,7 +1,7 @@
-use swarm_types::assignment::{AssignmentChange, AssignmentsKind};
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::task::ContainerStatus;
-use swarm_types::task_reason::TaskReason;
+use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind};
+use swarm_types::task::reason::TaskReason;
 
 use super::*;
 use crate::observed::{Exit, FoundState};

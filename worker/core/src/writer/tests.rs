@@ -3,7 +3,7 @@ use std::sync::Arc;
 use swarm_types::container::{Propagation, VolumeMount};
 use swarm_types::meta::Annotations;
 use swarm_types::task::TaskSpec;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::*;

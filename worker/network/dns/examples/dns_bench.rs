@@ -17,7 +17,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::set::NetworkSet;
 use swarm_worker_network_dns::testing::{network, service, task};
 use swarm_worker_network_dns::{Listener, Server, Settings, Sockets, Zone};
 

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{DNSClass, Name, RecordType};
 use swarm_sys::lock;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use tokio::sync::OnceCell;
 use tracing::{info, warn};
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use swarm_sys::lock;
-use swarm_types::network_set::{NetworkProblem, NetworkSet};
+use swarm_types::network::set::{NetworkProblem, NetworkSet};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 

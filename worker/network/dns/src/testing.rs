@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarm_types::endpoint::{Balance, EndpointMode, Port};
 use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::{
+use swarm_types::network::endpoint::{Balance, EndpointMode, Port};
+use swarm_types::network::set::{
     NetworkChange, NetworkEntry, NetworkPart, NetworkSet, ServiceEndpoint, TaskEndpoint,
 };
 
@@ -108,9 +108,9 @@ pub fn entry(set: &NetworkSet, network: NetworkId) -> &NetworkEntry {
 
 /// Applies one change to a set.
 pub fn change(set: &mut NetworkSet, change: NetworkChange) {
-    let kind = swarm_types::assignment::AssignmentsKind::Incremental { applies_to: set.version };
+    let kind = swarm_types::task::assignment::AssignmentsKind::Incremental { applies_to: set.version };
     let results_in = set.version + 1;
-    set.take(&swarm_types::network_set::NetworksMessage { kind, results_in, changes: vec![change] });
+    set.take(&swarm_types::network::set::NetworksMessage { kind, results_in, changes: vec![change] });
 }
 
 fn addrs(words: &[&str]) -> Vec<IpAddr> {

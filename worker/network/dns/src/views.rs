@@ -9,9 +9,9 @@ use hickory_proto::op::Query;
 use hickory_proto::rr::rdata::{A, AAAA, HINFO, PTR, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use swarm_types::defaults;
-use swarm_types::endpoint::Protocol;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
-use swarm_types::network_set::{NetworkSet, ServiceEndpoint};
+use swarm_types::network::endpoint::Protocol;
+use swarm_types::network::set::{NetworkSet, ServiceEndpoint};
 
 use crate::listener::Listener;
 use crate::shuffle::Shuffle;

@@ -20,9 +20,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarm_types::endpoint::EndpointMode;
 use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::network_set::{NetworkEntry, NetworkPart, ServiceEndpoint, TaskEndpoint};
+use swarm_types::network::endpoint::EndpointMode;
+use swarm_types::network::set::{NetworkEntry, NetworkPart, ServiceEndpoint, TaskEndpoint};
 
 /// The names of one network.
 #[derive(Debug, Clone)]

@@ -12,7 +12,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::network_set::{NetworkChange, NetworkSet};
+use swarm_types::network::set::{NetworkChange, NetworkSet};
 use swarm_worker_network_dns::testing::{change, change_network, network, service, serving, task};
 use swarm_worker_network_dns::{Listener, Server, Settings, Sockets};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

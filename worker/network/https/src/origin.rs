@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue, InvalidHeaderValue};
+use swarm_types::domain::trusted_proxy::{self, Sends, TrustedProxy};
 use swarm_types::domain::{HTTP, HTTPS};
-use swarm_types::trusted_proxy::{self, Sends, TrustedProxy};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");

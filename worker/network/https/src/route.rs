@@ -6,9 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use swarm_types::domain::Domain;
 use swarm_types::domain::rule::Rules;
-use swarm_types::endpoint::Balance;
-use swarm_types::network_set::{NetworkEntry, NetworkSet, ServiceEndpoint, TaskEndpoint};
-use swarm_types::trusted_proxy::TrustedProxy;
+use swarm_types::domain::trusted_proxy::TrustedProxy;
+use swarm_types::network::endpoint::Balance;
+use swarm_types::network::set::{NetworkEntry, NetworkSet, ServiceEndpoint, TaskEndpoint};
 
 /// All domains of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,7 +192,7 @@ mod proxies {
     //! Balancers as texts. A process of release ff0f340 that is being replaced reads their subnets.
 
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-    use swarm_types::trusted_proxy::TrustedProxy;
+    use swarm_types::domain::trusted_proxy::TrustedProxy;
 
     #[derive(Serialize, Deserialize)]
     struct Texts {
@@ -262,10 +262,10 @@ impl Route {
 mod tests {
     use std::sync::Arc;
 
-    use swarm_types::endpoint::EndpointMode;
     use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
     use swarm_types::network::Network;
-    use swarm_types::network_set::{NetworkChange, NetworkPart, NetworksMessage};
+    use swarm_types::network::endpoint::EndpointMode;
+    use swarm_types::network::set::{NetworkChange, NetworkPart, NetworksMessage};
 
     use super::*;
 
@@ -312,7 +312,7 @@ mod tests {
                 changes.push(NetworkChange::PutEndpoint(id, Arc::new(task)));
             }
         }
-        let kind = swarm_types::assignment::AssignmentsKind::Complete;
+        let kind = swarm_types::task::assignment::AssignmentsKind::Complete;
         let mut set = NetworkSet::default();
         set.take(&NetworksMessage { kind, results_in: 1, changes });
         set
@@ -327,7 +327,7 @@ mod tests {
             true;
         assert_eq!(names(&set), ["a.example", "b.example"]);
         let entry = set.networks.get_mut(&NetworkId::new("in")).unwrap();
-        let port = swarm_types::endpoint::Port { published: 443, ..Default::default() };
+        let port = swarm_types::network::endpoint::Port { published: 443, ..Default::default() };
         Arc::make_mut(entry.services.get_mut(&ServiceId::new("web")).unwrap()).ports.push(port);
         assert_eq!(names(&set), ["a.example"]);
     }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::eventfd::EventFd;
 use swarm_sys::netlink::Socket;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::kernel::{Namespace, Place, Plan};
 use tokio::sync::watch;
 use tracing::warn;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use nix::sys::socket::SockProtocol;
 use swarm_sys::netlink::Socket;
-use swarm_types::network_set::{NetworkDifference, NetworkProblem};
+use swarm_types::network::set::{NetworkDifference, NetworkProblem};
 use swarm_worker_network_plan::kernel::{Place, Plan};
 use tokio::sync::{oneshot, watch};
 

@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 
 use swarm_sys::listener::{Listeners, Transport};
-use swarm_types::endpoint::{Listener, Protocol};
+use swarm_types::network::endpoint::{Listener, Protocol};
 
 /// Returns the addresses on which programs in the calling thread's namespace listen at a port; `0.0.0.0` and `::`
 /// mean all addresses. Empty for SCTP.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use nix::sys::socket::SockProtocol;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::address::{LOCAL, STANDALONE};
 use swarm_worker_network_plan::kernel::{Link, LinkKind, Namespace, OURS, Place, Route, RouteTarget, Rule};
 

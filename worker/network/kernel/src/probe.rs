@@ -29,7 +29,7 @@ use std::fs;
 use std::io;
 use std::net::IpAddr;
 
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::address::{INGRESS, TUNNEL};
 use tracing::{debug, info};
 

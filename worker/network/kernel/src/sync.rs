@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use nix::errno::Errno;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::firewall::Table;
 use swarm_worker_network_plan::kernel::{Namespace, Place, Route, RouteTarget};
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::kernel::{Place, Plan};
 use tokio::sync::{oneshot, watch};
 

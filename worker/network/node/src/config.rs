@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use swarm_sys::file::{self, Durability};
+use swarm_types::network::set::{NetworkPart, NetworkSet};
 use swarm_types::network::{NetworkConfig, SubnetSpec};
-use swarm_types::network_set::{NetworkPart, NetworkSet};
 use tracing::warn;
 
 /// All network configs of this node.

@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 use swarm_sys::error::chain;
 use swarm_types::id::{IdSource, NetworkId, TaskId};
-use swarm_types::network_set::{NetworkProblem, NetworkSet};
-use swarm_types::site::SitePrefix;
+use swarm_types::network::set::{NetworkProblem, NetworkSet};
+use swarm_types::network::site::SitePrefix;
 use swarm_worker_agent::executor::{Connected, NetworkStatus};
 use swarm_worker_network_dns::Settings as NameSettings;
 use swarm_worker_network_kernel::Kernel;

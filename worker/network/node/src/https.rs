@@ -16,9 +16,9 @@ use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket, sockopt,
 };
 use swarm_sys::error::chain;
-use swarm_types::acme::DomainCertificates;
+use swarm_types::domain::acme::DomainCertificates;
 use swarm_types::domain::{HTTP, HTTPS};
-use swarm_types::network_set::{NetworkProblem, NetworkSet};
+use swarm_types::network::set::{NetworkProblem, NetworkSet};
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::{CertificateState, DomainCertificate, ExecError};
 use swarm_worker_network_https::route::Routes;

@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, setsockopt, socket, sockopt};
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::set::NetworkSet;
 use swarm_worker_network_plan::path_mtu::{PathMtu, Question};
 use tracing::{debug, info, warn};
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_types::domain::Domain;
-use swarm_types::endpoint::Port;
 use swarm_types::id::{IdSource, NetworkId, ServiceId, TaskId};
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::node_network::{NodeNetworks, bridge};
+use swarm_types::network::set::{NetworkDifference, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
-use swarm_types::network_set::{NetworkDifference, NetworkSet};
-use swarm_types::node_network::{NodeNetworks, bridge};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::{

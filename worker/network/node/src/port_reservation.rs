@@ -16,8 +16,8 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
 use nix::errno::Errno;
-use swarm_types::endpoint::{Listener, PublishMode};
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::endpoint::{Listener, PublishMode};
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::port::{Holder, PortKey};
 use tokio::task::JoinSet;
 
@@ -147,7 +147,7 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
 
     use nix::sys::socket::{SockProtocol, SockType};
-    use swarm_types::endpoint::Protocol;
+    use swarm_types::network::endpoint::Protocol;
 
     use super::bound::open_as;
     use super::*;

@@ -18,11 +18,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use swarm_sys::file::{self, Durability};
-use swarm_types::endpoint::{Port, Protocol, PublishMode};
 use swarm_types::id::TaskId;
-use swarm_types::mac_address;
 use swarm_types::network::Attachment;
-use swarm_types::node_network::has_names;
+use swarm_types::network::endpoint::{Port, Protocol, PublishMode};
+use swarm_types::network::node_network::has_names;
+use swarm_types::standalone::mac_address;
 use swarm_worker_network_plan::kernel::Mac;
 use swarm_worker_network_plan::planner::LocalTask;
 use tracing::warn;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use nix::sys::socket::{setsockopt, sockopt};
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::{NetworkEntry, NetworkProblem, NetworkSet};
+use swarm_types::network::set::{NetworkEntry, NetworkProblem, NetworkSet};
 use swarm_worker_network_dns::{Attachments, Listener, OwnResolver, OwnResolvers, Server, Settings, Sockets};
 use swarm_worker_network_kernel::Kernel;
 use swarm_worker_network_plan::kernel::{Place, Plan};

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use ipnet::IpNet;
 use nix::ifaddrs::InterfaceAddress;
-use swarm_types::site::{SiteKind, SitePrefix};
+use swarm_types::network::site::{SiteKind, SitePrefix};
 
 use crate::facts::ip;
 

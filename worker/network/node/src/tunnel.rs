@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use swarm_types::defaults;
 use swarm_types::id::NodeId;
-use swarm_types::network_set::{NetworkDifference, NetworkProblem, NetworkSet};
+use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_worker_network_plan::address::TUNNEL;
 use swarm_worker_network_plan::underlay::{Facts, common_mtu, tunnel_mtu};
 use swarm_worker_network_wireguard::{Encryption, Peer, PublicKey, is_of_process};
@@ -35,7 +35,7 @@ const UNANSWERED: u32 = 15;
 const FIRST_ANSWERS: Duration = Duration::from_secs(10);
 
 /// Nodes that do not answer handshakes.
-pub(crate) type Silent = BTreeMap<NodeId, Arc<swarm_types::network_set::Peer>>;
+pub(crate) type Silent = BTreeMap<NodeId, Arc<swarm_types::network::set::Peer>>;
 
 /// The tunnel, its settings and its status.
 pub(crate) struct Keeper {

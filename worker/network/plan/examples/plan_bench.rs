@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use swarm_types::endpoint::{Protocol, PublishMode};
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::endpoint::{Protocol, PublishMode};
+use swarm_types::network::set::NetworkSet;
 use swarm_worker_network_plan::planner::Planner;
 use swarm_worker_network_plan::testing::{World, facts, port};
 

@@ -9,9 +9,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_types::defaults;
-use swarm_types::endpoint::Protocol;
 use swarm_types::hash::fnv;
 use swarm_types::id::{NetworkId, TaskId};
+use swarm_types::network::endpoint::Protocol;
 
 use super::firewall::{Family, Field};
 use super::kernel::Mac;

@@ -11,7 +11,7 @@
 
 use swarm_types::id::NodeId;
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::TaskEndpoint;
+use swarm_types::network::set::TaskEndpoint;
 
 /// True if the node `own` can reach the task.
 pub fn reaches(driver: NetworkDriver, own: NodeId, task: &TaskEndpoint) -> bool {

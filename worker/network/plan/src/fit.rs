@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::{NetworkEntry, NetworkPart, NetworkProblem, NetworkSet};
+use swarm_types::network::set::{NetworkEntry, NetworkPart, NetworkProblem, NetworkSet};
 
 use super::underlay::{Facts, LEAST_V6, Underlay};
 

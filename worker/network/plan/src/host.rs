@@ -43,7 +43,7 @@ pub(crate) struct Host<'a> {
 }
 
 /// Name of the host's table.
-pub(crate) const TABLE: &str = swarm_types::rule_name::HOST_TABLE;
+pub(crate) const TABLE: &str = swarm_types::network::rule_name::HOST_TABLE;
 /// Priority of chains before those of all other programs, and before connection tracking.
 const FIRST: i32 = -350;
 /// Chains for VXLAN packets of networks that are not encrypted, and of encrypted ones.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::published_ports::PublishedPorts;
+use swarm_types::network::published_ports::PublishedPorts;
 
 use super::firewall::{Chain, Family, Table};
 

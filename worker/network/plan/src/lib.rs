@@ -1,6 +1,6 @@
 //! Networks of a node: contents of its network namespaces, as plain values.
 //!
-//! Reads:   the networks that the managers sent ([`swarm_types::network_set::NetworkSet`]), the node's own tasks.
+//! Reads:   the networks that the managers sent ([`swarm_types::network::set::NetworkSet`]), the node's own tasks.
 //! Writes:  plans of namespaces ([`kernel::Plan`]), which `worker/network/kernel` applies.
 //! Never:   reads anything from the kernel.
 //! Start:   [`planner::Planner::plan`], [`kernel::Plan`].

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use swarm_types::endpoint::{Listener, Port, Protocol};
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::endpoint::{Listener, Port, Protocol};
+use swarm_types::network::set::NetworkProblem;
 
 use super::port::PortKey;
 

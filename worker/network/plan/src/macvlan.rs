@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use swarm_types::id::TaskId;
-use swarm_types::network_set::NetworkPart;
+use swarm_types::network::set::NetworkPart;
 
 use super::address::{self, MAIN};
 use super::kernel::{Link, LinkKind, Namespace, Route, RouteTarget};

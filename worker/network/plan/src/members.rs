@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId, TaskId};
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::{NetworkEntry, ServiceEndpoint, TaskEndpoint};
+use swarm_types::network::set::{NetworkEntry, ServiceEndpoint, TaskEndpoint};
 
 use super::bridge;
 use super::service::Tasks;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::{NetworkEntry, NetworkPart, NetworkProblem, NetworkSet};
+use swarm_types::network::set::{NetworkEntry, NetworkPart, NetworkProblem, NetworkSet};
 
 use super::address::{self, Version};
 use super::firewall::Chain;

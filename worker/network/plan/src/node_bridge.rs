@@ -14,11 +14,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Net};
-use swarm_types::endpoint::Port;
 use swarm_types::hash::fnv;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::Network;
-use swarm_types::node_network::{NodeNetworks, bridge};
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::node_network::{NodeNetworks, bridge};
 
 use super::address::{self, GATEWAY_MAC, MAIN, Version};
 use super::firewall::{
@@ -390,8 +390,8 @@ fn leave(network: &Network, version: Version, net: IpNet, gateway: IpAddr, local
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::endpoint::PublishMode;
     use swarm_types::network::Attachment;
+    use swarm_types::network::endpoint::PublishMode;
 
     use super::super::node_subnet::{default_bridge, subnets};
     use super::*;

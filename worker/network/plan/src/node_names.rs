@@ -11,11 +11,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarm_types::endpoint::{Balance, EndpointMode};
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
+use swarm_types::network::endpoint::{Balance, EndpointMode};
+use swarm_types::network::node_network::{NodeNetworks, has_names};
+use swarm_types::network::set::{NetworkEntry, NetworkPart, ServiceEndpoint};
 use swarm_types::network::{Attachment, Network, NetworkDriver};
-use swarm_types::network_set::{NetworkEntry, NetworkPart, ServiceEndpoint};
-use swarm_types::node_network::{NodeNetworks, has_names};
 
 use super::node_network::is_on;
 use super::planner::LocalTask;

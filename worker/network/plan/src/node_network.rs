@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::PublishMode;
 use swarm_types::id::{NetworkId, ServiceId};
+use swarm_types::network::endpoint::PublishMode;
+use swarm_types::network::node_network::{LINK, NodeNetworks, PRIORITY, bridge, is_of_node};
 use swarm_types::network::{Attachment, AttachmentSpec, Network};
-use swarm_types::node_network::{LINK, NodeNetworks, PRIORITY, bridge, is_of_node};
+use swarm_types::standalone::{link_local, mac_address};
 use swarm_types::task::{STANDALONE, Task};
 use swarm_types::valid;
-use swarm_types::{link_local, mac_address};
 
 use super::address;
 use super::kernel::Mac;
@@ -271,8 +271,8 @@ pub fn published<'a>(
 mod tests {
     use std::sync::Arc;
 
-    use swarm_types::endpoint::Port;
     use swarm_types::network::NetworkSpec;
+    use swarm_types::network::endpoint::Port;
 
     use super::*;
 

@@ -11,9 +11,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_types::hash::fnv;
 use swarm_types::id::NetworkId;
+use swarm_types::network::node_network::{BRIDGE, bridge};
+use swarm_types::network::site::{SitePrefix, hidden, overlap};
 use swarm_types::network::{Network, NetworkDriver, NetworkSpec, Subnet, SubnetSpec};
-use swarm_types::node_network::{BRIDGE, bridge};
-use swarm_types::site::{SitePrefix, hidden, overlap};
 
 use super::address::Version;
 
@@ -219,7 +219,7 @@ pub fn chosen(network: &Network, taken: &BTreeSet<IpAddr>, addr: IpAddr) -> Resu
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::site::SiteKind;
+    use swarm_types::network::site::SiteKind;
 
     use super::*;
 

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use swarm_types::endpoint::Port;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::node_network::has_names;
+use swarm_types::network::set::{NetworkPart, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, NetworkDriver};
-use swarm_types::network_set::{NetworkPart, NetworkProblem, NetworkSet};
-use swarm_types::node_network::has_names;
 
 use super::address::{self, WAY_OUT};
 use super::host::{self, Host};

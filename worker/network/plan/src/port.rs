@@ -11,10 +11,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use swarm_types::endpoint::{Balance, Port, Protocol, PublishMode};
 use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::network_set::{NetworkSet, ServiceEndpoint};
-use swarm_types::rule_name;
+use swarm_types::network::endpoint::{Balance, Port, Protocol, PublishMode};
+use swarm_types::network::rule_name;
+use swarm_types::network::set::{NetworkSet, ServiceEndpoint};
 
 use super::address::{self, Version};
 use super::firewall::{Chain, Field, MapElements, Rule, Statement, Value, Verdict};

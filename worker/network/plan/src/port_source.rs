@@ -163,9 +163,9 @@ fn keys(version: Version) -> [Vec<Field>; 2] {
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::endpoint::{Listener, Port, Protocol, PublishMode};
     use swarm_types::id::TaskId;
-    use swarm_types::port_source::parse;
+    use swarm_types::network::endpoint::{Listener, Port, Protocol, PublishMode};
+    use swarm_types::network::port_source::parse;
 
     use super::*;
     use crate::kernel::Place;

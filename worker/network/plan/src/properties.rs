@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use swarm_types::defaults;
-use swarm_types::endpoint::{EndpointMode, PublishMode};
 use swarm_types::id::TaskId;
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::endpoint::{EndpointMode, Listener, PublishMode};
+use swarm_types::network::set::NetworkSet;
 
 use super::address::{self, Version};
 use super::bridge;
@@ -24,7 +24,6 @@ use super::kernel::{LinkKind, Namespace, Place, Plan};
 use super::planner::{Planned, Planner};
 use super::underlay::Facts;
 use play::{Play, event};
-use swarm_types::endpoint::Listener;
 
 fn tables(plan: &Plan) -> impl Iterator<Item = (&Place, &Table)> {
     plan.namespaces.iter().flat_map(|(place, ns)| ns.tables.iter().map(move |table| (place, table)))

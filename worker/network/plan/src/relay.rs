@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use swarm_types::endpoint::{Listener, Port, Protocol};
 use swarm_types::id::TaskId;
+use swarm_types::network::endpoint::{Listener, Port, Protocol};
 
 use super::address::{self, Version};
 use super::firewall::{Chain, ChainKind, Choice, Chooser, Field, HookPoint, Rule, Statement, Table, Value};

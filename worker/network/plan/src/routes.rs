@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, TaskId};
-use swarm_types::network_set::TaskEndpoint;
+use swarm_types::network::set::TaskEndpoint;
 
 use super::address::{self, MAIN, VXLAN, Version};
 use super::kernel::{Route, RouteTarget};

@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use swarm_types::id::{ServiceId, TaskId};
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::NetworkPart;
+use swarm_types::network::set::NetworkPart;
 
 use super::address::{self, GATEWAY_MAC, MAIN, NOWHERE, NOWHERE_END, VXLAN, Version};
 use super::firewall::{
@@ -52,7 +52,7 @@ pub(crate) struct Sandbox<'a> {
 }
 
 /// Name of the table in a sandbox, except for that of the ingress network.
-pub(crate) const TABLE: &str = swarm_types::rule_name::NETWORK_TABLE;
+pub(crate) const TABLE: &str = swarm_types::network::rule_name::NETWORK_TABLE;
 
 /// Priorities of hooks (in `nft`: raw, mangle, dstnat, filter, srcnat).
 pub(crate) const RAW: i32 = -300;

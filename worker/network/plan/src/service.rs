@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarm_types::endpoint::{Balance, EndpointMode};
 use swarm_types::hash::fnv;
 use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::network_set::{ServiceEndpoint, TaskEndpoint};
-use swarm_types::rule_name;
+use swarm_types::network::endpoint::{Balance, EndpointMode};
+use swarm_types::network::rule_name;
+use swarm_types::network::set::{ServiceEndpoint, TaskEndpoint};
 
 use super::address::{STICKY_SEED, Version};
 use super::firewall::{Chain, Choice, Chooser, Rule, Statement, Value, Verdict};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use swarm_types::id::TaskId;
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::NetworkPart;
+use swarm_types::network::set::NetworkPart;
 use swarm_types::valid::LEAST_MTU_V6;
 
 use super::address::{self, GATEWAY_MAC, MAIN, REPLIES, Version, WAY_OUT};

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use swarm_types::endpoint::{Balance, EndpointMode, Port, Protocol, PublishMode};
 use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
-use swarm_types::network::{Attachment, NetworkDriver};
-use swarm_types::network_set::{
+use swarm_types::network::endpoint::{Balance, EndpointMode, Port, Protocol, PublishMode};
+use swarm_types::network::set::{
     NetworkEntry, NetworkPart, NetworkSet, Peer, SelfPart, ServiceEndpoint, TaskEndpoint,
 };
+use swarm_types::network::{Attachment, NetworkDriver};
 
 use super::planner::LocalTask;
 use super::underlay::Facts;

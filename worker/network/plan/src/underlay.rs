@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use swarm_types::defaults;
-use swarm_types::endpoint::{Listener, Protocol};
 use swarm_types::id::NodeId;
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::{NetworkPart, Peer, SelfPart};
+use swarm_types::network::endpoint::{Listener, Protocol};
+use swarm_types::network::set::{NetworkPart, Peer, SelfPart};
 
 use super::address::Version;
 

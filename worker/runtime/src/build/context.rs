@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use swarm_types::path_pattern::PathPatterns;
+use swarm_types::image::path_pattern::PathPatterns;
 use swarm_types::text::file::{decode, decode_ignore};
 
 use super::copy::expand;

@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
-use swarm_types::path_pattern::{PathPatterns, is_pattern, matches_name};
+use swarm_types::image::path_pattern::{PathPatterns, is_pattern, matches_name};
 
 use super::layer::{Dress, LayerWriter};
 use super::owner::ancestors;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use swarm_types::resources;
+use swarm_types::task::resources;
 use swarm_worker_agent::executor::build::Build;
 use swarm_worker_shim::config::{Limits, Rlimit};
 

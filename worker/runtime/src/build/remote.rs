@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-use swarm_types::path_pattern::clean;
+use swarm_types::image::path_pattern::clean;
 
 use super::copy::Source;
 use super::job::Job;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use swarm_sys::tree;
-use swarm_types::path_pattern::clean;
+use swarm_types::image::path_pattern::clean;
 
 /// Protocols for repositories, also for those that a repository includes. Others could read files of the node.
 const PROTOCOLS: &str = "https:http:git";

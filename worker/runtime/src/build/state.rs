@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
-use swarm_types::health::HealthSpec;
+use swarm_types::container::health::HealthSpec;
 use swarm_worker_core::image_config::DEFAULT_PATH;
 
 use super::host::{Base, Done};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use swarm_types::path_pattern::PathPatterns;
+use swarm_types::image::path_pattern::PathPatterns;
 
 use super::context::NamedContext;
 use super::copy::{CopyJob, Source, expand as find_files};
@@ -179,7 +179,7 @@ impl Job {
             Instruction::Shell(shell) => state.set("Shell", shell.clone().into()),
             Instruction::StopSignal(signal) => {
                 let signal = word(signal)?;
-                if swarm_types::container_signal::number(&signal).is_none() {
+                if swarm_types::container::signal::number(&signal).is_none() {
                     return Err(BuildError::Refused(format!("invalid signal: {signal}")));
                 }
                 state.set("StopSignal", signal.into());

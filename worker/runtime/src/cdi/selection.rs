@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use swarm_types::cdi::{split_kind, split_name};
+use swarm_types::container::cdi::{split_kind, split_name};
 
 use super::spec::{self, Device, Edits, Spec};
 

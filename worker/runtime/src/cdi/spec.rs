@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-use swarm_types::cdi::{is_device, split_kind};
+use swarm_types::container::cdi::{is_device, split_kind};
 use swarm_worker_shim::config::Stage;
 
 /// Devices of one kind, with what containers need to use them.

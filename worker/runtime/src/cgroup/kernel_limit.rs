@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
 use nix::sys::stat::{major, minor};
-use swarm_types::kernel_limits::{DeviceValue, KernelLimits, REAL_TIME_PERIOD_US};
+use swarm_types::standalone::kernel_limits::{DeviceValue, KernelLimits, REAL_TIME_PERIOD_US};
 use swarm_worker_shim::config::ControlFile;
 
 use super::{Controllers, Hierarchy, Version, below, within};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarm_types::health::{HealthSpec, HealthTest};
+use swarm_types::container::health::{HealthSpec, HealthTest};
 use swarm_types::text::duration::{self, Units};
 
 use super::DockerfileError;

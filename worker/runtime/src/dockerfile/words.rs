@@ -3,7 +3,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use swarm_types::path_pattern;
+use swarm_types::image::path_pattern;
 
 use super::TEXT_MAX;
 

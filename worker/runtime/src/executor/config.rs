@@ -1,7 +1,6 @@
 //! Creates the configuration of a container for its supervisor, from the plan, the image and the network links.
 
-use swarm_types::container::{ContainerNetwork, LogDriver, Privileges};
-use swarm_types::container_signal;
+use swarm_types::container::{self, ContainerNetwork, LogDriver, Privileges};
 use swarm_types::text::size;
 use swarm_worker_agent::executor::TaskLinks;
 use swarm_worker_core::container::ContainerPlan;
@@ -74,7 +73,7 @@ pub(super) fn config(
             ContainerNetwork::Host => Network::Host,
         },
         // Checked when the spec was accepted, but the image may contain an invalid one.
-        stop_signal: container_signal::number(&process.stop_signal).unwrap_or(15),
+        stop_signal: container::signal::number(&process.stop_signal).unwrap_or(15),
         health: health.map(health::to_config),
         labels,
         ..ContainerConfig::of(spec)

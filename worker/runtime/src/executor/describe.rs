@@ -2,8 +2,8 @@
 
 use swarm_types::container::CONTAINER_LEVEL;
 use swarm_types::node::NodeDescription;
-use swarm_types::placement::Platform;
-use swarm_types::resources::{NANO_CPU, Resources};
+use swarm_types::task::placement::Platform;
+use swarm_types::task::resources::{NANO_CPU, Resources};
 
 use super::Settings;
 use crate::cgroup::Controllers;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_sys::error::chain;
-use swarm_types::health::{HealthState, HealthStatus};
+use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::id::TaskId;
 use swarm_types::task::ContainerStatus;
 use swarm_worker_core::health::{Checked, Health, HealthCheck, OUTPUT};
@@ -258,7 +258,7 @@ async fn read(from: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::health::{HealthSpec, HealthTest};
+    use swarm_types::container::health::{HealthSpec, HealthTest};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
-use swarm_types::placement::Platform;
+use swarm_types::task::placement::Platform;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_agent::executor::build::{Build, BuildEvent};
 use swarm_worker_agent::executor::image::{

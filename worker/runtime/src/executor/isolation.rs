@@ -2,7 +2,7 @@
 //! system paths.
 
 use swarm_types::id::TaskId;
-use swarm_types::isolation::{Ipc, Isolation};
+use swarm_types::standalone::isolation::{Ipc, Isolation};
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_shim::config;
 use swarm_worker_shim::record::Process;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swarm_sys::listener::{Listeners, Transport};
-use swarm_types::endpoint::{Port, Protocol};
+use swarm_types::network::endpoint::{Port, Protocol};
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::text::port::exposed;
 use tokio::time::Instant;

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use swarm_sys::lock;
 use swarm_types::container::ContainerNetwork;
-use swarm_types::endpoint::Port;
 use swarm_types::id::{ServiceId, TaskId};
 use swarm_types::network::Attachment;
-use swarm_types::node_network::is_of_node;
+use swarm_types::network::endpoint::Port;
+use swarm_types::network::node_network::is_of_node;
 use swarm_types::task::Task;
 use swarm_worker_agent::executor::{ExecError, TaskLinks, TaskNetworks};
 use swarm_worker_agent::standalone;

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
-use swarm_types::container_volume::VOLUMES_DIR;
+use swarm_types::container::volume::VOLUMES_DIR;
 use swarm_types::id::NodeId;
 use swarm_types::meta::Labels;
 use swarm_types::time::Clock;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use swarm_types::container::MountKind;
-use swarm_types::container_volume::VOLUMES_DIR;
-use swarm_types::isolation::Ipc;
-use swarm_types::security_label::{Relabel, SecurityLabels};
+use swarm_types::container::security_label::{Relabel, SecurityLabels};
+use swarm_types::container::volume::VOLUMES_DIR;
+use swarm_types::standalone::isolation::Ipc;
 use swarm_types::task::TaskSpec;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_core::container::ContainerPlan;

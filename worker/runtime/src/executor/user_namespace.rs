@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarm_types::container::user_namespace::{Userns, refusal};
 use swarm_types::container::{ContainerNetwork, MountKind};
 use swarm_types::id::TaskId;
-use swarm_types::isolation::Ipc;
+use swarm_types::standalone::isolation::Ipc;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::user_namespace::{Userns, refusal};
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_core::container::ContainerPlan;
 use swarm_worker_core::image_config;

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use swarm_sys::error::chain;
+use swarm_types::container::volume::named;
 use swarm_types::container::{MountKind, VolumeMount};
-use swarm_types::container_volume::named;
 use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
 use swarm_types::valid::volume_name;

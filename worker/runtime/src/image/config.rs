@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
-use swarm_types::health::{HealthSpec, HealthTest};
+use swarm_types::container::health::{HealthSpec, HealthTest};
 
 use super::digest::Digest;
 use super::manifest::Platform;

@@ -1,6 +1,6 @@
 //! Determines which images run on this machine, and which of them fits best.
 
-use swarm_types::placement::go_architecture;
+use swarm_types::task::placement::go_architecture;
 
 /// Returns this machine's architecture, as named in images.
 pub(crate) fn architecture() -> &'static str {

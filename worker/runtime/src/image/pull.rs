@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use swarm_types::placement::Platform;
+use swarm_types::task::placement::Platform;
 use tracing::{info, warn};
 
 use super::archive::JSON_MAX;

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use swarm_types::image_name::{ImageName, NAME_MAX, NotAnImage};
+use swarm_types::image::name::{ImageName, NAME_MAX, NotAnImage};
 
 use super::digest::Digest;
 

@@ -8,11 +8,12 @@ use std::time::Duration;
 use nix::sys::statvfs::statvfs;
 use nix::unistd::syncfs;
 use swarm_sys::file::sync_dir;
-use swarm_types::container_volume::DATA_DIR;
+use swarm_types::container::volume::DATA_DIR;
 use swarm_types::meta::Labels;
-use swarm_types::replaced_volume::{self, KEPT_FOR};
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::VolumeSnapshot;
+use swarm_types::volume;
+use swarm_types::volume::replaced::KEPT_FOR;
+use swarm_types::volume::snapshot::VolumeSnapshot;
 use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
 
 use super::entry::invalid;
@@ -104,7 +105,7 @@ impl Volumes {
     pub(super) fn replace(&self, name: &str, from: &Path) -> Result<String, VolumeError> {
         let now = self.clock.wall();
         let mut seconds =
-            (0..).map(|second| replaced_volume::name(name, now.plus(Duration::from_secs(second))));
+            (0..).map(|second| volume::replaced::name(name, now.plus(Duration::from_secs(second))));
         let former =
             seconds.find(|former| self.dir.join(former).symlink_metadata().is_err()).unwrap_or_default();
         let replace = || -> io::Result<()> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use swarm_sys::{file, lock};
-use swarm_types::container_volume::DATA_DIR;
+use swarm_types::container::volume::DATA_DIR;
 use swarm_worker_shim::record::{Durability, write};
 
 use super::{MAKING, Record, Volumes, discard, reserve};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use nix::mount::{MntFlags, umount2};
 use swarm_sys::lock;
-use swarm_types::redact;
+use swarm_types::rights::redact;
 use swarm_worker_shim::mount::ARGUMENT;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;

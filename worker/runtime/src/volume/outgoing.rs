@@ -8,7 +8,7 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeContent, VolumeStart};
 
 use super::base::Base;

@@ -29,11 +29,11 @@ use std::time::Duration;
 use nix::unistd::syncfs;
 use serde::{Deserialize, Serialize};
 use swarm_sys::file::{if_exists, remove_if_exists, sync_dir};
-use swarm_types::container_volume::DATA_DIR;
+use swarm_types::container::volume::DATA_DIR;
 use swarm_types::id::{IdSource, Seed, SnapshotId};
 use swarm_types::time::Timestamp;
 use swarm_types::valid::volume_name;
-use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot, check_id};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot, check_id};
 use swarm_worker_shim::record::{Durability, read, write};
 
 use super::generation::is_outdated;

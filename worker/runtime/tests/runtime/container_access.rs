@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_types::kernel_limits::KernelLimits;
+use swarm_types::standalone::kernel_limits::KernelLimits;
 use swarm_worker_runtime::container::{ContainerConfig, CreateError, State};
 use swarm_worker_shim::capability::Set;
 use swarm_worker_shim::config::{ControlFile, Device, Isolation, LogTarget};

@@ -10,7 +10,7 @@ use futures::channel::mpsc;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::SnapshotId;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::snapshot::{
     Replaced, RestoreSnapshot, SnapshotService, TakeEvent, TakeSnapshots, TakenSnapshots,
 };

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use swarm_types::container::health::{HealthState, HealthTest};
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::data::{DataKind, DataObject, DataReference};
-use swarm_types::health::{HealthState, HealthTest};
 use swarm_types::task::{STANDALONE, Task, TaskSpec};
 use swarm_worker_agent::executor::saved_volume::RemoveCopies;
 use swarm_worker_agent::executor::task_access::{ReadFiles, WriteFiles};

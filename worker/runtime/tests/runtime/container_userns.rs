@@ -7,11 +7,11 @@ use std::process::Output;
 use std::sync::Arc;
 
 use futures::StreamExt;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{ContainerNetwork, Mount as SpecMount, MountKind, Propagation, VolumeMount};
 use swarm_types::data::{DataKind, DataObject, DataReference};
-use swarm_types::isolation::Ipc;
+use swarm_types::standalone::isolation::Ipc;
 use swarm_types::task::{ContainerStatus, STANDALONE, Task, TaskSpec};
-use swarm_types::user_namespace::Userns;
 use swarm_worker_agent::executor::build::Build;
 use swarm_worker_agent::executor::image::Commit;
 use swarm_worker_agent::executor::{Executor, LogOptions};

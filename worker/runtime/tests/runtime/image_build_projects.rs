@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 use futures::StreamExt;
 use serde_json::Value;
-use swarm_types::path_pattern::PathPatterns;
+use swarm_types::image::path_pattern::PathPatterns;
 use swarm_worker_agent::executor::ArchiveStream;
 use swarm_worker_agent::executor::build::{Build, BuildEventKind};
 

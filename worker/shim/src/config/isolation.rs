@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Process;
 
-/// See [`swarm_types::isolation::Isolation`]. Other containers are given by their first processes.
+/// See [`swarm_types::standalone::isolation::Isolation`]. Other containers are given by their first processes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Isolation {

@@ -1,9 +1,9 @@
 //! Problems of ports and networks that nodes report.
 
 use swarm_proto::v1::NodeNetworkCheck;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::published_ports::OPEN_PORTS;
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::Node;
-use swarm_types::published_ports::OPEN_PORTS;
 
 use super::super::open_port::REMEDY;
 use super::{Cluster, Finding, NodeFacts, Summary, Verdict, count, on_nodes, wrong};

@@ -2,8 +2,8 @@
 
 use swarm_proto::v1::{NetworkDifference, NetworkProblem as Problem};
 use swarm_types::alert::{Alert, AlertKey, AlertKind, Trouble};
-use swarm_types::published_ports::OPEN_PORTS;
-use swarm_types::site::{SiteKind, SitePrefix};
+use swarm_types::network::published_ports::OPEN_PORTS;
+use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::testing;
 
 use super::*;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use swarm_stack::model::{MountKind, Service, Watch};
-use swarm_types::path_pattern::PathPatterns;
+use swarm_types::image::path_pattern::PathPatterns;
 
 /// Files whose changes never count, as in Compose: those of git and the temporary ones of editors.
 const NEVER: [&str; 14] = [

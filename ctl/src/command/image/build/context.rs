@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::Stream;
 use swarm_proto::CHUNK_BYTES;
 use swarm_types::defaults::MAX_DOCKERFILE_BYTES;
-use swarm_types::path_pattern::PathPatterns;
+use swarm_types::image::path_pattern::PathPatterns;
 use swarm_types::text::file::{decode, decode_ignore};
 use tar::{Builder, Header, HeaderMode};
 use tokio::sync::mpsc;

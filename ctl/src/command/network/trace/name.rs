@@ -4,9 +4,9 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use swarm_types::endpoint::EndpointMode;
+use swarm_types::network::endpoint::EndpointMode;
+use swarm_types::network::set::{ServiceEndpoint, TaskEndpoint};
 use swarm_types::network::{Network, NetworkDriver};
-use swarm_types::network_set::{ServiceEndpoint, TaskEndpoint};
 use swarm_types::task::Task;
 
 use super::path::World;
@@ -137,7 +137,7 @@ mod tests {
 
     use swarm_types::network::{Attachment, AttachmentSpec};
     use swarm_types::service::Service;
-    use swarm_types::task_state::TaskState;
+    use swarm_types::task::state::TaskState;
     use swarm_types::testing;
 
     use super::*;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use serde_json::{Value, json};
-use swarm_types::endpoint::{EndpointMode, Port, Protocol, PublishMode};
 use swarm_types::id::{NetworkId, NodeId, TaskId};
 use swarm_types::network::Network;
-use swarm_types::network_set::{NetworkPart, NetworkProblem, TaskEndpoint};
+use swarm_types::network::endpoint::{EndpointMode, Port, Protocol, PublishMode};
+use swarm_types::network::port_source::PortSources;
+use swarm_types::network::set::{NetworkPart, NetworkProblem, TaskEndpoint};
 use swarm_types::node::{Node, NodeState};
-use swarm_types::port_source::PortSources;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_worker_network_plan::address::Version;
@@ -384,11 +384,11 @@ fn list(addrs: &[IpAddr]) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use swarm_types::endpoint::Balance;
+    use swarm_types::network::endpoint::Balance;
+    use swarm_types::network::site::{SiteKind, SitePrefix};
     use swarm_types::network::{Attachment, Subnet};
-    use swarm_types::site::{SiteKind, SitePrefix};
     use swarm_types::task::ContainerStatus;
-    use swarm_types::task_state::TaskState;
+    use swarm_types::task::state::TaskState;
     use swarm_types::testing;
 
     use super::*;

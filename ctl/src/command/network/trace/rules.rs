@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use swarm_types::endpoint::{EndpointMode, Port};
 use swarm_types::network::Network;
-use swarm_types::network_set::NetworkPart;
-use swarm_types::rule_name::{HOST_TABLE, NETWORK_TABLE, service_chain};
+use swarm_types::network::endpoint::{EndpointMode, Port};
+use swarm_types::network::rule_name::{HOST_TABLE, NETWORK_TABLE, service_chain};
+use swarm_types::network::set::NetworkPart;
 use swarm_types::service::Service;
 use swarm_worker_network_plan::address::Version;
 use swarm_worker_network_plan::port::PortKey;

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use serde_json::json;
 use swarm_proto::v1::{GetNetworkResponse, ImageInfo, PruneImagesRequest};
+use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::data::DataObject;
-use swarm_types::endpoint::Port;
-use swarm_types::health::{HealthState, HealthStatus};
 use swarm_types::meta::Annotations;
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::{Attachment, Network, NetworkDriver};
 use swarm_types::node::{Node, Role};
 use swarm_types::service::{Mode, Service};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, STANDALONE, Task};
-use swarm_types::task_state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::{DAY_MS, NOW};

@@ -1,7 +1,7 @@
 //! Devices that a container gets by what they are, not by their files: `docker run --gpus`, and `--device` with a name of
 //! the Container Device Interface (CDI).
 
-use swarm_types::cdi::{is_device, split_name};
+use swarm_types::container::cdi::{is_device, split_name};
 
 use crate::request::create::DeviceRequest;
 use crate::request::{Refused, invalid};

@@ -1,6 +1,6 @@
 //! Namespaces, device rules and system paths in requests of `docker run`.
 
-use swarm_types::isolation::{Ipc, Isolation, is_cgroup_parent, is_device_rule};
+use swarm_types::standalone::isolation::{Ipc, Isolation, is_cgroup_parent, is_device_rule};
 
 use crate::request::create::{DeviceRequest, Host};
 use crate::request::{Refused, invalid};

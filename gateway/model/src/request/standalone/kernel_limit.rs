@@ -1,6 +1,6 @@
 //! Limits in requests of `docker run` that not every kernel has.
 
-use swarm_types::kernel_limits::{DeviceValue, KernelLimits};
+use swarm_types::standalone::kernel_limits::{DeviceValue, KernelLimits};
 
 use crate::request::create::{Host, OfDevice};
 

@@ -1,10 +1,10 @@
 //! Resource limits in requests of `docker run` and `docker update`.
 
 use serde_json::Value;
-use swarm_types::isolation::Isolation;
-use swarm_types::kernel_limits::KernelLimits;
-use swarm_types::resources::Limits;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::standalone::isolation::Isolation;
+use swarm_types::standalone::kernel_limits::KernelLimits;
+use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::resources::Limits;
 use swarm_types::text::size;
 
 use crate::request::create::Host;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_types::container::{Mount, MountKind, VolumeMount};
-use swarm_types::security_label::Relabel;
+use swarm_types::container::security_label::Relabel;
+use swarm_types::container::{Mount, MountKind, VolumeMount, tmpfs};
 use swarm_types::text::volume as short;
-use swarm_types::{tmpfs, valid};
+use swarm_types::valid;
 
 use crate::request::create::{Create, Host};
 use crate::request::{Refused, invalid};

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use swarm_types::container::ContainerNetwork;
 use swarm_types::network::AttachmentSpec;
-use swarm_types::node_network::{BRIDGE, PRIORITY};
-use swarm_types::{link_local, mac_address};
+use swarm_types::network::node_network::{BRIDGE, PRIORITY};
+use swarm_types::standalone::{link_local, mac_address};
 
 use crate::node_network::is_derived;
 use crate::request::create::{Endpoint, Networking};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use swarm_types::endpoint::{Port, PublishMode};
 use swarm_types::meta::Labels;
-use swarm_types::port_source::LABEL_PREFIX;
+use swarm_types::network::endpoint::{Port, PublishMode};
+use swarm_types::network::port_source::LABEL_PREFIX;
 use swarm_types::text::port;
 
 use crate::request::create::Binding;

@@ -1,6 +1,6 @@
 //! Security options of `docker run` (`--security-opt`).
 
-use swarm_types::security_label::LabelOptions;
+use swarm_types::container::security_label::LabelOptions;
 
 use crate::request::{Refused, invalid};
 

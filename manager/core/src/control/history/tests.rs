@@ -3,16 +3,17 @@
 use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::meta::{Annotations, Labels};
-use swarm_types::pre_deploy::PreDeploy;
+use swarm_types::service::pre_deploy::PreDeploy;
 use swarm_types::testing;
 
 use super::*;
 use crate::context::Context;
-use crate::control::{data, pre_deploy, service};
+use crate::control::{data, service};
 use crate::control_loop::ControlLoop;
 use crate::plan::Plan;
-use crate::reaper::Reaper;
+use crate::service::pre_deploy;
 use crate::store::{KeptVersions, Object, Store, Transaction};
+use crate::task::reaper::Reaper;
 
 /// A store with the service `web`, which alice has created and which follows the secret `db`.
 struct World {
@@ -196,7 +197,7 @@ fn a_release_with_a_step_returns_to_the_secret_of_its_version() {
     assert!(world.web().has_open_release());
     let released_secret = |world: &World| {
         let mut draft = Draft::new(world.store.view(), Timestamp(9000));
-        let released = pre_deploy::release(&mut draft, &world.web()).unwrap();
+        let released = pre_deploy::control::release(&mut draft, &world.web()).unwrap();
         draft.data_object(&released.spec.task.container.data[0].id).unwrap().spec.content.clone()
     };
     assert_eq!(released_secret(&world), Content::from(vec![0]));

@@ -3,13 +3,13 @@ use crate::control::cluster::{self, Founding};
 use crate::control::{DeniedKind, service};
 use crate::store::{Refused, Store};
 use swarm_types::cluster::ClusterSpec;
-use swarm_types::endpoint::{EndpointMode, Port, Protocol};
 use swarm_types::id::{IdSource, Seed, ServiceId};
+use swarm_types::network::endpoint::{EndpointMode, Port, Protocol};
+use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkDriver, SubnetSpec};
 use swarm_types::node::ManagerMembership;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::site::{SiteKind, SitePrefix};
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 

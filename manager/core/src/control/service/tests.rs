@@ -253,7 +253,8 @@ fn redirects_in_a_circle_are_refused_or_named() {
 
 #[test]
 fn domains_and_published_ports_exclude_each_other() {
-    let port = |published, target| swarm_types::endpoint::Port { published, target, ..Default::default() };
+    let port =
+        |published, target| swarm_types::network::endpoint::Port { published, target, ..Default::default() };
     let publishing = |name: &str, ports: &[_]| {
         testing::service(name).with(|spec, _| spec.endpoint.ports = ports.to_vec()).build()
     };
@@ -279,7 +280,7 @@ fn domains_and_published_ports_exclude_each_other() {
 }
 
 fn labelled(name: &str, image: &str, host: &str, ports: &[u16]) -> ServiceSpec {
-    let port = |published: &u16| swarm_types::endpoint::Port {
+    let port = |published: &u16| swarm_types::network::endpoint::Port {
         published: *published,
         target: 80,
         ..Default::default()

@@ -8,30 +8,29 @@
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use swarm_types::container::security_label::LabelOptions;
+use swarm_types::container::user_namespace::{USERNS_LABEL, Userns};
 use swarm_types::container::{
     ContainerNetwork, ContainerSpec, LogDriver, Mount, MountKind, Privileges, VolumeMount,
 };
 use swarm_types::data::{DataKind, DataSpec};
 use swarm_types::domain::Domain;
 use swarm_types::domain::rule::Rules;
-use swarm_types::endpoint::EndpointSpec;
 use swarm_types::meta::{Annotations, Labels, STACK_LABEL};
-use swarm_types::network::{AttachmentSpec, NetworkDriver, NetworkSpec};
-use swarm_types::pre_deploy::PreDeploy;
+use swarm_types::network::endpoint::EndpointSpec;
+use swarm_types::network::site::overlap;
+use swarm_types::network::{AttachmentSpec, NetworkDriver, NetworkSpec, port_source};
 use swarm_types::rights::Rights;
-use swarm_types::security_label::LabelOptions;
 use swarm_types::service::ServiceSpec;
-use swarm_types::site::overlap;
-use swarm_types::standalone_settings::StandaloneSettings;
+use swarm_types::service::pre_deploy::PreDeploy;
+use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::TaskSpec;
-use swarm_types::user_namespace::{USERNS_LABEL, Userns};
-use swarm_types::volume::{LOCAL, Volume, VolumeSpec};
-use swarm_types::{port_source, standby};
+use swarm_types::volume::{LOCAL, Volume, VolumeSpec, standby};
 
-use super::super::{label_domain, registry_login};
+use super::super::registry_login;
 use super::{Kind, domain_rule, is_visible, owns_volume};
 use crate::allocator::subnet::address_pools;
-use crate::certificate;
+use crate::domain::{certificate, label_domain};
 use crate::store::{Draft, View};
 
 /// Beginnings of the labels that swarmd defines. Traefik's have their rows in `traefik::word`.

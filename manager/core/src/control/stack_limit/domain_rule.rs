@@ -10,15 +10,13 @@ use std::collections::BTreeSet;
 use swarm_types::domain::login::Url;
 use swarm_types::domain::middleware::{MIDDLEWARES, PROVIDER};
 use swarm_types::domain::{Domain, is_port_of_domains};
-use swarm_types::endpoint::Port;
 use swarm_types::meta::STACK_LABEL;
-use swarm_types::redact;
-use swarm_types::rights::Rights;
+use swarm_types::network::endpoint::Port;
+use swarm_types::rights::{Rights, redact};
 use swarm_types::service::{Service, ServiceSpec};
 
-use super::super::label_domain;
+use crate::domain::{access, certificate, label_domain};
 use crate::store::{Draft, View};
-use crate::{access, certificate};
 
 /// Returns a name in a new domain, router or certificate that another stack has. A path below it would get that stack's requests
 /// and cookies, and a router without effect would get the name as soon as that stack is redeployed.

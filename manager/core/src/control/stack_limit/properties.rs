@@ -3,23 +3,23 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use swarm_types::acme::AcmeAccount;
 use swarm_types::cluster::Cluster;
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::data::DataSpec;
-use swarm_types::endpoint::{Port, PublishMode};
+use swarm_types::domain::acme::AcmeAccount;
 use swarm_types::id::{IdSource, Seed};
+use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::{AttachmentSpec, NetworkSpec, SubnetSpec};
 use swarm_types::task::TaskSpec;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
-use swarm_types::user_namespace::Userns;
 
 use super::*;
-use crate::certificate;
 use crate::context::Context;
 use crate::control::apply::{self, NamedNetworks, Safeguards};
-use crate::control::label_domain::middleware;
 use crate::control::{admission, data, service};
+use crate::domain::certificate;
+use crate::domain::label_domain::middleware;
 use crate::store::Store;
 
 const LOGIN: &str = "traefik.http.middlewares.login.forwardauth.address";
@@ -394,7 +394,11 @@ fn the_port_of_an_authentication_service_is_not_free() {
     world.deploy(false, spec("office", "next", [site])).unwrap();
     for (published, is_allowed) in [(9091, false), (9092, true)] {
         let mut web = spec("shop", "web", []);
-        web.endpoint.ports.push(swarm_types::endpoint::Port { published, target: 80, ..Default::default() });
+        web.endpoint.ports.push(swarm_types::network::endpoint::Port {
+            published,
+            target: 80,
+            ..Default::default()
+        });
         assert_eq!(world.deploy(true, web).is_ok(), is_allowed, "{published}");
     }
 }
@@ -428,7 +432,7 @@ fn a_new_pre_deploy_step_requires_a_user_namespace() {
     let mut world = World::new();
     let mut web = spec("shop", "web", []);
     world.deploy(false, web.clone()).unwrap();
-    let step = swarm_types::pre_deploy::PreDeploy {
+    let step = swarm_types::service::pre_deploy::PreDeploy {
         command: vec!["id".into()],
         timeout: std::time::Duration::from_secs(60),
         on_rollback: Vec::new(),
@@ -549,7 +553,7 @@ fn an_error_shows_no_password_of_a_volume_and_no_options_to_the_user() {
             options: options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
             ..Default::default()
         };
-        world.run(is_limited, |draft, _| crate::control::volume::create(draft, spec).map(drop))
+        world.run(is_limited, |draft, _| crate::volume::control::create(draft, spec).map(drop))
     };
     create(false, &[("type", "cifs"), ("device", "//192.0.2.1/files"), ("o", "user=ann,pass=MARK")]).unwrap();
     for (is_limited, expected) in [(true, [true, false, false]), (false, [true, true, false])] {
@@ -749,7 +753,7 @@ fn an_automatic_rollback_keeps_what_the_sites_of_another_stack_need() {
         world.deploy(by_user, spec("shop", "web", [])).unwrap();
         world.deploy(by_user, spec("shop", "web", [needed])).unwrap();
         world.deploy(false, spec("office", "next", [site])).unwrap();
-        let user = swarm_types::admin_certificate::AdminCertificate {
+        let user = swarm_types::cluster::admin_certificate::AdminCertificate {
             rights: "operator,stack=shop".into(),
             ..Default::default()
         };
@@ -783,8 +787,8 @@ fn a_chain_of_the_user_gets_no_credentials_of_another_stack() {
 
 #[test]
 fn a_port_that_a_task_of_another_stack_serves_is_not_free() {
+    use swarm_types::task::state::TaskState;
     use swarm_types::task::{ContainerStatus, Task};
-    use swarm_types::task_state::TaskState;
     let publishing: Setting = |spec, _| host_port(spec, 7001);
     for (desired_state, is_free) in [(TaskState::Running, false), (TaskState::Shutdown, true)] {
         let mut world = World::new();

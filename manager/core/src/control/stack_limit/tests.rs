@@ -1,13 +1,13 @@
 //! Changes of an operator of the stack `shop`.
 
+use swarm_types::container::user_namespace::Userns;
 use swarm_types::container::{ContainerNetwork, Mount, MountKind, Propagation, VolumeMount};
 use swarm_types::data::{DataReference, DataSpec};
-use swarm_types::endpoint::Port;
-use swarm_types::pre_deploy::{PendingRelease, PreDeploy, RunState};
+use swarm_types::network::endpoint::Port;
 use swarm_types::service::Mode;
+use swarm_types::service::pre_deploy::{PendingRelease, PreDeploy, RunState};
 use swarm_types::task::TaskSpec;
 use swarm_types::time::Timestamp;
-use swarm_types::user_namespace::Userns;
 use swarm_types::volume::VolumeSpec;
 
 use super::*;

@@ -12,17 +12,18 @@ use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::meta::{Annotations, Labels};
 use swarm_types::node::{Availability, NodeSpec};
-use swarm_types::placement::Constraint;
-use swarm_types::policy::{FailureAction, UpdateOrder, UpdatePolicy};
 use swarm_types::service::{Dependency, DependencyCondition, Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::placement::Constraint;
+use swarm_types::task::policy::{FailureAction, UpdateOrder, UpdatePolicy};
 use swarm_types::testing::{SpecBuilder, service};
 
 use super::Case;
 use crate::context::Context;
 use crate::control::apply::{Command, NamedNetworks, apply};
-use crate::control::{self, Denied, volume_backup, volume_move};
+use crate::control::{self, Denied};
 use crate::store::Draft;
+use crate::volume;
 
 type Done = Result<(), Denied>;
 
@@ -210,9 +211,9 @@ fn with_volume(draft: &mut Draft, ctx: &mut Context<'_>) -> Done {
 
 fn move_volume(draft: &mut Draft, _: &mut Context<'_>) -> Done {
     let id = draft.volume_by_name("data").unwrap().id;
-    volume_move::begin(draft, &id, "w2".into()).map(|_| ())
+    volume::moving::begin(draft, &id, "w2".into()).map(|_| ())
 }
 
 fn restore(draft: &mut Draft, to: Option<&str>) -> Done {
-    volume_backup::begin_restore(draft, "data", to.map(Into::into), false).map(|_| ())
+    volume::backup::begin_restore(draft, "data", to.map(Into::into), false).map(|_| ())
 }

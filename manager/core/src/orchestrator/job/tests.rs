@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use swarm_types::policy::{RestartCondition, RestartPolicy};
-use swarm_types::rollout::Rollout;
+use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, ServiceSpec};
-use swarm_types::task_state::TaskState;
+use swarm_types::task::policy::{RestartCondition, RestartPolicy};
+use swarm_types::task::state::TaskState;
 use swarm_types::testing::service;
 
-use crate::rollout::{self, Since};
+use crate::monitoring::rollout::{self, Since};
 use crate::testbed::Testbed;
 
 fn job(completions: u64, concurrent: u64) -> ServiceSpec {

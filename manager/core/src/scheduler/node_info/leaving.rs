@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 
 use super::{NodeTable, take_one};
 

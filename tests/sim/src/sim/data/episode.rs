@@ -1,7 +1,7 @@
 //! Episodes of a run: planned work, faults and disasters, each of which begins with a cluster at rest.
 
-use swarm_manager_core::control::standby::restored;
-use swarm_manager_core::control::volume_move;
+use swarm_manager_core::volume;
+use swarm_manager_core::volume::standby::restored;
 use swarm_types::cluster::Cluster;
 use swarm_types::node::Availability::{Active, Drain};
 use swarm_types::testing;
@@ -124,7 +124,7 @@ impl World {
         let (id, to) = (self.volume().id, self.sim.hosts[to].node);
         self.until("the volume has moved", |world| {
             if world.volume().moving.is_none() && world.holder() == Some(holder) {
-                world.propose(|draft| drop(volume_move::begin(draft, &id, to)));
+                world.propose(|draft| drop(volume::moving::begin(draft, &id, to)));
             }
             world.has_moved(holder) && world.volume().moving.is_none()
         })

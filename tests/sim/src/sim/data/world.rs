@@ -1,16 +1,16 @@
 //! The cluster of a run, and the commands of its user.
 
-use swarm_manager_core::control::standby::{absence, unrecorded};
-use swarm_manager_core::control::volume::{self, Choice};
-use swarm_manager_core::control::volume_backup;
 use swarm_manager_core::store::Draft;
+use swarm_manager_core::volume;
+use swarm_manager_core::volume::control::Choice;
+use swarm_manager_core::volume::standby::{absence, unrecorded};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeState};
-use swarm_types::standby::{FailoverRequest, Standby};
-use swarm_types::task_state::TaskState;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
+use swarm_types::volume::standby::{FailoverRequest, Standby};
 use swarm_types::volume::{Volume, VolumeSpec};
 
 use super::Outcome;
@@ -48,7 +48,7 @@ impl World {
         let mut spec = VolumeSpec { standby: 1, ..VolumeSpec::default() };
         spec.annotations.name = "data".into();
         world.until("the volume exists", |world| {
-            world.propose(|draft| assert!(volume::create(draft, spec.clone()).is_ok()));
+            world.propose(|draft| assert!(volume::control::create(draft, spec.clone()).is_ok()));
             world.sim.view().volume_by_name("data").is_some()
         })?;
         let db = testing::service("db").reserve(0, RESERVED_MIB).with(|_, task| {
@@ -250,7 +250,7 @@ impl World {
             has_begun |= is_moving;
             if !has_begun {
                 // Refused while a node has not set its data aside.
-                world.propose(|draft| drop(volume_backup::begin_restore(draft, "data", node, false)));
+                world.propose(|draft| drop(volume::backup::begin_restore(draft, "data", node, false)));
                 has_begun =
                     world.sim.run_while(POLL_MS, |sim| sim.view().volumes().any(|v| v.moving.is_some()));
                 return false;
@@ -284,8 +284,8 @@ impl World {
                     world.sim.contents.restore(host, snapshot.id, now);
                 }
                 world.propose(|draft| {
-                    volume::found_data(draft, &id, node);
-                    volume::use_copy(draft, &id, Choice::Of(node)).expect("no task runs");
+                    volume::control::found_data(draft, &id, node);
+                    volume::control::use_copy(draft, &id, Choice::Of(node)).expect("no task runs");
                 });
             }
             false

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarm_manager_codec as codec;
-use swarm_manager_core::dispatcher::HostAddrs;
 use swarm_manager_core::leader::{Effect, Input, Leader};
-use swarm_manager_core::lease::Leases;
-use swarm_manager_core::role::{Member as RoleMember, RoleStep, keeps_quorum, next_step};
+use swarm_manager_core::node::dispatcher::HostAddrs;
+use swarm_manager_core::node::promotion::{Member as RoleMember, RoleStep, keeps_quorum, next_step};
+use swarm_manager_core::volume::standby::lease::Leases;
 use swarm_manager_raft::{Change, Core, Member, MemberRole, Role as RaftRole};
 use swarm_types::id::{NodeId, Seed};
 use swarm_types::node::{ManagerMembership, Node, Role};

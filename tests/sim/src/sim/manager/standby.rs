@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_manager_codec as codec;
-use swarm_manager_core::control::standby::removal::removable;
-use swarm_manager_core::control::standby::{self, failover, previous};
-use swarm_manager_core::control::volume_backup::{self, Restore};
-use swarm_manager_core::control::volume_move::{self, Action};
-use swarm_manager_core::lease::Leases;
 use swarm_manager_core::store::{Draft, View};
+use swarm_manager_core::volume;
+use swarm_manager_core::volume::backup::Restore;
+use swarm_manager_core::volume::moving::Action;
+use swarm_manager_core::volume::standby::lease::Leases;
+use swarm_manager_core::volume::standby::removal::removable;
+use swarm_manager_core::volume::standby::{self, failover, previous};
 use swarm_types::id::{NodeId, SessionId, SnapshotId, TaskId};
-use swarm_types::standby::{COPY_EVERY, FAILOVER_MAX};
+use swarm_types::volume::snapshot::VolumeSnapshot;
+use swarm_types::volume::standby::{COPY_EVERY, FAILOVER_MAX};
 use swarm_types::volume::{MoveStep, Purpose};
-use swarm_types::volume_snapshot::VolumeSnapshot;
 
 use super::Waiter;
 use crate::sim::Sim;
@@ -164,28 +165,28 @@ impl Sim {
         for volume in view.volumes() {
             let Some(moving) = volume.moving.filter(|_| draft.is_empty()) else { continue };
             if moving.purpose == Purpose::Restore {
-                let is_unused = volume_backup::running_users(view, &volume.spec.annotations.name).is_empty();
+                let is_unused = volume::backup::running_users(view, &volume.spec.annotations.name).is_empty();
                 if let Some(&to) = reachable.get(&moving.to).filter(|_| is_unused) {
                     self.contents.restore_chosen(to, draft.now());
                     let restore =
                         Restore { id: volume.id, moving, is_new: false, generation: volume.generation };
-                    volume_backup::restored(draft, &restore).expect("it is in progress");
+                    volume::backup::restored(draft, &restore).expect("it is in progress");
                 }
                 continue;
             }
             let hosts = reachable.get(&moving.from).zip(reachable.get(&moving.to));
             // A refused step is taken again at the next tick.
-            match (volume_move::next(view, volume, &moving, draft.now()), hosts) {
+            match (volume::moving::next(view, volume, &moving, draft.now()), hosts) {
                 (Action::Copy, Some(_)) if moving.step == MoveStep::Copying => {
-                    drop(volume_move::stop(draft, &volume.id, &moving));
+                    drop(volume::moving::stop(draft, &volume.id, &moving));
                 }
                 (Action::Copy, Some((from, to))) => {
                     let data = self.contents.on(*from).data.clone();
                     self.contents.replace(*to, data);
-                    drop(volume_move::arrive(draft, &volume.id, &moving));
+                    drop(volume::moving::arrive(draft, &volume.id, &moving));
                 }
-                (Action::GoBack(_), _) => drop(volume_move::go_back(draft, &volume.id, &moving)),
-                (Action::GiveUp(_) | Action::End, _) => volume_move::end(draft, &volume.id, &moving),
+                (Action::GoBack(_), _) => drop(volume::moving::go_back(draft, &volume.id, &moving)),
+                (Action::GiveUp(_) | Action::End, _) => volume::moving::end(draft, &volume.id, &moving),
                 (Action::Copy | Action::Wait(_), _) => {}
             }
         }

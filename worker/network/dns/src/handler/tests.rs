@@ -2,7 +2,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 use proptest::prelude::*;
 use swarm_types::id::NetworkId;
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::set::NetworkSet;
 
 use super::*;
 use crate::testing;

@@ -1,6 +1,6 @@
 use std::str::FromStr;
 
-use swarm_types::endpoint::{Port, PublishMode};
+use swarm_types::network::endpoint::{Port, PublishMode};
 
 use super::*;
 use crate::testing::{change_network, network, publish, service, serving, starting, task};

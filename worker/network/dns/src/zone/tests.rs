@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::{change_network, entry, network, service, serving, starting, task};
 use swarm_types::id::NetworkId;
-use swarm_types::network_set::{NetworkChange, NetworkSet};
+use swarm_types::network::set::{NetworkChange, NetworkSet};
 
 fn shown(zone: &Zone, name: &str) -> String {
     shown_to(None, zone, name)

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::epoll::{EpollEvent, EpollTimeout};
 use swarm_types::defaults::DATA_PATH_PORT;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::kernel::{LinkKind, Place};
 use tracing::warn;
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::slice;
 
 use swarm_types::domain::{HTTP, HTTPS};
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 
 use super::closed::{Connection, closed};
 use super::input_rule::{InputChain, input_chains};

@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use swarm_types::network_set::NetworkProblem;
-use swarm_types::published_ports::PublishedPorts;
-use swarm_types::rule_name::HOST_TABLE;
+use swarm_types::network::published_ports::PublishedPorts;
+use swarm_types::network::rule_name::HOST_TABLE;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::firewall::{
     Compare, Family, Field, MapElements, Rule, Statement, Table, Value, Verdict,
 };

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarm_types::hash::fnv;
-use swarm_types::network_set::NetworkProblem;
-use swarm_types::published_ports::{OPEN_PORTS, PublishedPorts};
+use swarm_types::network::published_ports::{OPEN_PORTS, PublishedPorts};
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::firewall::{
     Chain, ChainKind, Compare, Family, Field, HookPoint, MapElements, Rule, Set, Statement, Table, Value,
     Verdict,

@@ -10,8 +10,8 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use lab::{CLIENT, Lab, vxlan};
-use swarm_types::endpoint::{Balance, Listener, Port, Protocol, PublishMode};
 use swarm_types::network::NetworkDriver;
+use swarm_types::network::endpoint::{Balance, Listener, Port, Protocol, PublishMode};
 use swarm_worker_network_plan::address::vtep_mac;
 use swarm_worker_network_plan::testing::{World, facts, port};
 
@@ -391,7 +391,7 @@ fn a_port_with_sources_admits_only_those() {
         for (number, list) in lists {
             for protocol in [Protocol::Tcp, Protocol::Udp] {
                 let port = Port { is_restricted: true, ..port(protocol, number, 9000, PublishMode::Ingress) };
-                service.sources.set(&port, &swarm_types::port_source::parse(list).unwrap());
+                service.sources.set(&port, &swarm_types::network::port_source::parse(list).unwrap());
                 service.ports.push(port);
             }
         }
@@ -422,7 +422,7 @@ fn a_shorter_list_of_sources_holds_for_existing_connections() {
     let mut world = world();
     world.service("web", "ingress", &[], |service| {
         let port = Port { is_restricted: true, ..port(Protocol::Tcp, 80, 9000, PublishMode::Ingress) };
-        service.sources.set(&port, &swarm_types::port_source::parse(CLIENT[0]).unwrap());
+        service.sources.set(&port, &swarm_types::network::port_source::parse(CLIENT[0]).unwrap());
         service.ports.push(port);
     });
     world.task("t3", "web", 3, &[("ingress", "10.255.0.13,fd53:255::13")]);

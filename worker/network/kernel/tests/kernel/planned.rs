@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use swarm_types::endpoint::{Protocol, PublishMode};
 use swarm_types::id::{NetworkId, TaskId};
+use swarm_types::network::endpoint::{Protocol, PublishMode};
 use swarm_worker_network_plan::kernel::Place;
 use swarm_worker_network_plan::planner::Planner;
 use swarm_worker_network_plan::testing::{World, facts, port};

@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
-use swarm_types::published_ports::PublishedPorts::{self, Firewall, Open, Strict};
+use swarm_types::network::published_ports::PublishedPorts::{self, Firewall, Open, Strict};
 use swarm_worker_network_plan::firewall::{ChainKind, Family, Field, HookPoint, Statement, Value, Verdict};
 use swarm_worker_network_plan::kernel::{Namespace, Place, Plan};
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::network_set::{NetworkEntry, NetworkSet, TaskEndpoint};
+use swarm_types::network::set::{NetworkEntry, NetworkSet, TaskEndpoint};
 
 use super::Engine;
 use crate::tunnel::Silent;
@@ -77,7 +77,7 @@ mod tests {
     use std::net::IpAddr;
 
     use swarm_types::network::NetworkDriver;
-    use swarm_types::network_set::{NetworkPart, Peer};
+    use swarm_types::network::set::{NetworkPart, Peer};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Comparison of the wanted networks with those in the kernel, reported with the names that users know.
 
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::network_set::NetworkDifference;
+use swarm_types::network::set::NetworkDifference;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_network_kernel::Difference;
 use swarm_worker_network_plan::kernel::Place;

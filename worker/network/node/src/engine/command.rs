@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
+use swarm_types::network::set::{NetworkDifference, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
-use swarm_types::network_set::{NetworkDifference, NetworkSet};
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::{Connect, Connected, DomainCertificate, ExecError};
 use swarm_worker_agent::standalone::Refusal;

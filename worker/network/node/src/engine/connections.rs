@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::network_set::{NetworkSet, TaskEndpoint};
+use swarm_types::network::set::{NetworkSet, TaskEndpoint};
 use swarm_worker_network_kernel::Kernel;
 use swarm_worker_network_plan::kernel::Place;
 use tokio::sync::watch;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use swarm_types::endpoint::{Listener, Port, Protocol, PublishMode};
 use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::endpoint::{Listener, Port, Protocol, PublishMode};
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_kernel::all_listeners;
 use swarm_worker_network_plan::listening::unanswered;
 use swarm_worker_network_plan::relay::Target;

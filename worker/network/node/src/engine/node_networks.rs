@@ -6,13 +6,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use swarm_types::endpoint::Listener;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::meta::Meta;
+use swarm_types::network::endpoint::Listener;
+use swarm_types::network::node_network::{bridge, is_of_node, new_id};
+use swarm_types::network::set::NetworkSet;
+use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::network::{Attachment, AttachmentSpec, Network, NetworkSpec};
-use swarm_types::network_set::NetworkSet;
-use swarm_types::node_network::{bridge, is_of_node, new_id};
-use swarm_types::site::{SiteKind, SitePrefix};
 use swarm_types::time::Timestamp;
 use swarm_types::valid::PREDEFINED;
 use swarm_worker_agent::executor::ExecError;

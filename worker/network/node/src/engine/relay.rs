@@ -5,8 +5,8 @@ use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use swarm_sys::error::chain;
-use swarm_types::endpoint::{Listener, Protocol};
 use swarm_types::id::TaskId;
+use swarm_types::network::endpoint::{Listener, Protocol};
 use swarm_worker_network_plan::kernel::Place;
 use swarm_worker_network_plan::relay::{self, Target};
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::NetworkDescription;
 use swarm_worker_agent::executor::NetworkStatus;
 

@@ -8,7 +8,7 @@ use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockProtocol, SockType, SockaddrStorage, bind, connect, listen,
     setsockopt, socket, sockopt,
 };
-use swarm_types::endpoint::Protocol;
+use swarm_types::network::endpoint::Protocol;
 use swarm_worker_network_plan::port::PortKey;
 use tokio::task::JoinSet;
 

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use swarm_sys::file::{self, Durability};
-use swarm_types::endpoint::Listener;
-use swarm_types::network_set::NetworkProblem;
+use swarm_types::network::endpoint::Listener;
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::port::{Holder, PortKey};
 use tokio::time::Instant;
 use tracing::warn;

@@ -20,11 +20,11 @@ use std::time::Duration;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
-use swarm_types::endpoint::{Balance, EndpointMode, Port, Protocol, PublishMode};
-use swarm_types::network::{Attachment, NetworkDriver};
-use swarm_types::network_set::{
+use swarm_types::network::endpoint::{Balance, EndpointMode, Port, Protocol, PublishMode};
+use swarm_types::network::set::{
     NetworkEntry, NetworkPart, NetworkSet, Peer, SelfPart, ServiceEndpoint, TaskEndpoint,
 };
+use swarm_types::network::{Attachment, NetworkDriver};
 use swarm_types::task::Task;
 use swarm_worker_agent::executor::{ExecError, NetworkService, TaskNetworks};
 use swarm_worker_network_node::{DataPlane, Settings};

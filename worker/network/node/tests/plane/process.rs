@@ -14,7 +14,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::{NetworkEntry, NetworkPart, NetworkSet, SelfPart};
+use swarm_types::network::set::{NetworkEntry, NetworkPart, NetworkSet, SelfPart};
 use swarm_worker_agent::executor::NetworkService;
 use swarm_worker_network_node::{DataPlane, Settings};
 

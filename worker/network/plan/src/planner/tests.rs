@@ -1,9 +1,9 @@
 //! Compares plans with the texts in `../golden`, most of them whole clusters.
 
 use expect_test::{ExpectFile, expect_file};
-use swarm_types::endpoint::{Balance, EndpointMode, Protocol, PublishMode};
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::endpoint::{Balance, EndpointMode, Protocol, PublishMode};
+use swarm_types::network::set::NetworkSet;
 
 use super::*;
 use crate::testing::{World, addr, facts, port};
@@ -59,7 +59,7 @@ fn two_nodes_and_two_services() {
     world.task("web2", "web", 2, &[("app", "10.0.1.12"), ("ingress", "10.255.0.12")]);
     world.task("db1", "db", 2, &[("app", "10.0.1.13"), ("ingress", "10.255.0.13")]);
     check(&world, &facts(), &[], &expect_file!["../golden/two_services.txt"]);
-    let change = |part: &mut swarm_types::network_set::NetworkPart| part.encrypted = true;
+    let change = |part: &mut swarm_types::network::set::NetworkPart| part.encrypted = true;
     for id in ["app", "ingress"] {
         let entry = world.networks.get_mut(&NetworkId::new(id)).unwrap();
         change(Arc::make_mut(&mut entry.network));
@@ -200,7 +200,7 @@ fn a_program_keeps_the_port_that_it_has() {
         service.ports = vec![port(Protocol::Tcp, 22), port(Protocol::Tcp, 80), port(Protocol::Udp, 53)];
     });
     world.task("web1", "web", 2, &[("ingress", "10.255.0.11")]);
-    let listens = |protocol, port, addr: &str| swarm_types::endpoint::Listener {
+    let listens = |protocol, port, addr: &str| swarm_types::network::endpoint::Listener {
         protocol,
         port,
         addr: addr.parse().unwrap(),

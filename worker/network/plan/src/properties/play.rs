@@ -10,15 +10,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use swarm_types::endpoint::{Balance, EndpointMode, Port, Protocol, PublishMode};
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::network::NetworkDriver;
-use swarm_types::network_set::NetworkSet;
+use swarm_types::network::endpoint::{Balance, EndpointMode, Listener, Port, Protocol, PublishMode};
+use swarm_types::network::set::NetworkSet;
 
 use crate::planner::LocalTask;
 use crate::testing::{World, facts, port};
 use crate::underlay::Facts;
-use swarm_types::endpoint::Listener;
 
 /// One event.
 #[derive(Debug, Clone)]
@@ -125,12 +124,12 @@ impl Play {
         local
     }
 
-    fn part(&mut self, network: &str, change: impl FnOnce(&mut swarm_types::network_set::NetworkPart)) {
+    fn part(&mut self, network: &str, change: impl FnOnce(&mut swarm_types::network::set::NetworkPart)) {
         let entry = self.world.networks.get_mut(&NetworkId::new(network)).unwrap();
         change(Arc::make_mut(&mut entry.network));
     }
 
-    fn endpoint(&mut self, id: u8, change: impl Fn(&mut swarm_types::network_set::TaskEndpoint)) {
+    fn endpoint(&mut self, id: u8, change: impl Fn(&mut swarm_types::network::set::TaskEndpoint)) {
         for entry in self.world.networks.values_mut() {
             entry.endpoints.get_mut(&task(id)).into_iter().for_each(|e| change(Arc::make_mut(e)));
         }
@@ -214,7 +213,7 @@ impl Play {
             ("bridge", vec![format!("10.0.3.{n}")]),
             ("v6", vec![format!("fd53:4::{n}")]),
         ];
-        let change = |s: &mut swarm_types::network_set::ServiceEndpoint| {
+        let change = |s: &mut swarm_types::network::set::ServiceEndpoint| {
             s.balance = if sticky { Balance::Sticky } else { Balance::Random };
             s.mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
         };
@@ -232,7 +231,7 @@ impl Play {
             if let Some(first) = s.ports.first_mut().filter(|_| sticky) {
                 first.is_restricted = true;
                 let list = if dnsrr { "10.0.0.0/8" } else { "fd00::/8" };
-                s.sources.set(first, &swarm_types::port_source::parse(list).unwrap());
+                s.sources.set(first, &swarm_types::network::port_source::parse(list).unwrap());
             }
         });
     }

@@ -5,7 +5,7 @@
 //! Never:   prints whole rules.
 //! Start:   [`Field::word`].
 
-use swarm_types::endpoint::Protocol;
+use swarm_types::network::endpoint::Protocol;
 
 use crate::address::protocol_number;
 use crate::firewall::{Field, Value};

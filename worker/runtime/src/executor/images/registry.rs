@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use swarm_sys::error::chain;
-use swarm_types::placement::Platform;
+use swarm_types::task::placement::Platform;
 use swarm_worker_agent::executor::image::{LayerState, PullStep};
 use swarm_worker_agent::executor::{ExecError, ImageInfo, Known, RegistryAuth};
 use tokio::sync::mpsc;

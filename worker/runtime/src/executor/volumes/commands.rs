@@ -1,4 +1,4 @@
-//! Commands that containers run before and after a backup of their volumes ([`swarm_types::backup_command`]).
+//! Commands that containers run before and after a backup of their volumes ([`swarm_types::volume::backup_command`]).
 //!
 //! The volumes of a backup that has begun ([`Begun`]) are in a file, so that the commands after it are run even if its call or the
 //! daemon ends early. The removal of outdated copies has commands of its own, and works the same way.
@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use swarm_sys::file::{remove_if_exists, sync_dir};
 use swarm_sys::lock;
-use swarm_types::backup_command::{BackupCommand, Moment, SELECTION, commands};
+use swarm_types::volume::backup_command::{BackupCommand, Moment, SELECTION, commands};
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_shim::config::Mount;
 use swarm_worker_shim::enter::ExecConfig;

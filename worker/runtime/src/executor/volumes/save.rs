@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_stream::{stream, try_stream};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::executor::saved_volume::{SaveEvent, SaveMethod, SaveProgress, SaveVolumes};
 use tokio::time::{Instant, timeout, timeout_at};

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
-use swarm_types::replaced_volume::replaced_at;
+use swarm_types::volume::replaced::replaced_at;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::executor::saved_volume::{
     BackupFile, Contents, RemoveCopies, Repository, RestoreVolume, SaveEvent, SaveMethod, SaveProgress,

@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt};
 use swarm_sys::error::chain;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::executor::snapshot::{
     Replaced, RestoreSnapshot, SnapshotService, TakeEvent, TakeSnapshots, TakenSnapshots,

@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use swarm_types::health::HealthTest;
+use swarm_types::container::health::HealthTest;
 use tokio::io::AsyncReadExt;
 
 use super::super::testing::{Tar, config, docker_archive, oci_archive, pack};

@@ -17,7 +17,7 @@ use swarm_sys::error::chain;
 use swarm_types::container::VolumeMount;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::{Clock, Timestamp};
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 
 use super::*;
 use crate::volume::{Record, Volumes};

@@ -5,7 +5,7 @@ use std::io::Write;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use sha2::{Digest, Sha256};
-use swarm_types::backup_file::{self, FOLDER};
+use swarm_types::cluster::backup_file::{self, FOLDER};
 use swarm_types::id::ClusterId;
 use swarm_types::time::Timestamp;
 use swarm_worker_repository::{Access, RepositoryError, SideFolder};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use swarm_sys::error::chain;
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_repository::BLOB_MIN;
 
 use super::super::extent::changed_ranges;

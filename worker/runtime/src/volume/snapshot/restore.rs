@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use nix::unistd::syncfs;
 use swarm_sys::file::sync_dir;
-use swarm_types::container_volume::DATA_DIR;
-use swarm_types::replaced_volume;
+use swarm_types::container::volume::DATA_DIR;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
 
 use super::super::extent::changed_ranges;
@@ -116,10 +116,10 @@ impl Volumes {
         let mut rename = || -> io::Result<Option<String>> {
             check_name(name)?;
             // The data that a restore has replaced in the same second has such a name too.
-            while self.record(&replaced_volume::name(name, at))?.kept_until_ms > 0 {
+            while self.record(&volume::replaced::name(name, at))?.kept_until_ms > 0 {
                 at = at.plus(Duration::from_secs(1));
             }
-            let kept_as = replaced_volume::name(name, at);
+            let kept_as = volume::replaced::name(name, at);
             if !self.exists(&kept_as)? {
                 if !self.exists(name)? {
                     return Ok(None);

@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use swarm_sys::lock;
-use swarm_types::container_volume::DATA_DIR;
+use swarm_types::container::volume::DATA_DIR;
 use swarm_types::id::SnapshotId;
-use swarm_types::volume_snapshot::VolumeSnapshot;
+use swarm_types::volume::snapshot::VolumeSnapshot;
 use swarm_worker_agent::executor::volume::VolumeContent;
 
 use super::super::delta::{self, Delta};

@@ -5,10 +5,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use swarm_types::container_volume::DATA_DIR;
+use swarm_types::container::volume::DATA_DIR;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
 use swarm_worker_core::pool::standby_bases_to_remove;
 
 use super::super::{VolumeError, Volumes, disk, pool};

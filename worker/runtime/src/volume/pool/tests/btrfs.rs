@@ -11,7 +11,7 @@ use std::time::Duration;
 use swarm_types::id::SnapshotId;
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
 use swarm_worker_agent::executor::volume::VolumeContent;
 

@@ -20,7 +20,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{major, minor};
 use nix::unistd::syncfs;
 use swarm_types::id::SnapshotId;
-use swarm_types::volume_snapshot::{SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
 use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeStart};
 
 use super::{MIB, NONE, Noon};

@@ -14,7 +14,7 @@ use swarm_sys::file::{RESERVE, if_exists};
 use swarm_types::id::{IdSource, Seed, SnapshotId};
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::snapshot::RestoreSnapshot;
 use swarm_worker_agent::executor::volume::VolumeStart;
 

@@ -15,7 +15,7 @@ use nix::sys::stat::Mode;
 use nix::time::{ClockId, clock_gettime};
 use swarm_types::id::{IdSource, Seed, SnapshotId};
 use swarm_types::time::{Clock, Timestamp};
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 
 use super::MIB;
 use super::machine::{BTRFS, EXT4, FileSystem, Machine, XFS, has_btrfs, run, send_standby_copy};

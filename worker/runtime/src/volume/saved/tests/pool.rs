@@ -10,7 +10,7 @@ use nix::sys::stat::{major, minor};
 use swarm_types::container::VolumeMount;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
-use swarm_types::volume_snapshot::SnapshotKind;
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::saved_volume::{SaveMethod, SavedVolume};
 
 use super::super::Bases;

@@ -1,0 +1,17 @@
+//! Domain: the domains of services, their certificates and access control, and Traefik's labels.
+//!
+//! Reads:   services, their labels, the cluster.
+//! Writes:  the domains of services, certificates, middlewares.
+//! Never:   contacts a CA, or serves a request.
+//! Start:   [`certificate`], [`label_domain`].
+//!
+//! Files in reading order: `control.rs`, `port.rs`, `certificate.rs`, `label_domain.rs`, `traefik.rs`, `exposure.rs`,
+//! `access.rs`. In other crates: `types/src/domain.rs`, `manager/server/src/domain.rs`.
+
+pub mod access;
+pub mod certificate;
+pub(crate) mod control;
+pub mod exposure;
+pub mod label_domain;
+pub(crate) mod port;
+pub(crate) mod traefik;

@@ -1,0 +1,15 @@
+//! Monitoring: what users learn about the state of the cluster and its changes.
+//!
+//! Reads:   the store and its events.
+//! Writes:  nothing.
+//! Never:   sends a message.
+//! Start:   [`why`], [`alert`].
+//!
+//! Files in reading order: `event.rs`, `audit.rs`, `rollout.rs`, `why.rs`, `alert.rs`. In other crates:
+//! `types/src/alert.rs`, `manager/server/src/monitoring.rs`.
+
+pub mod alert;
+pub mod audit;
+pub mod event;
+pub mod rollout;
+pub mod why;

@@ -1,0 +1,137 @@
+//! Rules about the backups of volumes.
+//!
+//! Reads:   the cluster's place for backups; volumes and the times of their copies.
+//! Writes:  nothing.
+//! Never:   wants a place while volumes are only being tried out.
+//! Start:   [`conditions`].
+
+use std::time::Duration;
+
+use swarm_types::alert::{AlertKey, AlertKind};
+use swarm_types::time::Timestamp;
+use swarm_types::volume::Volume;
+
+use super::rule::Condition;
+use crate::store::View;
+use crate::volume::backup::schedule::late_since;
+
+/// Time for which a backup fails before that is an alert: it is tried again and again.
+const FAILING: Duration = Duration::from_secs(1800);
+/// Age of a volume from which on its data counts.
+const TRIED_OUT: Duration = Duration::from_secs(24 * 3600);
+
+/// Returns the conditions that are met.
+pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Condition)> {
+    let mut found = Vec::new();
+    let mut add = |kind, subject: String, name: &str, text| {
+        let condition = Condition { name: name.to_owned(), text, ..Condition::default() };
+        found.push((AlertKey { kind, subject }, condition));
+    };
+    let Some(target) = view.cluster().map(|cluster| &cluster.backup_target) else { return found };
+    if target.url.is_empty() {
+        let has_data = |volume: &Volume| {
+            let age = now.since(volume.meta.created_at);
+            volume.newest().is_some() && volume.spec.options.is_empty() && age >= TRIED_OUT
+        };
+        let count = view.volumes().filter(|volume| has_data(volume)).count();
+        if count > 0 && !target.is_refused {
+            let text = format!(
+                "{count} volumes have data that would be lost with their node: set a backup target with \
+                 `swarmctl backup target set URL`, or opt out with `swarmctl backup target none`"
+            );
+            add(AlertKind::NoBackupTarget, String::new(), "", text);
+        }
+        return found;
+    }
+    for volume in view.volumes() {
+        let Some(last) = late_since(volume, now).or_else(|| failing_since(volume, now)) else { continue };
+        let backups = &volume.backups;
+        let newest = match backups.newest.is_zero() {
+            true => "it has no backup".to_owned(),
+            false => format!("its newest backup is from {last}"),
+        };
+        let why = if backups.error.is_empty() { String::new() } else { format!(": {}", backups.error) };
+        let name = &volume.spec.annotations.name;
+        add(AlertKind::BackupLate, volume.id.to_string(), name, format!("{newest}{why}"));
+    }
+    found
+}
+
+/// Returns the time of the newest copy of a volume if a later one was due and fails: a month may pass until it is late.
+fn failing_since(volume: &Volume, now: Timestamp) -> Option<Timestamp> {
+    let schedule = volume.spec.backup.as_ref()?.schedule.as_ref()?;
+    let backups = &volume.backups;
+    // The first one is due at once.
+    let (last, due) = match backups.newest.is_zero() {
+        true => (backups.since, backups.since),
+        false => (backups.newest, schedule.next(backups.newest)),
+    };
+    (!backups.error.is_empty() && due.plus(FAILING) <= now).then_some(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::cluster::Cluster;
+    use swarm_types::time::schedule::Schedule;
+    use swarm_types::volume::VolumeCopy;
+    use swarm_types::volume::backup::BackupPolicy;
+
+    use super::*;
+    use crate::store::Draft;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+    const START: Timestamp = Timestamp(1_795_000_000_000);
+
+    /// Returns the alerts after this time for a volume that was saved hourly until the start.
+    fn alerts(url: &str, is_refused: bool, after: Duration) -> Vec<(AlertKind, String)> {
+        alerts_of("hourly", "disk full", (url, is_refused), after)
+    }
+
+    fn alerts_of(
+        schedule: &str,
+        error: &str,
+        (url, is_refused): (&str, bool),
+        after: Duration,
+    ) -> Vec<(AlertKind, String)> {
+        let mut draft = Draft::new(View::default(), START);
+        let mut cluster = Cluster { id: "c".into(), ..Cluster::default() };
+        (cluster.backup_target.url, cluster.backup_target.is_refused) = (url.into(), is_refused);
+        draft.put_cluster(cluster);
+        let mut volume = Volume { id: "v".into(), ..Volume::default() };
+        volume.meta.created_at = START;
+        volume.spec.annotations.name = "data".into();
+        let schedule = Some(Schedule::parse(schedule).unwrap());
+        volume.spec.backup = Some(BackupPolicy { schedule, ..BackupPolicy::default() });
+        volume.copies.insert("n".into(), VolumeCopy { started_at: START, ..VolumeCopy::default() });
+        (volume.backups.newest, volume.backups.error) = (START, error.into());
+        draft.put_volume(volume);
+        let found = conditions(&draft, START.plus(after));
+        found.into_iter().map(|(key, condition)| (key.kind, condition.text)).collect()
+    }
+
+    #[test]
+    fn a_backup_is_late_after_two_periods() {
+        assert_eq!(alerts("/b", false, HOUR), []);
+        let text = format!("its newest backup is from {START}: disk full");
+        assert_eq!(alerts("/b", false, HOUR * 3), [(AlertKind::BackupLate, text)]);
+    }
+
+    #[test]
+    fn a_monthly_backup_that_fails_is_an_alert_on_the_same_day() {
+        let due = Schedule::parse("monthly").unwrap().next(START).since(START);
+        let after = |error, time| alerts_of("monthly", error, ("/b", false), due + time).len();
+        assert_eq!(after("disk full", Duration::from_secs(60)), 0, "it is tried again");
+        assert_eq!(after("disk full", HOUR), 1);
+        assert_eq!(after("", HOUR), 0, "it may be under way");
+    }
+
+    #[test]
+    fn a_missing_place_is_reported_until_a_user_decides() {
+        assert_eq!(alerts("", false, HOUR), [], "the cluster is being tried out");
+        let [(AlertKind::NoBackupTarget, text)] = &alerts("", false, HOUR * 25)[..] else {
+            panic!("one alert")
+        };
+        assert!(text.starts_with("1 volumes have data"), "{text}");
+        assert_eq!(alerts("", true, HOUR * 25), []);
+    }
+}

@@ -1,0 +1,198 @@
+//! Rollout: whether the last change of a service has succeeded.
+//!
+//! Reads:   a service, its tasks, their nodes.
+//! Writes:  nothing: the result follows from the store, so it costs no entry in the log.
+//! Never:   reports a failure of tasks while the update loop may still pause or roll back for it.
+//! Start:   [`read`].
+
+mod slot;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_types::node::NodeState;
+use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
+use swarm_types::service::{Mode, Service, UpdateState, UpdateStatus};
+use swarm_types::task::Task;
+use swarm_types::task::policy::FailureAction;
+use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
+
+use crate::orchestrator::dirty::is_dirty;
+use crate::service::update::{self, Progress};
+use crate::store::View;
+use slot::State;
+
+/// Time for which tasks may wait for a node, or a node may try to prepare one, before the change has failed.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Time within which the tasks of a global service are created if a node is suitable.
+const TASKS_CREATED: Duration = Duration::from_secs(1);
+
+/// Moment from which ended and waiting tasks count against a change.
+#[derive(Debug, Clone, Copy)]
+pub struct Since {
+    /// Version of the store.
+    pub version: u64,
+    /// Time of the cluster.
+    pub at: Timestamp,
+}
+
+impl Since {
+    /// Returns the moment of a service's last change.
+    pub fn change_of(service: &Service) -> Since {
+        Since { version: service.spec_at, at: service.meta.updated_at }
+    }
+}
+
+/// Returns the result of the last change, and the time at which it changes without any event.
+pub fn read(view: &View, service: &Service, since: Since, now: Timestamp) -> (Rollout, Option<Timestamp>) {
+    if let Some(rollout) = crate::service::pre_deploy::report::rollout(view, service) {
+        return (rollout, None);
+    }
+    // A change starts no task: the next run has it.
+    if service.is_scheduled() {
+        return (Rollout::Succeeded, None);
+    }
+    let status = service.update_status.as_ref();
+    if let Some(failure) = status.and_then(|status| failed_update(view, service, status)) {
+        return (Rollout::Failed(failure), None);
+    }
+    let open = status.filter(|_| is_open(status));
+    let slots = slot::states(view, service, since, open.is_some());
+    let next = match all_run_since(service, &slots) {
+        Some(_) if open.is_some() && !ends_with_delay(service) => None,
+        Some(_) if service.undo_run().is_some_and(|run| run.state == RunState::Waiting) => None,
+        Some(started) => Some((Rollout::Succeeded, monitored_at(service, started, slots.is_empty()))),
+        None if open.is_some_and(|status| is_decided_later(view, service, status, &slots, now)) => None,
+        None => failure(view, service, slots, since).map(|(failure, at)| (Rollout::Failed(failure), at)),
+    };
+    match next {
+        Some((rollout, at)) if at <= now => (rollout, None),
+        next => (Rollout::InProgress, next.map(|(_, at)| at)),
+    }
+}
+
+fn is_open(status: Option<&UpdateStatus>) -> bool {
+    status.is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted))
+}
+
+/// True for a rollback that the managers began. After one by a user, the replaced spec is the previous one.
+fn is_automatic_rollback(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    matches!(state, Some(UpdateState::RollbackStarted | UpdateState::RollbackCompleted))
+        && service.previous_spec.is_none()
+}
+
+/// Returns the failure that the update loop has stored.
+fn failed_update(view: &View, service: &Service, status: &UpdateStatus) -> Option<RolloutFailure> {
+    let (cause, message) = match status.state {
+        UpdateState::Paused | UpdateState::RollbackPaused => (Cause::Paused, status.message.as_str()),
+        UpdateState::RollbackCompleted if is_automatic_rollback(service) => {
+            (Cause::RolledBack, "update failed and was rolled back")
+        }
+        UpdateState::RollbackCompleted
+        | UpdateState::RollbackStarted
+        | UpdateState::Updating
+        | UpdateState::Completed => return None,
+    };
+    let is_culprit = |task: &&Arc<Task>| match cause == Cause::RolledBack {
+        true => task.spec_version + 1 == service.spec_version && is_dirty(view, task, service),
+        false => task.spec_version == service.spec_version && task.meta.created_at >= status.started_at,
+    };
+    let ended = view.tasks_of_service(&service.id).filter(|task| slot::has_ended(task));
+    let task = ended.filter(is_culprit).min_by_key(|task| task.status.applied_at);
+    let message = match task.filter(|task| !task.status.err.is_empty()) {
+        Some(task) => format!("{message}: {}", task.status.err),
+        None => message.to_owned(),
+    };
+    let note = service.migration_note().filter(|_| cause == Cause::RolledBack);
+    let message = note.map_or_else(|| message.clone(), |note| format!("{message}; {note}"));
+    Some(RolloutFailure { cause, task: task.map(|task| task.id).unwrap_or_default(), attempts: 1, message })
+}
+
+/// Returns the time at which the last task began to run, if all wanted ones run or have done their work.
+fn all_run_since(service: &Service, slots: &[State]) -> Option<Timestamp> {
+    let is_whole = match service.spec.mode {
+        Mode::Replicated { replicas: wanted } | Mode::ReplicatedJob { completions: wanted, .. } => {
+            slots.len() as u64 == wanted
+        }
+        Mode::Global | Mode::GlobalJob => true,
+    };
+    let later = |last: Timestamp, slot: &State| Some(last.max(slot.done_since()?));
+    slots.iter().try_fold(Timestamp::ZERO, later).filter(|_| is_whole)
+}
+
+/// True if the update stays open for the delay after its last task, when nothing can make it fail any more.
+fn ends_with_delay(service: &Service) -> bool {
+    let policy = update::policy(service);
+    policy.delay > policy.watch() && !is_automatic_rollback(service)
+}
+
+/// Returns the end of the monitoring period of tasks that run since `started`.
+fn monitored_at(service: &Service, started: Timestamp, has_no_task: bool) -> Timestamp {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let monitor = match state == Some(UpdateState::RollbackCompleted) {
+        true => service.spec.rollback_policy().watch(),
+        false => update::policy(service).watch(),
+    };
+    match has_no_task && service.spec.mode.is_per_node() {
+        true => service.meta.updated_at.plus(monitor.min(TASKS_CREATED)),
+        false if started.is_zero() => Timestamp::ZERO,
+        false => started.plus(monitor),
+    }
+}
+
+/// True while an open update has slots without a result, or is about to be paused or rolled back.
+fn is_decided_later(
+    view: &View,
+    service: &Service,
+    status: &UpdateStatus,
+    slots: &[State],
+    now: Timestamp,
+) -> bool {
+    let policy = update::policy(service);
+    let acts = policy.failure_action != FailureAction::Continue;
+    let progress = Progress::read(view, service, status.started_at, now);
+    let has_no_result = |slot: &State| match slot {
+        State::Outdated => !progress.is_blocked(policy),
+        State::Starting { has_failed } => !has_failed,
+        State::Waits { is_beside, .. } => *is_beside && acts,
+        State::Done { .. } | State::Failed(_) => false,
+    };
+    slots.iter().any(has_no_result) || acts && progress.has_failed(policy)
+}
+
+/// Returns the reason why tasks are missing, and the time from which it is a failure. `None` if they may still start.
+fn failure(
+    view: &View,
+    service: &Service,
+    slots: Vec<State>,
+    since: Since,
+) -> Option<(RolloutFailure, Timestamp)> {
+    let (mut waiting, mut is_any_starting) = (None, false);
+    let mut last_change = since.at.max(service.meta.updated_at);
+    for slot in slots {
+        match slot {
+            State::Failed(failure) => return Some((failure, Timestamp::ZERO)),
+            State::Waits { failure, since, .. } => {
+                last_change = last_change.max(since);
+                waiting.get_or_insert(failure);
+            }
+            State::Starting { .. } => is_any_starting = true,
+            // An open update is blocked by now; otherwise one is about to begin.
+            State::Outdated => is_any_starting |= !is_open(service.update_status.as_ref()),
+            State::Done { .. } => {}
+        }
+    }
+    // A task that stops frees its ports and its reservation.
+    let stops = |task: &Arc<Task>| {
+        let is_reported = view.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
+        !task.is_wanted() && task.status.state == TaskState::Running && is_reported
+    };
+    let may_start = is_any_starting || view.tasks_of_service(&service.id).any(stops);
+    waiting.filter(|_| !may_start).map(|failure| (failure, last_change.plus(PATIENCE)))
+}
+
+#[cfg(test)]
+mod tests;

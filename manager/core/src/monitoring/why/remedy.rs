@@ -1,0 +1,178 @@
+//! Remedy: the changes that let waiting tasks start, as commands.
+//!
+//! Reads:   a trial and its solutions.
+//! Writes:  nothing.
+//! Never:   executes a command.
+//! Start:   [`for_waiting`].
+
+use std::sync::Arc;
+
+use swarm_types::container::CONTAINER_LEVEL;
+use swarm_types::id::NodeId;
+use swarm_types::network::endpoint::Port;
+use swarm_types::node::Node;
+use swarm_types::service::{Mode, Service, UpdateState};
+use swarm_types::task::TaskSpec;
+use swarm_types::task::resources::{NANO_CPU, Resources};
+
+use super::trial::{Side, Solution, Step, Trial};
+use super::{Remedy, counted};
+use crate::control::resolve;
+use crate::scheduler::filter::{cpus, fits_forever};
+use crate::store::View;
+
+/// Returns the changes of nodes and those of the service with which `tasks` waiting tasks find a node.
+pub(super) fn for_waiting(trial: &Trial<'_>, tasks: u64) -> Vec<Remedy> {
+    let solutions = [Side::Nodes, Side::Service].into_iter().filter_map(|side| trial.solve(tasks, side));
+    let mut remedies: Vec<Remedy> = solutions.map(|solution| of_solution(trial, &solution, tasks)).collect();
+    remedies.dedup();
+    remedies
+}
+
+fn of_solution(trial: &Trial<'_>, solution: &Solution, waiting: u64) -> Remedy {
+    let text = |(node, step): &(NodeId, Step)| command(trial.view, node, step);
+    let is_move = |(_, step): &&(NodeId, Step)| matches!(step, Step::Move(_));
+    let mut steps: Vec<String> = solution.steps.iter().filter(|step| !is_move(step)).map(text).collect();
+    let flags = flags(&trial.demand.spec, &solution.spec);
+    if !flags.is_empty() {
+        steps.push(update(trial.service, &flags.join(" ")));
+    }
+    // Last, because a move is refused while the constraints exclude the node.
+    steps.extend(solution.steps.iter().filter(is_move).map(text));
+    let mut effect = starting(solution.tasks, waiting);
+    if solution.spec.host_ports != trial.demand.spec.host_ports {
+        effect += ", on a port that each node chooses";
+    }
+    Remedy { steps, effect }
+}
+
+fn starting(tasks: u64, waiting: u64) -> String {
+    match waiting {
+        1 => "the task starts".to_owned(),
+        _ if tasks >= waiting => format!("all {waiting} tasks start"),
+        _ => format!("at least {tasks} of the {waiting} tasks start"),
+    }
+}
+
+/// Returns the command or the instruction for a step on a node.
+pub(super) fn command(view: &View, node: &NodeId, step: &Step) -> String {
+    let name = view.node_name(node);
+    // Host names need not be unique.
+    let is_unique = resolve::node(view, &name).is_ok_and(|found| found.id == *node);
+    let node = quoted(if is_unique { name.as_str() } else { node.as_str() });
+    match step {
+        Step::Activate => format!("swarmctl node update --availability active {node}"),
+        Step::Label(key, value) => {
+            format!("swarmctl node update --label-add {} {node}", quoted(&format!("{key}={value}")))
+        }
+        Step::Move(volume) => format!("swarmctl volume move --to {node} {volume}"),
+        Step::Start => format!("on {node}: start the machine and swarmd"),
+        Step::Upgrade => format!("on {node}: upgrade swarmd"),
+        Step::AllowHostAccess => format!("on {node}: restart swarmd with --allow-host-access"),
+        Step::NetworkConfig(config) => {
+            format!("on {node}: swarmctl network create --config-only --subnet SUBNET {config}")
+        }
+    }
+}
+
+/// Returns the command that updates a service with these flags.
+pub(super) fn update(service: &Service, flags: &str) -> String {
+    format!("swarmctl service update {flags} {}", service.spec.annotations.name)
+}
+
+/// Returns the flags of `service update` that turn a template into the one of a solution.
+fn flags(old: &TaskSpec, new: &TaskSpec) -> Vec<String> {
+    let (before, after) = (old.resources.reservations, new.resources.reservations);
+    let mut flags = Vec::new();
+    if before.nano_cpus != after.nano_cpus {
+        flags.push(format!("--reserve-cpu {}", cpus(after.nano_cpus)));
+    }
+    if before.memory_bytes != after.memory_bytes {
+        flags.push(format!("--reserve-memory {}m", after.memory_bytes >> 20));
+    }
+    let removed = old.placement.constraints.iter().filter(|one| !new.placement.constraints.contains(one));
+    flags.extend(removed.map(|one| format!("--constraint-rm {}", quoted(&one.to_string()))));
+    if old.placement.max_replicas_per_node != new.placement.max_replicas_per_node {
+        flags.push(format!("--replicas-max-per-node {}", new.placement.max_replicas_per_node));
+    }
+    for (kind, number) in &old.generic {
+        match new.generic.get(kind) {
+            None => flags.push(format!("--generic-resource-rm {}", quoted(kind))),
+            Some(left) if left != number => {
+                flags.push(format!("--generic-resource-add {}", quoted(&format!("{kind}={left}"))));
+            }
+            Some(_) => {}
+        }
+    }
+    for (taken, free) in old.host_ports.iter().zip(&new.host_ports).filter(|(old, new)| old != new) {
+        flags.push(format!("--publish-rm {} --publish-add {}", host_port(taken), host_port(free)));
+    }
+    flags
+}
+
+fn host_port(port: &Port) -> String {
+    let published =
+        if port.published == 0 { String::new() } else { format!("published={},", port.published) };
+    let ip = port.host_ip.map(|ip| format!(",ip={ip}")).unwrap_or_default();
+    format!("{published}target={},protocol={},mode=host{ip}", port.target, port.protocol.as_str())
+}
+
+/// Returns the global services that have a task on a node while it takes tasks.
+pub(super) fn globals<'a>(view: &'a View, node: &'a Node) -> impl Iterator<Item = &'a Arc<Service>> {
+    view.services()
+        .filter(move |service| service.spec.mode == Mode::Global && fits_forever(&service.spec.task, node))
+}
+
+/// Returns the new nodes that take `tasks` tasks; none if a node needs more than its size to suit them.
+pub(super) fn join(trial: &Trial<'_>, tasks: u64) -> Option<Remedy> {
+    let (spec, needs) = (&trial.demand.spec, &trial.demand.needs);
+    let mut node = Node::default();
+    node.description.container_level = CONTAINER_LEVEL;
+    node.description.network.encryption = "kernel".into();
+    let others: Vec<&TaskSpec> = globals(trial.view, &node).map(|other| &*other.spec.task).collect();
+    let mut their_ports = others.iter().flat_map(|other| &other.host_ports);
+    let is_plain = spec.placement.constraints.is_empty()
+        && !their_ports.any(|taken| spec.host_ports.iter().any(|port| port.collides_with(taken)))
+        && spec.generic.is_empty()
+        && spec.host_ports.iter().all(|port| port.host_ip.is_none())
+        && needs.missing(&node).is_none();
+    let each = match spec.placement.max_replicas_per_node {
+        _ if spec.host_ports.iter().any(|port| port.published != 0) => 1,
+        0 => tasks,
+        limit => limit.min(tasks),
+    };
+    let nodes = tasks.div_ceil(each);
+    if !is_plain || (nodes > 1 && needs.decides_for_others()) {
+        return None;
+    }
+    let reserved = spec.resources.reservations;
+    let (nano_cpus, memory_bytes) =
+        (reserved.nano_cpus.saturating_mul(each), reserved.memory_bytes.saturating_mul(each));
+    let all = others
+        .iter()
+        .fold(Resources { nano_cpus, memory_bytes }, |sum, other| sum.plus(other.resources.reservations));
+    let (thousandths, mib) = (all.nano_cpus.div_ceil(NANO_CPU / 1000), all.memory_bytes.div_ceil(1 << 20));
+    let cpu =
+        (thousandths > 0).then(|| format!("{} CPUs", cpus(thousandths.saturating_mul(NANO_CPU / 1000))));
+    let sizes: Vec<String> = cpu.into_iter().chain((mib > 0).then(|| format!("{mib} MiB"))).collect();
+    let size =
+        if sizes.is_empty() { String::new() } else { format!(" with at least {}", sizes.join(" and ")) };
+    let platform = spec.placement.platforms.first();
+    let platform = platform.map(|one| format!(" for {}/{}", one.os, one.architecture)).unwrap_or_default();
+    let step = format!("join {}{platform}{size}: swarmctl join-token worker", counted(nodes, "new node"));
+    Some(Remedy::new(step, &starting(tasks, tasks)))
+}
+
+/// Returns the rollback of an update that has paused.
+pub(super) fn rollback(service: &Service) -> Option<Remedy> {
+    let is_paused = service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Paused);
+    let step = format!("swarmctl service rollback {}", service.spec.annotations.name);
+    (is_paused && service.previous_spec.is_some())
+        .then(|| Remedy::new(step, "all tasks get the spec from before the update"))
+}
+
+/// Returns a word for a shell.
+fn quoted(word: &str) -> String {
+    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/=,".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}

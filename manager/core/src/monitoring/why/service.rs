@@ -1,0 +1,115 @@
+//! Findings about a service: its tasks, its update, and the nodes without a task of a global service.
+//!
+//! Reads:   a service, its tasks, nodes.
+//! Writes:  nothing.
+//! Never:   explains more than a few tasks, however many there are.
+//! Start:   [`findings`].
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use swarm_types::node::Node;
+use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::{Service, UpdateState};
+use swarm_types::task::Task;
+use swarm_types::task::state::TaskState;
+
+use super::waiting::{self, runs, waits};
+use super::{Finding, MOST_SHOWN, Query, Topic, counted, remedy, task};
+use crate::monitoring::alert::wanted;
+use crate::orchestrator::mode::belongs_on;
+use crate::orchestrator::slot::{Slot, key_of, on_node};
+use crate::scheduler::feasibility::no_room_for;
+use crate::store::View;
+
+pub(super) fn findings(query: &Query<'_>, service: &Service) -> Vec<Finding> {
+    let view = query.view;
+    let tasks = || view.tasks_of_service(&service.id);
+    let running = tasks().filter(|task| runs(task)).count();
+    let text = format!("{running} of {} running", counted(wanted(view, service), "task"));
+    let mut state = Finding::new(Topic::State, &service.spec.annotations.name, text);
+    let groups = waiting::groups(view, service);
+    let mut current: Vec<&Arc<Task>> = tasks().filter(|task| is_current(view, task)).collect();
+    // Those that failed come first, then those that start or wait; those that have done their work come last.
+    current.sort_by_key(|task| {
+        let is_done = task.status.state == TaskState::Complete;
+        (is_done, task.is_wanted(), runs(task), Reverse(task.attempt.count), waits(task), task.slot)
+    });
+    if groups.len() > MOST_SHOWN || current.len() > MOST_SHOWN {
+        state.details.push("not all tasks are explained: see `swarmctl why TASK`".to_owned());
+    }
+    let mut found = vec![state];
+    found.extend(release(view, service));
+    found.extend(update(view, service));
+    found.extend(groups.iter().take(MOST_SHOWN).map(|group| waiting::finding(view, service, group, None)));
+    found.extend(nodes_without_task(view, service));
+    found.extend(current.iter().take(MOST_SHOWN).flat_map(|task| task::of_slot(query, service, task)));
+    found
+}
+
+/// True if the task should run, or is the last one of a slot that gets no other.
+fn is_current(view: &View, task: &Task) -> bool {
+    let is_last =
+        || Slot::read(view, &task.service, key_of(task)).spent().is_some_and(|last| last.id == task.id);
+    task.is_wanted() || (task.desired_state == TaskState::Shutdown && is_last())
+}
+
+/// Returns the state of a release that has not taken effect, and that of the task of its step.
+fn release(view: &View, service: &Service) -> Vec<Finding> {
+    let Some(run) = service.pending.as_deref().map(|pending| &pending.run) else { return Vec::new() };
+    let topic = if run.state == RunState::Failed { Topic::Failed } else { Topic::State };
+    let finding = Finding::new(topic, &service.spec.annotations.name, run.message.clone());
+    let step = view.task(&run.task).filter(|_| run.state == RunState::Running);
+    [finding].into_iter().chain(step.map(|step| task::of_step(step))).collect()
+}
+
+/// Returns the state of an update that has not completed.
+fn update(view: &View, service: &Service) -> Option<Finding> {
+    let status = service.update_status.as_ref()?;
+    let topic = match status.state {
+        UpdateState::Completed => return None,
+        UpdateState::Paused | UpdateState::RollbackPaused => Topic::Failed,
+        UpdateState::Updating | UpdateState::RollbackStarted | UpdateState::RollbackCompleted => Topic::State,
+    };
+    let mut finding = Finding::new(topic, &service.spec.annotations.name, status.message.clone());
+    if topic == Topic::Failed && no_room_for(view, service).is_some() {
+        let nodes: Vec<&Arc<Node>> = view.nodes().collect();
+        finding.details = waiting::obstacles(&waiting::trial_of_template(view, service, &nodes));
+    } else if topic == Topic::Failed {
+        let has_failed = |task: &&Arc<Task>| {
+            task.spec_version == service.spec_version
+                && task.status.state.is_terminal()
+                && !task.status.err.is_empty()
+        };
+        let last =
+            view.tasks_of_service(&service.id).filter(has_failed).max_by_key(|task| task.status.applied_at);
+        finding
+            .details
+            .extend(last.map(|task| format!("{}: {}", super::task_name(view, task), task.status.err)));
+    }
+    finding.remedies.extend(remedy::rollback(service));
+    Some(finding)
+}
+
+/// Returns why nodes get no task of a global service. That is a problem only if none has one.
+fn nodes_without_task(view: &View, service: &Service) -> Option<Finding> {
+    if !service.spec.mode.is_per_node() {
+        return None;
+    }
+    let is_left_out = |node: &&Arc<Node>| {
+        !belongs_on(service, node) && !Slot::read(view, &service.id, on_node(node.id)).is_active()
+    };
+    let nodes: Vec<&Arc<Node>> = view.nodes().filter(is_left_out).collect();
+    if nodes.is_empty() {
+        return None;
+    }
+    let topic = if nodes.len() == view.nodes().count() { Topic::Waits } else { Topic::State };
+    let text = format!("no task on {}", counted(nodes.len(), "node"));
+    let mut finding = Finding::new(topic, &service.spec.annotations.name, text);
+    let trial = waiting::trial_of_template(view, service, &nodes);
+    finding.details = waiting::obstacles(&trial);
+    if topic == Topic::Waits {
+        finding.remedies = remedy::for_waiting(&trial, 1);
+    }
+    Some(finding)
+}

@@ -1,0 +1,131 @@
+//! Findings about one task: why it does not run yet, and why it is on its node.
+//!
+//! Reads:   a task, its slot, its node; its origin.
+//! Writes:  nothing.
+//! Never:   derives a placement from the present state: the nodes have changed since.
+//! Start:   [`findings`], [`of_slot`].
+
+use std::time::Duration;
+
+use swarm_types::defaults::RESTART_DELAY;
+use swarm_types::service::Service;
+use swarm_types::task::Task;
+use swarm_types::task::origin::{Choice, Criterion};
+use swarm_types::task::state::TaskState;
+
+use super::trial::Step;
+use super::{Finding, Query, Remedy, Topic, counted, history, remedy, span, task_name, waiting};
+use crate::node::absence::is_away;
+use crate::orchestrator::slot::{Slot, key_of};
+use crate::scheduler::advice::minute;
+use crate::store::View;
+
+/// Remaining restart delay from which a shorter one is proposed.
+const LONG_DELAY: Duration = Duration::from_secs(60);
+
+pub(super) fn findings(query: &Query<'_>, task: &Task) -> Vec<Finding> {
+    let view = query.view;
+    if swarm_types::service::pre_deploy::Step::of(&task.service).is_some() {
+        return [of_step(task)].into_iter().chain(placement(view, task)).collect();
+    }
+    let Some(service) = view.service(&task.service) else {
+        let text = format!("{}: its service was removed", task.status.state);
+        return vec![Finding::new(Topic::Replaced, &task_name(view, task), text)];
+    };
+    let groups = waiting::groups(view, service);
+    let own = groups.iter().find(|group| group.iter().any(|other| other.id == task.id));
+    let wait = own.map(|group| waiting::finding(view, service, group, None));
+    wait.into_iter().chain(of_slot(query, service, task)).collect()
+}
+
+/// Returns the state of the task of a pre-deploy step. It has no slot, and is never replaced.
+pub(super) fn of_step(task: &Task) -> Finding {
+    let (state, err) = (task.status.state, &task.status.err);
+    if err.is_empty() {
+        return Finding::new(Topic::State, &task.name(), state.to_string());
+    }
+    let topic = if task.is_live() { Topic::Waits } else { Topic::Failed };
+    Finding::new(topic, &task.name(), format!("{state}: {err}"))
+}
+
+/// Returns the findings about a task, except why it has no node: that concerns its whole group.
+pub(super) fn of_slot(query: &Query<'_>, service: &Service, task: &Task) -> Vec<Finding> {
+    let slot = Slot::read(query.view, &task.service, key_of(task));
+    let all = [
+        delay(query, service, &slot, task),
+        history::end(query, service, &slot, task),
+        history::beginning(query, service, &slot, task),
+        placement(query.view, task),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// Returns why a task that has a node does not run.
+fn delay(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task) -> Option<Finding> {
+    let view = query.view;
+    let (name, node) = (task_name(view, task), view.node_name(&task.node));
+    if is_away(view, task) {
+        let text = format!("its node {node} is down, and it is not known whether the task still runs there");
+        let mut finding = Finding::new(Topic::Waits, &name, text);
+        let step = remedy::command(view, &task.node, &Step::Start);
+        finding.remedies.push(Remedy::new(step, "the task continues, or is replaced"));
+        return Some(finding);
+    }
+    if !task.is_wanted() || !(TaskState::Assigned..TaskState::Running).contains(&task.status.state) {
+        return None;
+    }
+    if task.start_after > query.now {
+        let (left, delay) = (task.start_after.since(query.now), task.spec.restart.delay);
+        let text = format!("starts in {}, after the restart delay of {}", span(left), span(delay));
+        let mut finding = Finding::new(Topic::Waits, &name, text);
+        if left > LONG_DELAY && !task.spec.job {
+            let step = remedy::update(service, &format!("--restart-delay {}", span(RESTART_DELAY)));
+            finding.remedies.push(Remedy::new(step, "a task starts now"));
+        }
+        return Some(finding);
+    }
+    let status = (query.reported)(task).map_or_else(|| task.status.clone(), |newer| newer.status);
+    let before =
+        slot.tasks.iter().find(|other| other.id != task.id && other.status.state.consumes_resources());
+    let (topic, reason) = match before {
+        _ if !status.err.is_empty() => (Topic::Waits, status.err),
+        Some(old) if task.desired_state == TaskState::Ready && status.state == TaskState::Ready => {
+            let place = view.node_name(&old.node);
+            (Topic::Waits, format!("starts when task {} on {place} has stopped", old.id.short()))
+        }
+        Some(_) | None => (Topic::State, status.message),
+    };
+    let text = format!("{} on {node} since {}: {reason}", status.state, minute(status.at));
+    Some(Finding::new(topic, &name, text))
+}
+
+/// Returns why the scheduler chose the node of a task.
+fn placement(view: &View, task: &Task) -> Option<Finding> {
+    if task.node.is_empty() || task.status.state < TaskState::Assigned {
+        return None;
+    }
+    let Choice { criterion, fitting, chosen, second } = task.origin.choice;
+    let best = |why: String| format!("of {} that qualified, {why}", counted(fitting, "node"));
+    let fewest = |what: &str| best(format!("it had the fewest {what} ({chosen}; the next had {second})"));
+    let reason = match criterion {
+        _ if task.slot == 0 => "a global service has a task on each eligible node".to_owned(),
+        Criterion::Unknown => {
+            "the reason was not recorded, because a manager ran an older version".to_owned()
+        }
+        Criterion::OnlyNode => "no other node qualified".to_owned(),
+        Criterion::Failures => best(format!("the next had {second} recent failures of this service")),
+        Criterion::Preference => fewest("tasks of the service under its label of the placement preference"),
+        Criterion::Data => best("it had the data of the task".to_owned()),
+        Criterion::TasksOfService => fewest("tasks of the service"),
+        Criterion::Tasks => fewest("tasks"),
+        Criterion::NodeId => {
+            best(format!("it had the lowest ID among the best nodes, with {} each", counted(chosen, "task")))
+        }
+    };
+    let text = format!("placed on {}: {reason}", view.node_name(&task.node));
+    let mut finding = Finding::new(Topic::Placed, &task_name(view, task), text);
+    let constraints = task.spec.placement.constraints.iter();
+    finding.details.extend(constraints.map(|constraint| format!("constraint: {constraint}")));
+    finding.details.extend((!task.notice.is_empty()).then(|| task.notice.clone()));
+    Some(finding)
+}

@@ -1,0 +1,380 @@
+//! Topology: the networks of the store, in the form in which nodes get them.
+//!
+//! Reads:   networks, services, tasks, nodes, the cluster's settings.
+//! Writes:  its own copy, derived from them.
+//! Never:   tracks which node has received what.
+//! Start:   [`Topology::refresh`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use swarm_types::cluster::Cluster;
+use swarm_types::domain::Domain;
+use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
+use swarm_types::network::set::{NetworkChange, NetworkPart, Peer, ServiceEndpoint, TaskEndpoint};
+use swarm_types::task::Task;
+use swarm_types::task::state::TaskState;
+
+use super::part::{is_placed, peer};
+use crate::control::port_source;
+use crate::domain::label_domain::middleware;
+use crate::store::{Event, Object, View};
+
+/// One network as nodes see it.
+#[derive(Debug, Clone)]
+pub(super) struct Net {
+    pub(super) part: Arc<NetworkPart>,
+    pub(super) endpoints: BTreeMap<TaskId, Arc<TaskEndpoint>>,
+    pub(super) services: BTreeMap<ServiceId, Arc<ServiceEndpoint>>,
+    /// Nodes with tasks on the network, and those tasks.
+    local: BTreeMap<NodeId, BTreeSet<TaskId>>,
+}
+
+/// Networks, services, tasks and nodes from the store.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Topology {
+    pub(super) networks: BTreeMap<NetworkId, Net>,
+    pub(super) nodes: BTreeMap<NodeId, Option<Arc<Peer>>>,
+    /// Largest packet size of each node that reports one.
+    mtus: BTreeMap<NodeId, u32>,
+    /// Smallest of these sizes; 0 if no node reports one.
+    pub(super) mtu: u32,
+    ingress: Option<NetworkId>,
+    /// Node and networks of each task that is on a node and has not ended.
+    places: BTreeMap<TaskId, (NodeId, Vec<NetworkId>)>,
+    /// Networks of the standalone containers of each node.
+    pub(super) standalone: BTreeMap<NodeId, BTreeMap<TaskId, NetworkId>>,
+    /// Domains that [need resolving](middleware::needs_resolving), as nodes get them.
+    resolved: BTreeMap<ServiceId, Vec<Domain>>,
+    dirty: Dirty,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Dirty {
+    networks: BTreeSet<NetworkId>,
+    services: BTreeSet<ServiceId>,
+    tasks: BTreeSet<TaskId>,
+    nodes: BTreeSet<NodeId>,
+    /// True if the middlewares of the cluster have changed.
+    middlewares: bool,
+}
+
+/// Changes found by a refresh.
+#[derive(Debug, Default)]
+pub(super) struct TopologyChange {
+    /// Changes by network, in an order in which they can be applied.
+    pub(super) changes: Vec<(NetworkId, NetworkChange)>,
+    /// Networks whose participants may have changed.
+    pub(super) moved: BTreeSet<NetworkId>,
+    /// Networks that were removed.
+    pub(super) gone: BTreeSet<NetworkId>,
+    /// Nodes whose data for others, or own settings, may have changed.
+    pub(super) nodes: BTreeSet<NodeId>,
+    /// True if settings that all nodes have in common have changed, such as [`Topology::mtu`].
+    pub(super) settings: bool,
+    /// Tasks that received connections and no longer do, because they must stop.
+    pub(super) withdrawn: BTreeSet<TaskId>,
+}
+
+impl Topology {
+    /// Creates the topology from the store, without reporting changes.
+    pub(super) fn restore(view: &View) -> Topology {
+        let mut topology = Topology::default();
+        topology.dirty.networks.extend(view.networks().map(|network| network.id));
+        topology.dirty.services.extend(view.services().map(|service| service.id));
+        topology.dirty.tasks.extend(view.tasks().filter(|t| !t.attachments.is_empty()).map(|t| t.id));
+        topology.dirty.nodes.extend(view.nodes().map(|node| node.id));
+        let _all = topology.refresh(view);
+        topology
+    }
+
+    /// Marks the objects that an event concerns for the next refresh.
+    pub(super) fn observe(&mut self, event: &Event) {
+        match event.latest() {
+            Object::Cluster(cluster) => {
+                self.dirty.middlewares |= matches!(event.before(), Some(Object::Cluster(old)) if old.middlewares != cluster.middlewares);
+                // Alerts and orders of certificates change the cluster often, and no network depends on them.
+                let is_same = |old: &Cluster| old.spec == cluster.spec && old.key_epoch == cluster.key_epoch;
+                if !matches!(event.before(), Some(Object::Cluster(old)) if is_same(old)) {
+                    self.dirty.nodes.extend(self.nodes.keys());
+                }
+            }
+            Object::Network(network) => drop(self.dirty.networks.insert(network.id)),
+            Object::Service(service) => drop(self.dirty.services.insert(service.id)),
+            Object::Task(task) => {
+                if !task.attachments.is_empty() {
+                    self.dirty.tasks.insert(task.id);
+                }
+            }
+            Object::Node(node) => drop(self.dirty.nodes.insert(node.id)),
+            Object::Data(_) | Object::Volume(_) => {}
+        }
+    }
+
+    /// Returns the ingress network if it is in use, so that all nodes take part in it: if a service has a port there,
+    /// or had one and still has live tasks.
+    fn published(&self) -> Option<NetworkId> {
+        let used = |net: &Net| !net.services.is_empty() || !net.endpoints.is_empty();
+        self.ingress.filter(|id| self.networks.get(id).is_some_and(used))
+    }
+
+    /// Returns the nodes that take part in a network.
+    pub(super) fn participants(&self, network: &NetworkId) -> Vec<NodeId> {
+        match self.networks.get(network) {
+            Some(_) if self.published() == Some(*network) => self.nodes.keys().copied().collect(),
+            Some(net) => net.local.keys().copied().collect(),
+            None => Vec::new(),
+        }
+    }
+
+    /// True if a node takes part in a network.
+    pub(super) fn takes_part(&self, node: &NodeId, network: &NetworkId) -> bool {
+        let local = |net: &Net| net.local.contains_key(node);
+        self.published() == Some(*network) || self.networks.get(network).is_some_and(local)
+    }
+
+    /// Returns the networks that a node takes part in.
+    pub(super) fn networks_of(&self, node: &NodeId) -> BTreeSet<NetworkId> {
+        self.networks.keys().filter(|id| self.takes_part(node, id)).copied().collect()
+    }
+
+    /// Returns the networks on which a task receives connections, or has received them.
+    pub(super) fn networks_of_task(&self, task: &TaskId) -> &[NetworkId] {
+        self.places.get(task).map_or(&[], |(_, networks)| networks)
+    }
+
+    /// True if new connections are sent to the task on any network.
+    pub(super) fn is_served(&self, task: &TaskId) -> bool {
+        let on = |id: &NetworkId| self.networks.get(id).and_then(|net| net.endpoints.get(task));
+        self.networks_of_task(task).iter().filter_map(on).any(|endpoint| endpoint.serving)
+    }
+
+    /// Updates everything that was marked, and returns the changes.
+    pub(super) fn refresh(&mut self, view: &View) -> TopologyChange {
+        let mut dirty = std::mem::take(&mut self.dirty);
+        let mut delta = TopologyChange::default();
+        self.ingress = view.ingress_network().map(|network| network.id);
+        let published = self.published();
+        for id in &dirty.nodes {
+            self.refresh_node(view, id, &mut dirty.tasks, &mut delta);
+        }
+        let mtu = self.mtus.values().min().copied().unwrap_or(0);
+        delta.settings = std::mem::replace(&mut self.mtu, mtu) != mtu;
+        for id in &std::mem::take(&mut dirty.networks) {
+            self.refresh_network(view, id, &mut dirty, &mut delta);
+        }
+        self.refresh_middlewares(view, &mut dirty);
+        for id in &dirty.services {
+            // The ports of a service determine on which networks nodes get its tasks, and its spec determines their
+            // weights.
+            let tasks = view.tasks_of_service(id).filter(|task| !task.attachments.is_empty());
+            dirty.tasks.extend(tasks.map(|task| task.id));
+            self.refresh_service(view, id, &mut delta);
+        }
+        for id in &dirty.tasks {
+            self.refresh_task(view, id, &mut delta);
+        }
+        for id in &dirty.nodes {
+            self.refresh_standalone(view, id, &mut delta);
+        }
+        if self.published() != published {
+            delta.moved.extend(self.ingress.into_iter().chain(published));
+        }
+        delta
+    }
+
+    fn refresh_node(
+        &mut self,
+        view: &View,
+        id: &NodeId,
+        tasks: &mut BTreeSet<TaskId>,
+        delta: &mut TopologyChange,
+    ) {
+        let node = view.node(id);
+        let here = self.networks.values().filter_map(|net| net.local.get(id)).flatten();
+        tasks.extend(here);
+        delta.nodes.insert(*id);
+        match node.map_or(0, |node| node.description.network.mtu) {
+            0 => self.mtus.remove(id),
+            mtu => self.mtus.insert(*id, mtu),
+        };
+        match node {
+            None => {
+                self.nodes.remove(id);
+                delta.moved.extend(self.published());
+            }
+            Some(node) => {
+                let new = self.nodes.insert(*id, peer(node).map(Arc::new)).is_none();
+                if new {
+                    delta.moved.extend(self.published());
+                }
+            }
+        }
+    }
+
+    fn refresh_network(
+        &mut self,
+        view: &View,
+        id: &NetworkId,
+        dirty: &mut Dirty,
+        delta: &mut TopologyChange,
+    ) {
+        let Some(network) = view.network(id) else {
+            if self.networks.remove(id).is_some() {
+                delta.gone.insert(*id);
+            }
+            return;
+        };
+        let part = Arc::new(NetworkPart::of(network));
+        match self.networks.get_mut(id) {
+            Some(net) if net.part == part => {}
+            Some(net) => {
+                net.part = part.clone();
+                delta.changes.push((*id, NetworkChange::PutNetwork(part)));
+            }
+            None => {
+                let (endpoints, services) = (BTreeMap::new(), BTreeMap::new());
+                self.networks.insert(*id, Net { part, endpoints, services, local: BTreeMap::new() });
+                // When a store is restored, services may have been handled before their network.
+                dirty
+                    .services
+                    .extend(view.services().filter(|s| ServiceEndpoint::is_on(s, network)).map(|s| s.id));
+            }
+        }
+    }
+
+    /// Resolves the option `middleware=` again, and marks the services whose domains change by that. A middleware may refer to
+    /// any other service.
+    fn refresh_middlewares(&mut self, view: &View, dirty: &mut Dirty) {
+        let is_due = |id: &ServiceId| {
+            !self.resolved.is_empty()
+                || view.service(id).is_some_and(|s| middleware::needs_resolving(&s.spec.domains))
+        };
+        if dirty.middlewares || dirty.services.iter().any(is_due) {
+            let now = middleware::served(view);
+            dirty.services.extend(now.keys().filter(|id| self.resolved.get(*id) != now.get(*id)));
+            self.resolved = now;
+        }
+    }
+
+    fn refresh_service(&mut self, view: &View, id: &ServiceId, delta: &mut TopologyChange) {
+        let service = view.service(id);
+        for (network, net) in &mut self.networks {
+            let stored = view.network(network);
+            let mut now =
+                service.zip(stored).and_then(|(service, network)| ServiceEndpoint::of(service, network));
+            if let Some((now, service)) = now.as_mut().zip(service) {
+                port_source::mark_allocated(&mut now.ports, &now.sources, &service.spec.endpoint.ports);
+            }
+            if let Some(now) = now.as_mut().filter(|now| middleware::needs_resolving(&now.domains)) {
+                now.domains = self.resolved.get(id).cloned().unwrap_or_default();
+            }
+            put_service(net, *network, *id, now, delta);
+        }
+    }
+
+    fn refresh_task(&mut self, view: &View, id: &TaskId, delta: &mut TopologyChange) {
+        let served = self.is_served(id);
+        let task = view.task(id).filter(|task| is_placed(task));
+        let now: Vec<NetworkId> = task.iter().flat_map(|t| &t.attachments).map(|a| a.network).collect();
+        let (node, before) = match task {
+            Some(task) => (task.node, self.places.insert(*id, (task.node, now.clone()))),
+            None => (NodeId::default(), self.places.remove(id)),
+        };
+        for (node, network) in
+            before.iter().flat_map(|(node, networks)| networks.iter().map(move |network| (node, network)))
+        {
+            if !now.contains(network) {
+                self.leave(*network, node, id, delta);
+            }
+        }
+        for network in now {
+            let Some(net) = self.networks.get_mut(&network) else { continue };
+            arrive(net, network, node, *id, delta);
+            let endpoint = task.zip(view.network(&network)).and_then(|(task, network)| {
+                let (service, node) = (view.service(&task.service), view.node(&task.node));
+                TaskEndpoint::of(task, service.map(|s| &**s), node.map(|n| &**n), network)
+            });
+            put_endpoint(net, network, *id, endpoint, delta);
+        }
+        let is_stopping = |task: &Arc<Task>| !task.is_wanted() && task.status.state == TaskState::Running;
+        if served && task.is_some_and(is_stopping) && !self.is_served(id) {
+            delta.withdrawn.insert(*id);
+        }
+    }
+
+    pub(super) fn leave(
+        &mut self,
+        network: NetworkId,
+        node: &NodeId,
+        task: &TaskId,
+        delta: &mut TopologyChange,
+    ) {
+        let Some(net) = self.networks.get_mut(&network) else { return };
+        put_endpoint(net, network, *task, None, delta);
+        if let Some(local) = net.local.get_mut(node) {
+            local.remove(task);
+            if local.is_empty() {
+                net.local.remove(node);
+                delta.moved.insert(network);
+            }
+        }
+    }
+}
+
+/// Records that a node has this task or container on a network.
+pub(super) fn arrive(
+    net: &mut Net,
+    network: NetworkId,
+    node: NodeId,
+    id: TaskId,
+    delta: &mut TopologyChange,
+) {
+    let local = net.local.entry(node).or_default();
+    if local.is_empty() {
+        delta.moved.insert(network);
+    }
+    local.insert(id);
+}
+
+pub(super) fn put_service(
+    net: &mut Net,
+    network: NetworkId,
+    id: ServiceId,
+    now: Option<ServiceEndpoint>,
+    delta: &mut TopologyChange,
+) {
+    match (now, net.services.get(&id)) {
+        (Some(now), before) if before.is_none_or(|before| **before != now) => {
+            let now = Arc::new(now);
+            net.services.insert(id, now.clone());
+            delta.changes.push((network, NetworkChange::PutService(network, now)));
+        }
+        (None, Some(_)) => {
+            net.services.remove(&id);
+            delta.changes.push((network, NetworkChange::RemoveService(network, id)));
+        }
+        _ => {}
+    }
+}
+
+pub(super) fn put_endpoint(
+    net: &mut Net,
+    network: NetworkId,
+    id: TaskId,
+    now: Option<TaskEndpoint>,
+    delta: &mut TopologyChange,
+) {
+    match (now, net.endpoints.get(&id)) {
+        (Some(now), before) if before.is_none_or(|before| **before != now) => {
+            let now = Arc::new(now);
+            net.endpoints.insert(id, now.clone());
+            delta.changes.push((network, NetworkChange::PutEndpoint(network, now)));
+        }
+        (None, Some(_)) => {
+            net.endpoints.remove(&id);
+            delta.changes.push((network, NetworkChange::RemoveEndpoint(network, id)));
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,12 @@
+//! Service: the steps by which a change of a service takes effect.
+//!
+//! Reads:   services, their tasks.
+//! Writes:  the status of updates and pre-deploy steps, and their tasks.
+//! Never:   chooses a node.
+//! Start:   [`update`].
+//!
+//! Files in reading order: `update.rs`, `dependency.rs`, `pre_deploy.rs`. In other crates: `types/src/service.rs`.
+
+pub mod dependency;
+pub mod pre_deploy;
+pub mod update;

@@ -1,0 +1,228 @@
+//! Dependency: whether the tasks or the update of a service must wait for another service.
+//!
+//! Reads:   services and their tasks.
+//! Writes:  nothing.
+//! Never:   holds back a service that has run: only its first start and its updates wait.
+//! Start:   [`unmet`], [`not_ready`], [`Waiting`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_types::id::ServiceId;
+use swarm_types::service::{Dependency, DependencyCondition, Mode, Service, UpdateState};
+use swarm_types::task::Task;
+use swarm_types::task::state::TaskState;
+
+use crate::orchestrator::dirty::is_dirty;
+use crate::store::{Event, Object, View};
+
+/// Returns the reason why the service's tasks may not start yet; none if they may.
+pub fn unmet(view: &View, service: &Service) -> Option<String> {
+    let why = not_ready(view, service)?;
+    let has_run = view.tasks_of_service(&service.id).any(|task| !task.status.running_since.is_zero());
+    (!has_run).then_some(why)
+}
+
+/// Returns the first unmet dependency as text, whether or not the service has run before; none if all are met.
+pub fn not_ready(view: &View, service: &Service) -> Option<String> {
+    let open = service.spec.depends_on.iter().find(|dependency| !is_met(view, dependency));
+    let words = |dependency: &Dependency| match dependency.condition {
+        DependencyCondition::Running => format!("waits for service {} to run", dependency.service),
+        DependencyCondition::Completed => format!("waits for service {} to complete", dependency.service),
+    };
+    open.map(words)
+}
+
+fn is_met(view: &View, dependency: &Dependency) -> bool {
+    let Some(other) = view.service_by_name(&dependency.service) else { return true };
+    if other.has_open_release() {
+        return false;
+    }
+    let current = || view.tasks_of_service(&other.id).filter(|task| !is_dirty(view, task, other));
+    let of_this_run = || current().filter(|task| task.spec_version == other.spec_version);
+    let is_complete = |task: &Task| task.status.state == TaskState::Complete;
+    let completed = || of_this_run().filter(|task| is_complete(task)).count() as u64;
+    match (dependency.condition, other.spec.mode) {
+        (_, Mode::Replicated { replicas: 0 }) => true,
+        (DependencyCondition::Running, _) if other.is_scheduled() => true,
+        (DependencyCondition::Completed, Mode::ReplicatedJob { completions, concurrent: _ }) => {
+            completed() >= completions
+        }
+        (DependencyCondition::Completed, Mode::GlobalJob) => {
+            // Earlier attempts on a node do not count once one has completed there.
+            let done: BTreeSet<_> =
+                of_this_run().filter(|task| is_complete(task)).map(|task| task.node).collect();
+            !done.is_empty() && of_this_run().all(|task| done.contains(&task.node))
+        }
+        (DependencyCondition::Completed, Mode::Replicated { .. } | Mode::Global) => {
+            current().any(|task| is_complete(task))
+        }
+        (DependencyCondition::Running, mode) => {
+            let has_begun = |task: &Task| match mode.is_job() {
+                true => task.status.state >= TaskState::Running,
+                false => task.status.state == TaskState::Running,
+            };
+            !is_changing(other) && current().any(|task| has_begun(task))
+        }
+    }
+}
+
+/// True if the spec of a service names the other one as a dependency.
+pub fn depends_on(view: &View, service: &ServiceId, other: &ServiceId) -> bool {
+    let (Some(service), Some(other)) = (view.service(service), view.service(other)) else { return false };
+    let name = &other.spec.annotations.name;
+    service.spec.depends_on.iter().any(|dependency| dependency.service.eq_ignore_ascii_case(name))
+}
+
+fn is_changing(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
+}
+
+/// Waiting items, by the name of the service that they wait for.
+#[derive(Debug, Clone)]
+pub struct Waiting<T>(BTreeMap<String, BTreeSet<T>>);
+
+impl<T> Default for Waiting<T> {
+    fn default() -> Self {
+        Waiting(BTreeMap::new())
+    }
+}
+
+impl<T: Ord + Copy> Waiting<T> {
+    /// Registers `who` to be checked again after a change of the service itself, which may have run by then, or of one
+    /// of its dependencies.
+    pub fn add(&mut self, service: &Service, who: T) {
+        if service.spec.depends_on.is_empty() {
+            return;
+        }
+        let others = service.spec.depends_on.iter().map(|dependency| &dependency.service);
+        for name in others.chain([&service.spec.annotations.name]) {
+            self.0.entry(name.to_ascii_lowercase()).or_default().insert(who);
+        }
+    }
+    /// Removes and returns the items that may be waiting for this event.
+    pub fn woken(&mut self, event: &Event) -> BTreeSet<T> {
+        if self.0.is_empty() {
+            return BTreeSet::new();
+        }
+        let (Event::Created(object) | Event::Updated { new: object, .. } | Event::Deleted(object)) = event;
+        let name = match object {
+            Object::Task(task) => &task.service_annotations.name,
+            Object::Service(service) => &service.spec.annotations.name,
+            Object::Cluster(_)
+            | Object::Node(_)
+            | Object::Network(_)
+            | Object::Data(_)
+            | Object::Volume(_) => {
+                return BTreeSet::new();
+            }
+        };
+        self.0.remove(&name.to_ascii_lowercase()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use swarm_types::node::Availability;
+    use swarm_types::task::policy::RestartCondition;
+    use swarm_types::testing::service;
+
+    use super::*;
+    use crate::testbed::Testbed;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn after(
+        name: &str,
+        image: &str,
+        other: &str,
+        condition: DependencyCondition,
+    ) -> swarm_types::service::ServiceSpec {
+        let dependency = Dependency { service: other.into(), condition };
+        service(name).image(image).with(|spec, _| spec.depends_on = vec![dependency]).build()
+    }
+    fn states(world: &Testbed, id: &ServiceId) -> Vec<(TaskState, String)> {
+        let view = world.view();
+        let wanted = view.tasks_of_service(id).filter(|task| task.is_wanted());
+        wanted.map(|task| (task.status.state, task.status.err.clone())).collect()
+    }
+
+    #[test]
+    fn a_service_starts_when_the_other_one_runs() {
+        let mut world = Testbed::new(&["w1", "w2"]);
+        let web = world.service(after("web", "web:1", "db", DependencyCondition::Running));
+        // A missing service is not waited for. A global service is checked by another code path.
+        world.settle(SECOND);
+        assert_eq!(world.running(&web, "web:1"), 1);
+        let mut agent = after("agent", "agent:1", "db", DependencyCondition::Running);
+        agent.mode = Mode::Global;
+        let db = world.service(service("db").constraint("node.labels.disk==ssd").build());
+        let agent = world.service(agent);
+        let api = world.service(after("api", "api:1", "DB", DependencyCondition::Running));
+        world.settle(SECOND);
+        let why = "waits for service DB to run".to_owned();
+        assert_eq!(states(&world, &api), [(TaskState::Pending, why)]);
+        assert_eq!(world.running(&agent, "agent:1"), 0);
+        world.edit_node("w1", |node| {
+            node.spec.annotations.labels.insert("disk".into(), "ssd".into());
+        });
+        world.settle(SECOND);
+        let counts = [&db, &api, &agent]
+            .map(|id| states(&world, id).iter().filter(|s| s.0 == TaskState::Running).count());
+        assert_eq!(counts, [1, 1, 2]);
+    }
+
+    #[test]
+    fn an_update_waits_for_that_of_the_other_service() {
+        let mut world = Testbed::new(&["w1"]);
+        let db = world.service(service("db").image("db:1").build());
+        let web = world.service(after("web", "web:1", "db", DependencyCondition::Running));
+        world.settle(SECOND);
+        world.service(service("db").image("db:2").constraint("node.labels.disk==ssd").build());
+        world.service(after("web", "web:2", "db", DependencyCondition::Running));
+        world.settle(SECOND);
+        // No node fits `db:2`.
+        assert_eq!((world.running(&db, "db:1"), world.running(&web, "web:1")), (1, 1));
+        assert_eq!(world.update_of(&web), "updating: waits for service db to run");
+        world.service(service("db").image("db:3").build());
+        world.settle(Duration::from_secs(60));
+        assert_eq!((world.running(&db, "db:3"), world.running(&web, "web:2")), (1, 1));
+        assert_eq!(world.update_of(&web), "completed: update completed");
+    }
+
+    #[test]
+    fn a_service_that_has_run_is_started_again_without_the_other() {
+        let mut world = Testbed::new(&["w1", "w2"]);
+        world.service(service("db").constraint("node.labels.disk==ssd").build());
+        world.edit_node("w1", |node| {
+            node.spec.annotations.labels.insert("disk".into(), "ssd".into());
+        });
+        let web = world.service(after("web", "web:1", "db", DependencyCondition::Running));
+        world.settle(SECOND);
+        world.edit_node("w1", |node| node.spec.availability = Availability::Drain);
+        let view = world.view();
+        for task in view.tasks_of_service(&web) {
+            world.set_task(task, TaskState::Failed);
+        }
+        world.settle(Duration::from_secs(10));
+        assert_eq!(world.running(&web, "web:1"), 1);
+    }
+
+    #[test]
+    fn what_has_to_complete_is_waited_for() {
+        let mut world = Testbed::new(&["w1"]);
+        let once = service("migrate").with(|_, task| task.restart.condition = RestartCondition::OnFailure);
+        let migrate = world.service(once.build());
+        let web = world.service(after("web", "web:1", "migrate", DependencyCondition::Completed));
+        world.settle(SECOND);
+        assert_eq!(world.running(&web, "web:1"), 0);
+        let view = world.view();
+        let task = view.tasks_of_service(&migrate).next().unwrap();
+        world.set_task(task, TaskState::Complete);
+        world.settle(SECOND);
+        assert_eq!(world.running(&web, "web:1"), 1);
+        assert_eq!(world.running(&migrate, "image:1"), 0);
+    }
+}

@@ -1,0 +1,267 @@
+//! Pre-deploy: keeps a change of a service pending until the step before its release has succeeded.
+//!
+//! Reads:   services; secrets and configs.
+//! Writes:  Service.pending and Service.migration; the spec, when a pending release takes effect.
+//! Never:   creates or stops the task of a step: the loop in `crate::service::pre_deploy` does.
+//! Start:   [`defer`], [`release`], [`join_deploy`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarm_types::id::ServiceId;
+use swarm_types::service::pre_deploy::{Migration, PendingRelease, Run, RunState};
+use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::task::TaskSpec;
+use swarm_types::time::Timestamp;
+
+use crate::control::service::{is_paused_or_rolled_back, replace_spec, without_sent};
+use crate::control::{Denied, admission};
+use crate::domain::label_domain;
+use crate::store::{Draft, View};
+
+fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
+    let run = Run { since: now, message: "waiting for the pre-deploy step".into(), ..Run::default() };
+    Box::new(PendingRelease {
+        spec,
+        is_first,
+        has_step,
+        awaits: Vec::new(),
+        awaited_failure: String::new(),
+        run,
+    })
+}
+
+/// Returns the pending release of a new service; none if it has no step.
+pub(crate) fn first(spec: &ServiceSpec, now: Timestamp) -> Option<Box<PendingRelease>> {
+    spec.pre_deploy.as_ref().map(|_| waiting(spec.clone(), true, true, now))
+}
+
+/// Handles an update with an admitted spec. Returns true if that is all, false if the service is to get the spec now.
+///
+/// # Errors
+/// Fails if another release is pending, and the update neither repeats it nor scales the service.
+pub(crate) fn defer(service: &mut Service, spec: &ServiceSpec, now: Timestamp) -> Result<bool, Denied> {
+    if service.has_open_release() {
+        return amend(service, spec);
+    }
+    let is_first = service.is_unreleased();
+    let is_release = is_first || spec.task != service.spec.task;
+    let is_changed = without_sent(spec) != without_sent(&service.spec);
+    // After a rollback: a newer release takes the data as it is, and any change ends the report about `on_rollback`.
+    let is_obsolete = match service.undo_run().map(|run| run.state) {
+        Some(RunState::Running) => false,
+        Some(RunState::Waiting) => is_release,
+        Some(RunState::Succeeded | RunState::Failed | RunState::Cancelled) | None => is_release || is_changed,
+    };
+    service.migration.take_if(|migration| migration.is_rolled_back && is_obsolete);
+    let has_step = is_release && spec.pre_deploy.is_some();
+    service.pending = has_step.then(|| waiting(spec.clone(), is_first, true, now));
+    Ok(has_step && !is_first)
+}
+
+/// Handles an update while a release is pending: two steps of a service never run at once.
+fn amend(service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
+    let Some(pending) = &mut service.pending else { return Ok(false) };
+    let rest = |of: &ServiceSpec| ServiceSpec { mode: spec.mode, ..without_sent(of) };
+    // An update to the present spec is refused below: the pending release would undo it.
+    if rest(spec) == rest(&service.spec) && spec.mode != service.spec.mode {
+        pending.spec.mode = spec.mode;
+        service.spec.mode = spec.mode;
+        return Ok(true);
+    }
+    // Each deploy of a stack has another number in the labels.
+    if rest(spec) == (ServiceSpec { annotations: spec.annotations.clone(), ..rest(&pending.spec) }) {
+        pending.spec = spec.clone();
+        pending.awaited_failure.clear();
+        if pending.is_first {
+            service.spec = spec.clone();
+        }
+        return Ok(true);
+    }
+    let name = &service.spec.annotations.name;
+    Err(Denied::Precondition(format!(
+        "service {name} has a pending release ({}): wait for it, or cancel it with `swarmctl service rollback {name}`",
+        pending.run.message
+    )))
+}
+
+/// Handles a user's rollback. Returns true if that is all: it has cancelled a pending release, or returns to a release
+/// whose step was undone and must run again.
+pub(crate) fn defer_rollback(service: &mut Service, now: Timestamp) -> bool {
+    let is_cancelled = |pending: &PendingRelease| pending.run.state == RunState::Cancelled;
+    if service.pending.as_deref().is_some_and(|pending| pending.is_first || !is_cancelled(pending)) {
+        abandon(service, RunState::Cancelled, "the release was cancelled by a rollback".into(), now);
+        return true;
+    }
+    service.pending = None;
+    let (Some(previous), Some(migration)) = (&service.previous_spec, &service.migration) else {
+        return false;
+    };
+    let is_undone = migration.undo.as_ref().is_some_and(|run| run.state != RunState::Waiting);
+    if !is_undone || migration.spec.task != previous.task || previous.task == service.spec.task {
+        return false;
+    }
+    let spec = ServiceSpec { pre_deploy: migration.spec.pre_deploy.clone(), ..ServiceSpec::clone(previous) };
+    service.pending = Some(waiting(spec, false, true, now));
+    true
+}
+
+/// Records a rollback from the template with the number `from`; `service` has its new spec and status already.
+pub(crate) fn note_rollback(service: &mut Service, from: u64, now: Timestamp) {
+    let is_same_template = service.spec_version == from;
+    let Some(migration) = service.migration.as_deref_mut().filter(|_| !is_same_template) else { return };
+    if migration.is_rolled_back && migration.spec.task == service.spec.task {
+        // The release is back before its step was undone.
+        (migration.is_rolled_back, migration.undo) = (false, None);
+        migration.spec_version = service.spec_version;
+    } else if !migration.is_rolled_back && migration.spec_version == from {
+        request_undo(migration, now);
+        if let (Some(note), Some(status)) = (service.migration_note(), &mut service.update_status) {
+            status.message = format!("{}; {note}", status.message);
+        }
+    }
+}
+
+fn request_undo(migration: &mut Migration, now: Timestamp) {
+    let has_undo = migration.spec.pre_deploy.as_ref().is_some_and(|step| !step.on_rollback.is_empty());
+    migration.is_rolled_back = true;
+    migration.undo =
+        has_undo.then(|| Run { since: now, message: "on_rollback runs next".into(), ..Run::default() });
+}
+
+/// Returns the migration of a pending release whose step has succeeded.
+fn migration_of(pending: &PendingRelease, spec_version: u64) -> Option<Box<Migration>> {
+    (pending.run.state == RunState::Succeeded).then(|| {
+        let (spec, at) = (pending.spec.clone(), pending.run.since);
+        Box::new(Migration { spec, spec_version, at, is_rolled_back: false, undo: None })
+    })
+}
+
+/// Ends a pending release without effect. If its step has succeeded, `on_rollback` is due.
+pub(crate) fn abandon(service: &mut Service, state: RunState, mut message: String, now: Timestamp) {
+    let Some(pending) = &mut service.pending else { return };
+    if let Some(mut migration) = migration_of(pending, 0) {
+        message = format!("{message}; the pre-deploy step has migrated the data at {}", migration.at);
+        request_undo(&mut migration, now);
+        service.migration = Some(migration);
+    }
+    pending.run = Run { state, task: pending.run.task, since: now, message };
+}
+
+/// Lets a template of the service refer to the versions of its secrets and configs that were created since its admission.
+/// An older version that the user has chosen, as by `rollback --to`, stays otherwise.
+///
+/// # Errors
+/// Fails if one of them was removed.
+pub(crate) fn refresh_data(view: &View, service: &Service, task: &mut TaskSpec) -> Result<(), Denied> {
+    // A change of scale adds a version with the same template.
+    let same = service.versions.iter().rev().take_while(|version| *version.spec.task == *task);
+    let admitted_at = same.last().map_or(Timestamp::ZERO, |version| version.at);
+    for reference in &mut task.container.data {
+        let chosen = view.data_object(&reference.id);
+        let newest = view.data_by_name(reference.kind, &reference.name);
+        let is_unchanged = newest.is_some_and(|newest| newest.meta.created_at < admitted_at);
+        let found = match reference.is_pinned {
+            true => chosen,
+            false => chosen.filter(|_| is_unchanged).or(newest),
+        };
+        let missing = || Denied::not_found(reference.kind.as_str(), &reference.name);
+        reference.id = found.ok_or_else(missing)?.id;
+    }
+    Ok(())
+}
+
+/// Returns the service with the spec of its pending release. The caller stores it, and then calls [`follow_labels`].
+///
+/// # Errors
+/// Fails if a network, a secret or a port of that spec is not available any more.
+pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
+    let mut service = service.clone();
+    let Some(mut pending) = service.pending.take().filter(|pending| !pending.is_first) else {
+        return Ok(service);
+    };
+    refresh_data(draft, &service, Arc::make_mut(&mut pending.spec.task))?;
+    admission::admit(draft, &service.id, &mut pending.spec)?;
+    let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
+    replace_spec(&mut service, pending.spec.clone());
+    if had_failed {
+        service.update_status = None;
+    }
+    if let Some(migration) = migration_of(&pending, service.spec_version) {
+        service.migration = Some(migration);
+    }
+    Ok(service)
+}
+
+/// Updates the domains of other services, which may depend on the labels of one that is released or rolled back.
+pub(crate) fn follow_labels(draft: &mut Draft) {
+    label_domain::follow(draft);
+}
+
+/// Lets the services that one transaction has created or updated wait for all steps among them, so that a failure leaves
+/// them all as they are. Services that a step depends on wait only for the steps of their own dependencies.
+///
+/// # Errors
+/// Fails if the transaction has taken something from a service that it needs until then.
+pub(crate) fn join_deploy(draft: &mut Draft, changed: &[ServiceId]) -> Result<(), Denied> {
+    let has_step = |id: &ServiceId| {
+        let pending = draft.service(id).and_then(|service| service.pending.as_deref());
+        pending.is_some_and(|pending| pending.has_step && pending.is_open())
+    };
+    let steps: Vec<ServiceId> = changed.iter().copied().filter(has_step).collect();
+    if steps.is_empty() {
+        return Ok(());
+    }
+    let needed: BTreeSet<ServiceId> = steps.iter().flat_map(|id| dependencies(draft, id)).collect();
+    let mut deferred = Vec::new();
+    for id in changed {
+        let own = needed.contains(id).then(|| dependencies(draft, id));
+        let is_awaited =
+            |other: &ServiceId| other != id && own.as_ref().is_none_or(|own| own.contains(other));
+        let awaits: Vec<ServiceId> = steps.iter().copied().filter(is_awaited).collect();
+        if !awaits.is_empty() {
+            deferred.extend(awaiting(draft, id, awaits)?);
+        }
+    }
+    for service in deferred {
+        draft.put_service(service);
+    }
+    Ok(())
+}
+
+/// Returns the service with its change of this transaction as a release that awaits other steps; none if it is new and
+/// has no step, or has not changed.
+fn awaiting(draft: &mut Draft, id: &ServiceId, awaits: Vec<ServiceId>) -> Result<Option<Service>, Denied> {
+    let Some(mut service) = draft.service(id).map(|service| Service::clone(service)) else { return Ok(None) };
+    if !service.has_open_release() {
+        let before = draft.base().service(id).map(|before| Service::clone(before));
+        let is_deferred = |before: &Service| before.spec != service.spec && !before.is_unreleased();
+        let Some(before) = before.filter(is_deferred) else { return Ok(None) };
+        admission::admit(draft, id, &mut before.spec.clone()).map_err(|denied| {
+            Denied::Precondition(format!(
+                "service {} must stay unchanged until the pre-deploy steps have succeeded, which conflicts \
+                 with another change ({denied}): make that change in a later deploy",
+                before.spec.annotations.name
+            ))
+        })?;
+        let pending = Some(waiting(service.spec, false, false, draft.now()));
+        service = Service { pending, migration: service.migration, ..before };
+    }
+    if let Some(pending) = &mut service.pending {
+        pending.awaits = awaits;
+    }
+    Ok(Some(service))
+}
+
+/// Returns the services that the newest spec of a service depends on, directly or by others.
+fn dependencies(view: &View, id: &ServiceId) -> BTreeSet<ServiceId> {
+    let (mut found, mut next) = (BTreeSet::new(), vec![*id]);
+    while let Some(id) = next.pop() {
+        let Some(service) = view.service(&id) else { continue };
+        for dependency in &service.newest_spec().depends_on {
+            let other = view.service_by_name(&dependency.service).map(|other| other.id);
+            next.extend(other.filter(|other| found.insert(*other)));
+        }
+    }
+    found
+}

@@ -1,0 +1,331 @@
+//! Progress: the progress of an update, derived only from the tasks.
+//!
+//! Reads:   a service, its tasks, nodes.
+//! Writes:  nothing.
+//! Never:   decides the next step.
+//! Start:   [`Progress::read`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_types::id::TaskId;
+use swarm_types::node::Node;
+use swarm_types::service::{Mode, Service};
+use swarm_types::task::Task;
+use swarm_types::task::policy::UpdatePolicy;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
+
+use crate::node::absence::{is_away, is_lost};
+use crate::orchestrator::dirty::is_dirty;
+use crate::orchestrator::slot::{Slot, key_of};
+use crate::scheduler::filter;
+use crate::service::update::policy;
+use crate::store::View;
+use crate::task::enforcer::handover;
+use crate::task::restart::may_fit_elsewhere;
+use crate::task::rules::{Decision, decide, has_succeeded, waits_for_period};
+
+/// Time after which a new task that waits for an address counts as one without a place. Addresses of other services are
+/// free again within 40 s.
+const ADDRESS_WAIT: Duration = Duration::from_secs(60);
+
+/// Progress of an update, derived only from the tasks.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// Slots with an outdated task, in the order in which they are updated.
+    pub(super) outdated: Vec<Outdated>,
+    /// Number of slots whose new task is starting, or whose delay after that is not over.
+    pub(super) busy: u64,
+    /// Old tasks whose successor runs, or is prepared and may not run beside them.
+    pub(super) relieved: Vec<Arc<Task>>,
+    /// Running old tasks, each with the new one that the update has created beside it.
+    pub(super) beside: Vec<(Arc<Task>, Arc<Task>)>,
+    /// Reason why a new task has found no node for the monitoring period, although it may take the place of its running
+    /// predecessor.
+    pub(super) no_room: Option<String>,
+    /// Number of slots that keep their old task, because the new one cannot start and is not tried again.
+    pub(super) kept: u64,
+    /// Number of slots that this update has replaced, or will replace.
+    pub(super) total: u64,
+    /// Number of slots whose new task ended by itself, and one of these tasks.
+    pub(super) failed: u64,
+    pub(super) failure: Option<TaskId>,
+    /// Number of slots whose outdated task stays until an event: a global one on a node that is paused or away, one
+    /// with a reliever, one in a slot that is about to be removed.
+    pub(super) held: u64,
+    /// End of the next delay or monitoring period.
+    pub(super) next: Option<Timestamp>,
+    /// True if all slots are replaced, no new task is starting, and all monitoring periods are over.
+    pub(super) done: bool,
+}
+
+/// A slot with an outdated task.
+#[derive(Debug)]
+pub(super) struct Outdated {
+    pub(super) old: Arc<Task>,
+    /// True if the task serves no clients: it can be replaced regardless of the parallelism.
+    pub(super) is_idle: bool,
+    /// Relievers of the task, created because it must leave its node.
+    pub(super) relievers: Vec<Arc<Task>>,
+    /// Last task of this update that ended beside the old one, which continues.
+    pub(super) failed: Option<Arc<Task>>,
+}
+
+impl Progress {
+    /// Reads all slots of a service; `started` is the time at which the update began.
+    pub fn read(view: &View, service: &Service, started: Timestamp, now: Timestamp) -> Progress {
+        let mut progress = Progress { done: true, ..Progress::default() };
+        let mut tasks = view.tasks_of_service(&service.id).cloned().peekable();
+        let mut active = 0;
+        while let Some(first) = tasks.next() {
+            let key = key_of(&first);
+            let mut slot = vec![first];
+            while let Some(task) = tasks.next_if(|t| key_of(t) == key) {
+                slot.push(task);
+            }
+            if slot.iter().any(|t| t.desired_state < TaskState::Remove) {
+                let slot = Slot::of(slot);
+                active += u64::from(slot.is_active());
+                progress.add(view, service, &slot, started, now);
+            }
+        }
+        if matches!(service.spec.mode, Mode::Replicated { replicas } if active > replicas) {
+            // The orchestrator is about to remove some slots, beginning with those without a running task.
+            let all = progress.outdated.len();
+            progress.outdated.retain(|slot| slot.old.is_wanted());
+            let given_up = all - progress.outdated.len();
+            progress.done &= given_up == 0;
+            progress.held += given_up as u64;
+        }
+        // The orchestrator has yet to create some slots, whose tasks may fail.
+        progress.done &= !matches!(service.spec.mode, Mode::Replicated { replicas } if active < replicas);
+        // Slots in which the new template has failed come last.
+        progress.outdated.sort_by_key(|slot| slot.failed.as_ref().map(|task| task.status.applied_at));
+        progress.done &= progress.outdated.is_empty() && progress.busy == 0 && progress.relieved.is_empty();
+        progress
+    }
+
+    fn add(&mut self, view: &View, service: &Service, slot: &Slot, started: Timestamp, now: Timestamp) {
+        let fresh = |t: &&Arc<Task>| !is_dirty(view, t, service);
+        let ours = |t: &&Arc<Task>| fresh(t) && t.meta.created_at >= started;
+        let new = slot.wanted().filter(fresh).last();
+        // An update that was superseded by another one may have left two outdated tasks: the one that ran first stays.
+        let outdated = || slot.wanted().filter(|t| !fresh(t));
+        let runs = |t: &&Arc<Task>| t.status.state == TaskState::Running;
+        let first = outdated().find(runs).or_else(|| outdated().next());
+        // Until the slot is updated, a reliever of a task that must leave its node does not concern the update.
+        let relieves = |t: &&Arc<Task>| first.is_some_and(|old| t.relieves == old.id && t.spec == old.spec);
+        self.relieved.extend(outdated().filter(|t| Some(*t) != first && !relieves(t)).cloned());
+        // An ended task that is not restarted counts only if no other is wanted: after an early rollback, the original
+        // task may still fill the slot.
+        let old = first.or_else(|| slot.spent().filter(|t| new.is_none() && !fresh(t)));
+        let watch = policy(service).watch();
+        let has_failed = |t: &&Arc<Task>| failed(t, watch) && !may_fit_elsewhere(view, slot, t);
+        let failure = slot.tasks.iter().filter(ours).find(has_failed);
+        if let Some(task) = failure {
+            self.failed += 1;
+            self.failure.get_or_insert(task.id);
+        }
+        let finished = slot.tasks.iter().filter(ours).find(|t| has_succeeded(t));
+        let begun = slot.tasks.iter().filter(|t| ours(t) || Some(*t) == new).collect();
+        let turn = Turn { begun, failure, beside_another: outdated().next().is_some() };
+        let replaced = slot.tasks.iter().any(|t| ours(&t)) && slot.tasks.iter().any(|t| !fresh(&t));
+        match (old, new) {
+            (Some(old), Some(new)) => {
+                self.total += 1;
+                self.held += 1;
+                if new.status.state == TaskState::Running || self.takes_over(view, old, new, now) {
+                    self.relieved.push(old.clone());
+                }
+                if runs(&old) {
+                    self.beside.push((old.clone(), new.clone()));
+                    self.look_for_room(view, new, watch, now);
+                    // Earlier tries have had their turn.
+                    let turn = Turn { begun: vec![new], failure: None, beside_another: true };
+                    return self.watch(service, &turn, new, now);
+                }
+                self.watch(service, &turn, new, now);
+            }
+            (Some(old), None) if old.is_wanted() && finished.is_some_and(|t| t.relieves == old.id) => {
+                self.relieved.push(old.clone());
+            }
+            (Some(old), None) if is_held(view, old) => self.held += 1,
+            (Some(old), None) if is_over(view, service, old) => {}
+            (Some(old), None) => {
+                let failed = slot.tasks.iter().filter(ours).rfind(has_failed).filter(|_| old.is_wanted());
+                let relievers = outdated().filter(relieves).cloned().collect();
+                self.add_outdated(view, service, old, relievers, failed, now);
+            }
+            (None, Some(new)) if new.meta.created_at >= started => {
+                self.total += u64::from(replaced);
+                self.watch(service, &turn, new, now);
+            }
+            _ => {
+                self.total += u64::from(replaced);
+                if let (None, Some(task)) = (new, finished) {
+                    let since = turn.ran_first().unwrap_or(task.status.applied_at);
+                    self.busy += u64::from(self.wait_until(since.plus(policy(service).delay), now));
+                }
+            }
+        }
+    }
+
+    /// Adds a slot that has no new task: `failed` is the last one that ended beside the old one.
+    fn add_outdated(
+        &mut self,
+        view: &View,
+        service: &Service,
+        old: &Arc<Task>,
+        relievers: Vec<Arc<Task>>,
+        failed: Option<&Arc<Task>>,
+        now: Timestamp,
+    ) {
+        self.total += 1;
+        if failed.is_some_and(|task| !self.may_try_again(service, task, now)) {
+            return;
+        }
+        let is_idle = old.status.state <= TaskState::Assigned
+            || old.desired_state == TaskState::Ready
+            || is_away(view, old);
+        self.outdated.push(Outdated { old: old.clone(), is_idle, relievers, failed: failed.cloned() });
+    }
+
+    /// True if the old task is to stop now, because the new one is prepared and may not run beside it.
+    fn takes_over(&mut self, view: &View, old: &Task, new: &Task, now: Timestamp) -> bool {
+        let is_prepared = new.status.state == TaskState::Ready && new.desired_state == TaskState::Ready;
+        is_prepared
+            && new.relieves == old.id
+            && !handover::may_overlap(view, old, new)
+            && !self.wait_until(new.start_after, now)
+    }
+
+    /// Checks a new task that has no node yet, while its predecessor runs.
+    fn look_for_room(&mut self, view: &View, new: &Task, watch: Duration, now: Timestamp) {
+        let status = &new.status;
+        let waits = status.state < TaskState::Assigned && !status.err.is_empty();
+        let patience = if status.state == TaskState::New { watch.max(ADDRESS_WAIT) } else { watch };
+        if waits
+            && status.reason != TaskReason::WaitsForService
+            && !is_held(view, new)
+            && !self.wait_until(status.applied_at.plus(patience), now)
+        {
+            self.no_room.get_or_insert_with(|| status.err.clone());
+        }
+    }
+
+    /// True if a new task is due in a slot whose old task continues, because an earlier new one has failed.
+    fn may_try_again(&mut self, service: &Service, failed: &Task, now: Timestamp) -> bool {
+        let policy = policy(service);
+        if decide(failed) == Decision::Never {
+            self.held += 1;
+            self.kept += 1;
+            return false;
+        }
+        // The other slots of the batch must show their result first.
+        let waits = self.wait_until(failed.status.applied_at.plus(policy.delay.max(policy.watch())), now);
+        self.busy += u64::from(waits);
+        !waits
+    }
+
+    /// True if the time is still to come: the progress is read again then.
+    fn wait_until(&mut self, at: Timestamp, now: Timestamp) -> bool {
+        if at > now {
+            self.next = Some(self.next.map_or(at, |next| next.min(at)));
+        }
+        at > now
+    }
+
+    /// Updates the progress with a slot's new task. The slot is busy until that task runs and the delay after it is
+    /// over; the update is not complete before the monitoring period has passed. After a failure the slot is no longer
+    /// busy either, but later: the other slots of the batch must show their result before more are updated.
+    fn watch(&mut self, service: &Service, turn: &Turn<'_>, new: &Task, now: Timestamp) {
+        // The new template has run to its end.
+        if turn.failure.is_none() && !turn.beside_another && waits_for_period(new) {
+            return;
+        }
+        let policy = policy(service);
+        let until = |since: Timestamp, d: Duration| Some(since.plus(d)).filter(|at| *at > now);
+        let runs = new.status.state == TaskState::Running;
+        self.done &= runs;
+        let (turn, watched) = match (turn.failure, turn.ran_first()) {
+            // A task that ends later, and is restarted, has already completed its turn.
+            (None, Some(since)) => (until(since, policy.delay), until(since, policy.watch())),
+            (Some(_), _) if runs => {
+                let since = new.status.applied_at;
+                (until(since, policy.delay), until(since, policy.watch()))
+            }
+            (Some(task), _) => (until(task.status.applied_at, policy.delay.max(policy.watch())), None),
+            (None, None) => {
+                // A new task that waits for resources, and for which none was stopped, would otherwise delay all other
+                // slots.
+                let is_placed = new.status.state >= TaskState::Assigned;
+                self.busy += u64::from(is_placed || turn.made_way());
+                return;
+            }
+        };
+        self.busy += u64::from(turn.is_some());
+        self.done &= watched.is_none();
+        for at in [turn, watched].into_iter().flatten() {
+            self.wait_until(at, now);
+        }
+    }
+
+    /// True if no further slot is updated until one of the new tasks runs.
+    pub(crate) fn is_blocked(&self, policy: &UpdatePolicy) -> bool {
+        policy.parallelism != 0 && self.busy >= policy.parallelism && self.next.is_none()
+    }
+
+    /// True if more slots failed than the policy allows.
+    pub(crate) fn has_failed(&self, policy: &UpdatePolicy) -> bool {
+        // In thousandths of the slots, compared without dividing.
+        self.failed.saturating_mul(1000)
+            > u64::from(policy.max_failure_permille).saturating_mul(self.total.max(1))
+            && self.failed > 0
+    }
+}
+
+/// True if the task ended by itself during the monitoring period, and has not done its work. A task that was requested to
+/// stop, or whose node was lost, does not count against its template.
+fn failed(task: &Task, monitor: Duration) -> bool {
+    let (since, ended) = (task.status.running_since, task.status.applied_at);
+    let by_itself =
+        matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
+    let has_run = task.status.state == TaskState::Complete && task.spec.restart.is_periodic();
+    by_itself && !has_run && !has_succeeded(task) && (since.is_zero() || ended.since(since) <= monitor)
+}
+
+/// Result of an update in one slot.
+struct Turn<'a> {
+    /// Tasks that the update created there.
+    begun: Vec<&'a Arc<Task>>,
+    /// One of them that ended by itself during the monitoring period.
+    failure: Option<&'a Arc<Task>>,
+    /// True if an older task is wanted as well.
+    beside_another: bool,
+}
+
+impl Turn<'_> {
+    /// Returns the time at which the first of its tasks began to run.
+    fn ran_first(&self) -> Option<Timestamp> {
+        self.begun.iter().map(|t| t.status.running_since).filter(|since| !since.is_zero()).min()
+    }
+
+    /// True if a running task was requested to stop for the new one, which waits for that. Not read from the old task,
+    /// which may have been deleted.
+    fn made_way(&self) -> bool {
+        self.beside_another || self.begun.iter().any(|t| !t.start_after.is_zero())
+    }
+}
+
+/// True if a global task has ended on a node that the new template does not fit: no new task is created there.
+fn is_over(view: &View, service: &Service, task: &Task) -> bool {
+    let fits = |node: &Arc<Node>| filter::fits_forever(&service.spec.task, node);
+    task.slot == 0 && !task.is_wanted() && !view.node(&task.node).is_some_and(fits)
+}
+
+/// True if a global task stays as it is, because its node takes no tasks, such as a paused one.
+fn is_held(view: &View, task: &Task) -> bool {
+    task.slot == 0 && !is_lost(task) && view.node(&task.node).is_some_and(|n| !n.takes_tasks())
+}

@@ -1,0 +1,244 @@
+//! An update stops no task before its successor can start, and a task that has done its work has succeeded.
+
+use std::time::Duration;
+
+use swarm_types::network::endpoint::{Port, PublishMode};
+use swarm_types::task::TaskSpec;
+use swarm_types::task::policy::{RestartCondition, UpdateOrder};
+use swarm_types::testing::{SpecBuilder, service};
+
+use super::*;
+use crate::orchestrator::slot::{Slot, numbered};
+use crate::testbed::Testbed;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn web(image: &str) -> SpecBuilder {
+    service("web").replicas(3).image(image)
+}
+
+/// Returns the ids of the running tasks.
+fn running(world: &Testbed, id: &ServiceId) -> Vec<swarm_types::id::TaskId> {
+    world.view().tasks_of_service(id).filter(|t| crate::testbed::runs(t)).map(|t| t.id).collect()
+}
+
+#[test]
+fn a_typo_in_the_image_stops_nothing() {
+    for action in [FailureAction::Pause, FailureAction::Rollback, FailureAction::Continue] {
+        for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+            for parallelism in [0, 1] {
+                for global in [false, true] {
+                    let spec = |image: &str| {
+                        let spec = web(image).with(|s, _| {
+                            (s.update.failure_action, s.update.order) = (action, order);
+                            s.update.parallelism = parallelism;
+                        });
+                        if global { spec.global().build() } else { spec.build() }
+                    };
+                    let mut world = Testbed::new(&["w1", "w2", "w3"]);
+                    let id = world.service(spec("a"));
+                    world.settle(MINUTE);
+                    let before = running(&world, &id);
+                    assert_eq!(before.len(), 3);
+                    world.broken.push("typo".into());
+                    world.service(spec("typo"));
+                    world.settle(MINUTE);
+                    assert_eq!(running(&world, &id), before, "{action:?} {order:?}: {}", world.tasks(&id));
+                    let state = world.view().service(&id).unwrap().update_status.clone().unwrap().state;
+                    let expected = match action {
+                        FailureAction::Pause => UpdateState::Paused,
+                        FailureAction::Rollback => UpdateState::RollbackCompleted,
+                        FailureAction::Continue => UpdateState::Updating,
+                    };
+                    assert_eq!(state, expected);
+                    world.service(spec("b"));
+                    world.settle(MINUTE);
+                    assert_eq!(world.running(&id, "b"), 3, "{}", world.tasks(&id));
+                    assert_eq!(world.update_of(&id), "completed: update completed");
+                }
+            }
+        }
+    }
+}
+
+/// With the action `continue`, each slot gets its turn, and a new try waits for the restart delay.
+#[test]
+fn a_template_that_cannot_start_is_tried_in_all_slots_without_haste() {
+    let mut world = Testbed::new(&["w1"]);
+    let spec =
+        |image: &str| web(image).with(|s, _| s.update.failure_action = FailureAction::Continue).build();
+    let id = world.service(spec("a"));
+    world.settle(MINUTE);
+    world.broken.push("typo".into());
+    world.service(spec("typo"));
+    world.settle(Duration::from_secs(16));
+    let tried = |slot| {
+        let slot = Slot::read(&world.view(), &id, numbered(slot));
+        slot.tasks.iter().filter(|t| t.spec.container.image == "typo").count()
+    };
+    assert_eq!((1..=3).map(tried).collect::<Vec<_>>(), [2, 1, 1]);
+}
+
+type Change = Box<dyn Fn(&mut ServiceSpec, &mut TaskSpec)>;
+
+#[test]
+fn a_task_takes_over_the_place_of_its_predecessor_when_it_is_prepared() {
+    use TaskState::{Assigned, Ready, Running, Shutdown};
+    let port = Port { published: 80, target: 80, mode: PublishMode::Host, ..Port::default() };
+    let all = Testbed::new(&["w1"]).view().node(&"w1".into()).unwrap().description.resources;
+    let needs: [(&str, Change); 3] = [
+        ("a host port", Box::new(move |s, _| s.endpoint.ports = vec![port])),
+        ("all memory", Box::new(move |_, t| t.resources.reservations = all)),
+        ("the only replica of a node", Box::new(|_, t| t.placement.max_replicas_per_node = 1)),
+    ];
+    for (what, needs) in &needs {
+        for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+            let spec = |image: &str| {
+                let spec = service("web").replicas(2).image(image);
+                spec.with(|s, t| {
+                    s.update.order = order;
+                    needs(s, t);
+                })
+                .build()
+            };
+            let mut world = Testbed::new(&["w1", "w2"]);
+            let ingress = crate::allocator::subnet::ingress(&world.view(), "c".into()).unwrap();
+            world.change(|draft| assert!(draft.put_network(ingress)));
+            let id = world.service(spec("a"));
+            world.settle(MINUTE);
+            world.service(spec("b"));
+            world.passes();
+            let first = |world: &Testbed| -> Vec<(String, TaskState, TaskState)> {
+                let slot = Slot::read(&world.view(), &id, numbered(1));
+                let facts = |t: &Arc<Task>| (t.spec.container.image.clone(), t.desired_state, t.status.state);
+                slot.tasks.iter().map(facts).collect()
+            };
+            let (a, b) = ("a".to_owned(), "b".to_owned());
+            let prepared = [(a.clone(), Running, Running), (b.clone(), Ready, Assigned)];
+            assert_eq!(first(&world), prepared, "{what} {order:?}");
+            world.agents();
+            world.passes();
+            let leaving = [(a, Shutdown, Running), (b, Ready, Ready)];
+            assert_eq!(first(&world), leaving, "{what} {order:?}");
+            world.settle(MINUTE);
+            assert_eq!(world.running(&id, "b"), 2, "{what} {order:?}: {}", world.tasks(&id));
+            assert_eq!(world.spread(&id), "w1:1 w2:1");
+            assert_eq!(world.update_of(&id), "completed: update completed");
+        }
+    }
+}
+
+#[test]
+fn without_room_for_the_new_template_the_old_tasks_stay() {
+    let all = Testbed::new(&["w1"]).view().node(&"w1".into()).unwrap().description.resources;
+    let spec = |image: &str, part: u64| {
+        web(image).with(|_, t| t.resources.reservations.memory_bytes = all.memory_bytes / part).build()
+    };
+    let mut world = Testbed::new(&["w1"]);
+    let id = world.service(spec("a", 3));
+    world.settle(MINUTE);
+    assert_eq!(world.running(&id, "a"), 3);
+    world.service(spec("b", 1));
+    world.settle(MINUTE);
+    assert_eq!(world.running(&id, "a"), 3, "{}", world.tasks(&id));
+    assert_eq!(world.update_of(&id), "paused: update paused due to no suitable node (1 insufficient memory)");
+}
+
+#[test]
+fn updates_keep_the_tasks_spread() {
+    for parallelism in [0, 1, 2] {
+        let spec = |image: &str| {
+            service("web").replicas(8).image(image).with(|s, _| s.update.parallelism = parallelism).build()
+        };
+        let mut world = Testbed::new(&["w1", "w2"]);
+        let id = world.service(spec("a"));
+        world.settle(MINUTE);
+        world.node(swarm_types::testing::node("w3"));
+        world.node(swarm_types::testing::node("w4"));
+        world.service(spec("b"));
+        world.settle(10 * MINUTE);
+        assert_eq!(world.spread(&id), "w1:2 w2:2 w3:2 w4:2", "{parallelism}");
+    }
+}
+
+/// Regression: the update of a migration was paused or rolled back, because its task had ended, and a global service got
+/// its new version on one node only.
+#[test]
+fn a_task_that_has_done_its_work_has_succeeded() {
+    for global in [false, true] {
+        for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+            let spec = |image: &str| {
+                let spec = web(image).with(|s, t| {
+                    (s.update.failure_action, s.update.order) = (FailureAction::Rollback, order);
+                    t.restart.condition = RestartCondition::OnFailure;
+                });
+                if global { spec.global().build() } else { spec.build() }
+            };
+            let mut world = Testbed::new(&["w1", "w2", "w3"]);
+            let id = world.service(spec("a"));
+            let finish = |world: &mut Testbed| {
+                for _ in 0..10 {
+                    world.settle(Duration::from_secs(1));
+                    let view = world.view();
+                    let ended: Vec<_> =
+                        view.tasks_of_service(&id).filter(|t| crate::testbed::runs(t)).collect();
+                    ended.into_iter().for_each(|task| world.set_task(task, TaskState::Complete));
+                }
+            };
+            finish(&mut world);
+            world.service(spec("b"));
+            finish(&mut world);
+            let done = |image: &str| {
+                let view = world.view();
+                let complete =
+                    |t: &&Arc<Task>| t.status.state == TaskState::Complete && t.spec.container.image == image;
+                view.tasks_of_service(&id).filter(complete).count()
+            };
+            assert_eq!((done("a"), done("b")), (3, 3), "global: {global}, {order:?}");
+            assert_eq!(world.update_of(&id), "completed: update completed");
+        }
+    }
+}
+
+/// The agents report one task at a time, so that the slots of a batch are in different steps.
+#[test]
+fn updates_keep_the_spread_in_either_order() {
+    let all = ["w1", "w2", "w3"];
+    for (nodes, each) in [(2, 1), (2, 2), (3, 1), (3, 3)] {
+        for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
+            for parallelism in [0, 1, 2, 3] {
+                let spec = |image: &str| {
+                    let spec = web(image).replicas(nodes as u64 * each);
+                    let policy = (order, parallelism, Duration::ZERO);
+                    spec.with(|s, _| (s.update.order, s.update.parallelism, s.update.monitor) = policy)
+                        .build()
+                };
+                let mut world = Testbed::new(&all[..nodes]);
+                let id = world.service(spec("a"));
+                world.settle(MINUTE);
+                let even = world.spread(&id);
+                for image in ["b", "c", "d"] {
+                    world.service(spec(image));
+                    while report_one(&mut world) {}
+                    world.settle(10 * MINUTE);
+                    assert_eq!(world.running(&id, image) as u64, nodes as u64 * each);
+                    assert_eq!(world.spread(&id), even, "{order:?}, {parallelism} at a time, image {image}");
+                }
+            }
+        }
+    }
+}
+
+/// Lets one task reach its desired state. False if all have.
+fn report_one(world: &mut Testbed) -> bool {
+    world.passes();
+    let view = world.view();
+    let is_behind = |task: &&Arc<Task>| task.is_live() && task.status.state < task.desired_state;
+    let Some(task) =
+        view.tasks().filter(is_behind).min_by_key(|task| (task.desired_state == TaskState::Running, task.id))
+    else {
+        return false;
+    };
+    world.set_task(task, task.desired_state.min(TaskState::Shutdown));
+    true
+}

@@ -1,0 +1,277 @@
+//! Rules: whether a task may stay on its node, and whether it is replaced after it has ended.
+//!
+//! Reads:   one task, its node.
+//! Writes:  nothing.
+//! Never:   looks at other tasks.
+//! Start:   [`unfit`], [`decide`].
+
+use std::fmt;
+use std::time::Duration;
+
+use swarm_types::container::MountKind;
+use swarm_types::network::port_source;
+use swarm_types::node::{Availability, Node, NodeState};
+use swarm_types::task::policy::{RestartCondition, RestartPolicy};
+use swarm_types::task::state::TaskState;
+use swarm_types::task::{Attempt, Task, TaskSpec};
+use swarm_types::time::Timestamp;
+
+use crate::node::absence::{NODE_DOWN, SHUTTING_DOWN, has_left};
+use crate::reason::Reason;
+
+/// Reason why a task may not stay on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unfit {
+    /// The node was removed from the cluster.
+    Removed,
+    /// Neither the node's daemon nor its host answers, or its daemon has been away for too long.
+    Down,
+    /// The node has left the cluster, and stops its containers.
+    Left,
+    /// The host of the node shuts down or reboots.
+    ShuttingDown,
+    /// The node is drained.
+    Drained,
+    /// The node does not satisfy the task's constraints (any more).
+    Constraints,
+    /// The node has been upgraded from a release that could not open a restricted port of the task.
+    ClosedPort,
+    /// The node has less than its tasks reserve.
+    Resources,
+    /// The data of a volume of the task is being moved to another node.
+    VolumeMoves,
+    /// The task runs without a lease, and one of its volumes has got a standby copy.
+    NoLease,
+    /// The node was lost, and the standby copy of a volume of the task has taken the place of its data.
+    FailedOver,
+    /// The cluster was restored, and the task gets no lease until a user has chosen the data of its volume.
+    Restored,
+}
+
+impl fmt::Display for Unfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Unfit::Removed => "node was removed from the cluster",
+            Unfit::Down => NODE_DOWN,
+            Unfit::Left => "node left the cluster",
+            Unfit::ShuttingDown => SHUTTING_DOWN,
+            Unfit::Drained => "node is drained",
+            Unfit::Constraints => "assigned node no longer meets constraints",
+            Unfit::ClosedPort => "an older swarmd could not open its port",
+            Unfit::Resources => "assigned node no longer has the reserved resources",
+            Unfit::VolumeMoves => "its volume is being moved, saved or restored",
+            Unfit::NoLease => "its volume now has a standby copy, so it needs a lease",
+            Unfit::FailedOver => "node was lost, and its volume has failed over to the standby copy",
+            Unfit::Restored => {
+                "the cluster was restored, and its volume may have failed over since the backup"
+            }
+        })
+    }
+}
+
+impl Unfit {
+    /// Returns the matching reason for the plan.
+    pub(crate) fn reason(self) -> Reason {
+        match self {
+            Unfit::Removed => Reason::NodeGone,
+            Unfit::Down | Unfit::Left | Unfit::FailedOver => Reason::NodeDown,
+            Unfit::NoLease | Unfit::Restored => Reason::NeedsLease,
+            Unfit::ShuttingDown => Reason::NodeShutDown,
+            Unfit::Drained => Reason::NodeDrained,
+            Unfit::Constraints | Unfit::ClosedPort | Unfit::Resources => Reason::NodeUnfit,
+            Unfit::VolumeMoves => Reason::VolumeMoves,
+        }
+    }
+}
+
+/// Returns the reason why a task must leave its node, regardless of other tasks. Tasks on a paused node, or on one that
+/// is silent only for a moment, stay.
+pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
+    let Some(node) = node else { return Some(Unfit::Removed) };
+    if node.status.state == NodeState::Down {
+        Some(if has_left(node) { Unfit::Left } else { Unfit::Down })
+    } else if node.description.is_shutting_down {
+        Some(Unfit::ShuttingDown)
+    } else if node.spec.availability == Availability::Drain {
+        Some(Unfit::Drained)
+    } else if !task.spec.placement.constraints.iter().all(|c| c.matches(node)) {
+        Some(Unfit::Constraints)
+    } else if node.description.container_level >= port_source::LEVEL && has_closed_port(task) {
+        Some(Unfit::ClosedPort)
+    } else {
+        None
+    }
+}
+
+/// Returns the feature level that a node needs for a task, including mount options and host names, which older nodes ignore.
+pub(crate) fn needed_level(spec: &TaskSpec) -> u32 {
+    let of_mounts = spec.container.mounts.iter().map(|mount| match &mount.kind {
+        MountKind::Tmpfs { options, .. } if !options.is_empty() => 2,
+        MountKind::Bind { writable_below, .. } => u32::from(*writable_below),
+        MountKind::Tmpfs { .. } | MountKind::Volume(_) => 0,
+    });
+    of_mounts.fold(spec.level().max(u32::from(!spec.container.hosts.is_empty())), u32::max)
+}
+
+/// True if a release without port sources has stored a restricted port of the task as port 0. An upgrade of the node does not
+/// open it, so the task needs a replacement, if its restart policy allows one.
+pub(crate) fn has_closed_port(task: &Task) -> bool {
+    task.spec.host_ports.iter().any(|port| port.is_restricted)
+        && task.spec.restart.condition != RestartCondition::None
+        && task.status.container.iter().flat_map(|container| &container.ports).any(|port| port.target == 0)
+}
+
+/// Consequence of the end of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Decision {
+    /// No replacement.
+    Never,
+    /// A replacement that starts at this time, with this restart counter.
+    At(Timestamp, Attempt),
+}
+
+/// Applies the restart policy to an ended task. The result depends on when the task ended, not on the
+/// time of the call, so it never changes.
+pub fn decide(task: &Task) -> Decision {
+    let policy = &task.spec.restart;
+    let again = match policy.condition {
+        // A completed task of a job is not repeated.
+        _ if task.spec.job && task.status.state == TaskState::Complete => false,
+        RestartCondition::None => false,
+        RestartCondition::OnFailure => task.status.state != TaskState::Complete,
+        RestartCondition::Any => true,
+    };
+    if !again {
+        return Decision::Never;
+    }
+    // The task may have been rejected before its start was due: the full delay still counts.
+    let ended = task.status.applied_at.max(task.start_after);
+    // The program did not fail: its node stopped it. That costs neither an attempt nor the delay.
+    if task.status.state == TaskState::Shutdown {
+        return Decision::At(ended, task.attempt);
+    }
+    let attempt = next_attempt(task.attempt, policy, ended);
+    match policy.max_attempts {
+        max if max > 0 && attempt.count > max => Decision::Never,
+        _ => Decision::At(ended.plus(policy.delay), attempt),
+    }
+}
+
+/// True if the task has done its work: its program ended with exit code 0, and the restart policy does not repeat it.
+pub fn has_succeeded(task: &Task) -> bool {
+    task.status.state == TaskState::Complete && decide(task) == Decision::Never
+}
+
+/// True if the task waits for the delay of a [periodic](RestartPolicy::is_periodic) policy, not only for its predecessor to stop.
+pub fn waits_for_period(task: &Task) -> bool {
+    let policy = &task.spec.restart;
+    policy.is_periodic()
+        && task.desired_state == TaskState::Ready
+        && task.is_live()
+        && task.start_after.since(task.meta.created_at) > policy.delay / 2
+}
+
+/// Counts one more restart, or begins a new window.
+///
+/// The time that replacements wait for their delay is not part of the window: otherwise a window shorter than the delay
+/// would never contain two restarts, and the limit would never be reached (moby/swarmkit#2936).
+fn next_attempt(before: Attempt, policy: &RestartPolicy, ended: Timestamp) -> Attempt {
+    let waited = policy.delay.saturating_mul(u32::try_from(before.count).unwrap_or(u32::MAX));
+    let over = policy.window > Duration::ZERO
+        && ended.since(before.window_start) > policy.window.saturating_add(waited);
+    if before.count == 0 || over {
+        Attempt { count: 1, window_start: ended }
+    } else {
+        Attempt { count: before.count.saturating_add(1), ..before }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use swarm_types::network::endpoint::Port;
+    use swarm_types::task::{ContainerStatus, TaskSpec};
+
+    /// Restart decisions for the tasks of one slot that end at these times (in seconds), each replacing the one before.
+    fn attempts(policy: RestartPolicy, ends: &[u64]) -> Vec<Decision> {
+        let spec = Arc::new(TaskSpec { restart: policy, ..TaskSpec::default() });
+        let mut task = Task { spec, ..Task::default() };
+        task.status.state = TaskState::Failed;
+        let answer = |end: &u64| {
+            task.status.applied_at = Timestamp(end * 1000);
+            let decision = decide(&task);
+            if let Decision::At(at, attempt) = decision {
+                task.attempt = attempt;
+                task.start_after = at;
+            }
+            decision
+        };
+        ends.iter().map(answer).collect()
+    }
+
+    fn counts(max_attempts: u64, window: u64, ends: &[u64]) -> Vec<Option<u64>> {
+        let window = Duration::from_secs(window);
+        let policy = RestartPolicy { max_attempts, window, ..RestartPolicy::default() };
+        let count = |d: Decision| match d {
+            Decision::Never => None,
+            Decision::At(_, attempt) => Some(attempt.count),
+        };
+        attempts(policy, ends).into_iter().map(count).collect()
+    }
+
+    #[test]
+    fn a_port_that_an_old_node_has_closed_is_reopened_after_its_upgrade() {
+        let port = Port { target: 80, published: 8100, is_restricted: true, ..Port::default() };
+        let why = |reported: Port, level: u32, condition: RestartCondition| {
+            let restart = RestartPolicy { condition, ..RestartPolicy::default() };
+            let spec = Arc::new(TaskSpec { host_ports: vec![port], restart, ..TaskSpec::default() });
+            let mut task = Task { spec, ..Task::default() };
+            task.status.container =
+                Some(ContainerStatus { ports: vec![reported], ..ContainerStatus::default() });
+            let mut node = swarm_types::testing::node("w1");
+            node.description.container_level = level;
+            unfit(&task, Some(&node))
+        };
+        assert_eq!(why(Port::default(), 3, RestartCondition::Any), Some(Unfit::ClosedPort));
+        assert_eq!(why(Port::default(), 2, RestartCondition::Any), None, "not upgraded yet");
+        assert_eq!(why(Port::default(), 3, RestartCondition::None), None, "it would not be replaced");
+        assert_eq!(why(port, 3, RestartCondition::Any), None);
+    }
+
+    #[test]
+    fn the_delay_counts_from_the_end_or_from_when_the_task_was_due() {
+        let starts: Vec<_> = attempts(RestartPolicy::default(), &[100, 101, 200])
+            .into_iter()
+            .map(|d| match d {
+                Decision::At(at, _) => at.0 / 1000,
+                Decision::Never => 0,
+            })
+            .collect();
+        // The second task was rejected at 101, before its start was due at 105.
+        assert_eq!(starts, [105, 110, 205]);
+    }
+
+    #[test]
+    fn attempts_are_counted_in_all_or_in_the_window() {
+        assert_eq!(counts(0, 0, &[10, 20, 1000]), [Some(1), Some(2), Some(3)]);
+        assert_eq!(counts(2, 0, &[10, 20, 1000]), [Some(1), Some(2), None]);
+        assert_eq!(counts(2, 30, &[10, 20, 1000]), [Some(1), Some(2), Some(1)], "the window is over");
+        assert_eq!(counts(2, 1, &[10, 15, 20]), [Some(1), Some(2), None], "shorter than the delay of 5 s");
+    }
+
+    #[test]
+    fn tmpfs_options_need_a_node_that_applies_them() {
+        for (options, level) in [(vec![], 0), (vec!["exec".to_owned()], 2)] {
+            let mut spec = TaskSpec::default();
+            spec.container.mounts.push(swarm_types::container::Mount {
+                kind: MountKind::Tmpfs { size_bytes: 0, mode: 0, options },
+                source: String::new(),
+                target: "/x".into(),
+                read_only: false,
+            });
+            assert_eq!(needed_level(&spec), level);
+        }
+    }
+}

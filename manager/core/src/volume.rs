@@ -1,0 +1,20 @@
+//! Volume: where the data of volumes is, and its moves, snapshots, backups and standby copies.
+//!
+//! Reads:   volumes, the services and tasks that use them, nodes.
+//! Writes:  volumes; stops and replaces the tasks that use them.
+//! Never:   touches data.
+//! Start:   [`control`], [`copies`].
+//!
+//! Files in reading order: `control.rs`, `copies.rs`, `shared.rs`, `left.rs`, `moving.rs`, `snapshot.rs`, `backup.rs`,
+//! `stack_data.rs`, `survey.rs`, `standby.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
+
+pub mod backup;
+pub mod control;
+pub mod copies;
+pub mod left;
+pub mod moving;
+pub(crate) mod shared;
+pub mod snapshot;
+pub mod stack_data;
+pub mod standby;
+pub mod survey;

@@ -1,0 +1,54 @@
+//! The backup target: the place of the repository, and its password.
+//!
+//! Reads:   the cluster, the levels of the managers.
+//! Writes:  `Cluster.backup_target`; `Volume.backups` when the place changes.
+//! Never:   forgets a password without getting another one.
+//! Start:   [`set_target`].
+
+use std::sync::Arc;
+
+use swarm_types::volume::Volume;
+use swarm_types::volume::backup::{BackupTarget, VolumeBackups};
+
+use super::LEVEL;
+use crate::control::{Denied, all_managers_know, cluster};
+use crate::store::Draft;
+
+/// Stores the place for backups. An empty password keeps the present one.
+///
+/// # Errors
+/// Fails if there is no cluster, or a manager is too old.
+pub fn set_target(draft: &mut Draft, target: &BackupTarget) -> Result<(), Denied> {
+    let mut cluster = cluster::get(draft)?;
+    all_managers_know(draft, LEVEL)?;
+    let before = std::mem::replace(&mut cluster.backup_target, target.clone());
+    if cluster.backup_target.password.is_empty() {
+        cluster.backup_target.password = before.password;
+    }
+    draft.put_cluster(cluster);
+    if before.url != target.url {
+        // The new place has no copies yet.
+        let since = draft.now();
+        let volumes: Vec<Arc<Volume>> = draft.volumes().cloned().collect();
+        for volume in volumes.into_iter().filter(|volume| volume.backups != VolumeBackups::default()) {
+            let backups = VolumeBackups { since, ..VolumeBackups::default() };
+            draft.put_volume(Volume { backups, ..Volume::clone(&volume) });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the cluster's password for repositories. If it has none yet, stores `new`.
+///
+/// # Errors
+/// Fails if there is no cluster, or a manager is too old.
+pub fn ensure_password(draft: &mut Draft, new: &str) -> Result<String, Denied> {
+    let mut cluster = cluster::get(draft)?;
+    if !cluster.backup_target.password.is_empty() {
+        return Ok(cluster.backup_target.password);
+    }
+    all_managers_know(draft, LEVEL)?;
+    new.clone_into(&mut cluster.backup_target.password);
+    draft.put_cluster(cluster);
+    Ok(new.to_owned())
+}

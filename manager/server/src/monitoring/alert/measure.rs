@@ -1,0 +1,138 @@
+//! Measures what the leader needs for alerts beside the store: machines, certificates, backups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use swarm_identity::server_certificate::ServerCertificate;
+use swarm_manager_core::monitoring::alert::{Answers, Machine, Measured, OwnCertificate, Pool, Served};
+use swarm_manager_core::store::View;
+use swarm_proto::v1;
+use swarm_types::data::DataKind;
+use swarm_types::id::NodeId;
+use swarm_types::node::NodeState;
+use swarm_types::time::Timestamp;
+use tokio::time::timeout;
+
+use crate::shared::Shared;
+
+/// Time limit for the answer of a node.
+const NODE_LIMIT: Duration = Duration::from_secs(3);
+
+pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
+    let (view, members) = (shared.state.view(), shared.raft.status().members);
+    let problems = view.nodes().map(|node| (node.id, shared.network_problems.of(&node.id, &view)));
+    let mut measured = Measured {
+        network_problems: problems.filter(|(_, problems)| !problems.is_empty()).collect(),
+        managers: members.iter().map(|member| (member.member.node_id, member.reachable)).collect(),
+        starting: shared.passing.starting(),
+        own_certificates: own_certificates(&view, shared.now()),
+        backup_error: shared.backup_trouble.text(),
+        failed_loops: shared.leader.failed_loops().map(|loops| (shared.node, loops)),
+        ..Measured::default()
+    };
+    for (node, (answer, machine)) in machines(shared).await {
+        measured.machines.insert(node, machine);
+        measured.requests.insert(node, requests(&answer));
+        measured.served.insert(node, certificates(&answer));
+        if let Some(v1::PoolState { used_bytes, free_bytes, error }) = answer.pool {
+            measured.pools.insert(node, Pool { used_bytes, free_bytes, error });
+        }
+    }
+    measured
+}
+
+/// Returns the certificates with which nodes serve domains now, by the name of the domain.
+pub(crate) async fn served(shared: &Arc<Shared>) -> BTreeMap<NodeId, BTreeMap<String, Served>> {
+    let answers = machines(shared).await.into_iter();
+    answers.map(|(node, (answer, _))| (node, certificates(&answer))).collect()
+}
+
+type Answer = (v1::GetMachineStateResponse, Machine);
+
+/// Returns the answers of all nodes that are ready.
+async fn machines(shared: &Arc<Shared>) -> BTreeMap<NodeId, Answer> {
+    let view = shared.state.view();
+    let ready = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| node.id);
+    let answers = join_all(ready.map(|node| async move { Some((node, machine(shared, node).await?)) })).await;
+    answers.into_iter().flatten().collect()
+}
+
+/// Returns the state of a node's machine; `None` if it does not answer or is too old.
+async fn machine(shared: &Arc<Shared>, node: NodeId) -> Option<Answer> {
+    if !shared.commands.answers_calls(node).ok()? {
+        return None;
+    }
+    let request = async {
+        let mut client = shared.node_api(node).await.ok()?;
+        let sent = shared.clock.wall();
+        let answer = client.get_machine_state(v1::GetMachineStateRequest {}).await.ok()?.into_inner();
+        let machine = read(&answer, sent, shared.clock.wall());
+        Some((answer, machine))
+    };
+    timeout(NODE_LIMIT, request).await.ok()?
+}
+
+/// Reads an answer. The clock of the node was read at any time between request and answer: only what is beyond that
+/// counts as a difference.
+fn read(answer: &v1::GetMachineStateResponse, sent: Timestamp, received: Timestamp) -> Machine {
+    let clock = Timestamp(answer.clock_ms);
+    Machine {
+        disk_bytes: answer.disk_bytes,
+        free_disk_bytes: answer.free_disk_bytes,
+        files: answer.files,
+        free_files: answer.free_files,
+        memory_bytes: answer.memory_bytes,
+        free_memory_bytes: answer.free_memory_bytes,
+        clock_off: sent.since(clock).max(clock.since(received)),
+        cert_ends: Timestamp(answer.cert_expires_at_ms),
+        cert_life: Duration::from_millis(answer.cert_life_ms),
+    }
+}
+
+/// Returns the requests to domains, by the name of the service.
+fn requests(answer: &v1::GetMachineStateResponse) -> BTreeMap<String, Answers> {
+    let of_service =
+        |one: &v1::ServiceRequests| (one.service.clone(), Answers { all: one.answered, errors: one.errors });
+    answer.requests.iter().map(of_service).collect()
+}
+
+fn certificates(answer: &v1::GetMachineStateResponse) -> BTreeMap<String, Served> {
+    let served = |one: &v1::ServedCertificate| {
+        (one.name.clone(), Served { expires: Timestamp(one.expires_at_ms), id: one.id.clone() })
+    };
+    answer.certificates.iter().map(served).collect()
+}
+
+/// Reads the certificates that users provide for domains.
+fn own_certificates(view: &View, now: Timestamp) -> BTreeMap<String, OwnCertificate> {
+    let own = view.services().flat_map(|service| &service.spec.certificates);
+    let read = |(name, secret): (&String, &String)| {
+        let data = view.data_by_name(DataKind::Secret, secret)?;
+        let mut own = OwnCertificate { secret: secret.clone(), ..OwnCertificate::default() };
+        match ServerCertificate::from_pem(&data.spec.content.0) {
+            Ok(read) => {
+                own.expires = read.expires;
+                own.problem = read.check(name, now).err().map(|e| e.to_string()).unwrap_or_default();
+            }
+            Err(e) => own.problem = swarm_sys::error::chain(&e),
+        }
+        Some((name.clone(), own))
+    };
+    own.filter_map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_an_answer_is_no_difference_of_clocks() {
+        let off = |clock_ms| {
+            let answer = v1::GetMachineStateResponse { clock_ms, ..Default::default() };
+            read(&answer, Timestamp(1000), Timestamp(1200)).clock_off.as_millis()
+        };
+        assert_eq!([900, 1000, 1100, 1200, 1270].map(off), [100, 0, 0, 0, 70]);
+    }
+}

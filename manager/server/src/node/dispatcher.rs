@@ -1,0 +1,311 @@
+//! gRPC service for agents: passes their reports to the leader's core, whose messages are sent over the agents'
+//! sessions.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use futures::{Stream, StreamExt};
+use swarm_manager_core::leader::{Input, SessionInput};
+use swarm_manager_core::node::dispatcher::limits::{self, TooLarge};
+use swarm_proto::{CHUNK_BYTES, COMMAND_METADATA, v1};
+use swarm_types::id::{NodeId, SessionId, TaskId};
+use swarm_types::network::set::NetworkReport;
+use swarm_types::node::NodeDescription;
+use swarm_types::task::TaskStatus;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use v1::session_message::Message;
+
+use crate::call::leadership::not_leader;
+use crate::call::peer::Peer;
+use crate::call::status::malformed;
+use crate::image::relay::ArchiveStream;
+use crate::image::{self, build_step};
+use crate::node::commands::Answer;
+use crate::node::sessions::{SessionSender, send};
+use crate::shared::Shared;
+
+/// Implements [`v1::dispatcher_server::Dispatcher`].
+#[derive(Clone)]
+pub struct DispatcherApi {
+    shared: Arc<Shared>,
+}
+
+impl DispatcherApi {
+    /// Creates the service for a manager.
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        DispatcherApi { shared }
+    }
+
+    /// Returns the calling node and its session, which must be the current one.
+    fn session_of<T>(&self, request: &Request<T>, session: &str) -> Result<(NodeId, SessionId), Status> {
+        let node = caller(request)?;
+        self.must_lead()?;
+        let session: SessionId =
+            session.parse().map_err(|_| Status::invalid_argument("session_id: malformed"))?;
+        match self.shared.sessions.is_current(&node, &session) {
+            true => Ok((node, session)),
+            false => Err(Status::not_found("there is no such session: register again")),
+        }
+    }
+
+    /// Returns the term in which this manager leads; an error if it does not.
+    fn must_lead(&self) -> Result<u64, Status> {
+        let leader = || self.shared.leader_addr().unwrap_or_default();
+        self.shared.leader.term().ok_or_else(|| not_leader(&leader()))
+    }
+}
+
+/// Returns the node that makes this call, from its certificate.
+fn caller<T>(request: &Request<T>) -> Result<NodeId, Status> {
+    let peer = request.extensions().get::<Peer>().and_then(|p| p.identity.as_ref());
+    peer.map(|p| p.node).ok_or_else(|| Status::unauthenticated("agents must present their certificate"))
+}
+
+/// Reports the end of a session to core when the agent's stream is dropped.
+struct Registration {
+    shared: Arc<Shared>,
+    node: NodeId,
+    session: SessionId,
+    sender: SessionSender,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.shared.commands.disconnect(self.node, &self.sender);
+        self.shared.sessions.end(&self.node, &self.session);
+        let ended = SessionInput::Ended { session: self.session, goodbye: false };
+        self.shared.leader.send(Input::Session(self.node, ended));
+    }
+}
+
+type SessionStream = Pin<Box<dyn Stream<Item = Result<v1::SessionMessage, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl v1::dispatcher_server::Dispatcher for DispatcherApi {
+    type SessionStream = SessionStream;
+    type FetchArchiveStream = ArchiveStream;
+    type FetchImageStream = ArchiveStream;
+    type ServeStream = Pin<Box<dyn Stream<Item = Result<v1::ServeBytes, Status>> + Send>>;
+
+    async fn serve(
+        &self,
+        request: Request<Streaming<v1::ServeBytes>>,
+    ) -> Result<Response<Self::ServeStream>, Status> {
+        let node = caller(&request)?;
+        self.must_lead()?;
+        let command = request.metadata().get(COMMAND_METADATA).and_then(|id| id.to_str().ok());
+        let command = command.map(str::to_owned);
+        Ok(Response::new(self.shared.serve_node(node, command.as_deref(), request.into_inner())))
+    }
+
+    async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<SessionStream>, Status> {
+        let node = caller(&request)?;
+        self.must_lead()?;
+        // The node stops all tasks that are not in the first message of a session. A former leader that was suspended
+        // must not send such a message, so a majority of the managers has to confirm this one first.
+        self.shared.barrier().await?;
+        let term = self.must_lead()?;
+        let remote = request.extensions().get::<Peer>().and_then(|p| p.remote);
+        let v1::SessionRequest { description, answers_calls } = request.into_inner();
+        let description = description.ok_or_else(|| Status::invalid_argument("description: missing"))?;
+        let description: NodeDescription = description.try_into().map_err(malformed)?;
+        if let Err(e) = limits::description(&description) {
+            let refused = too_large("description", &e);
+            if self.shared.sessions.refuse(node, refused.message()) {
+                tracing::warn!(node.id = %node, reason = refused.message(), "node rejected: its description is too large");
+            }
+            return Err(refused);
+        }
+        let session = SessionId::new(self.shared.new_id());
+        let (sender, messages) = mpsc::unbounded_channel();
+        send(&sender, Message::Registered(self.shared.registered(&node, &session, term)));
+        self.shared.sessions.open(node, session, sender.clone());
+        self.shared.commands.connect(node, sender.clone(), answers_calls);
+        let registration = Registration { shared: self.shared.clone(), node, session, sender };
+        let addr = remote.map(|a| a.ip().to_canonical().to_string()).unwrap_or_default();
+        let description = Box::new(description);
+        let registered = SessionInput::Registered { session, description, addr };
+        self.shared.leader.send(Input::Session(node, registered));
+        tracing::debug!(node.id = %node, session.id = %session, "agent registered");
+        let stream = UnboundedReceiverStream::new(messages);
+        Ok(Response::new(Box::pin(async_stream::stream! {
+            let _registration = registration;
+            for await message in stream {
+                let last = matches!(message.message, Some(Message::Close(_)));
+                yield Ok(message);
+                if last {
+                    return;
+                }
+            }
+        })))
+    }
+
+    async fn heartbeat(
+        &self,
+        request: Request<v1::HeartbeatRequest>,
+    ) -> Result<Response<v1::HeartbeatResponse>, Status> {
+        let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
+        self.shared.leader.record_heartbeat(node, session, self.shared.now());
+        Ok(Response::new(v1::HeartbeatResponse { period_ms: self.shared.heartbeat_period_ms() }))
+    }
+
+    async fn renew_leases(
+        &self,
+        request: Request<v1::RenewLeasesRequest>,
+    ) -> Result<Response<v1::RenewLeasesResponse>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        crate::volume::standby::lease::renew(&self.shared, node, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn update_task_status(
+        &self,
+        request: Request<v1::UpdateTaskStatusRequest>,
+    ) -> Result<Response<v1::UpdateTaskStatusResponse>, Status> {
+        let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
+        let updates = request.into_inner().updates.into_iter().map(status_in);
+        let statuses = updates.collect::<Result<Vec<_>, Status>>()?;
+        self.shared.passing.note(&self.shared.state.view(), &node, &statuses);
+        self.shared.leader.send(Input::Statuses(node, session, statuses));
+        Ok(Response::new(v1::UpdateTaskStatusResponse {}))
+    }
+
+    async fn update_network_status(
+        &self,
+        request: Request<v1::UpdateNetworkStatusRequest>,
+    ) -> Result<Response<v1::UpdateNetworkStatusResponse>, Status> {
+        let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
+        let v1::UpdateNetworkStatusRequest { applied, problems, description, .. } = request.into_inner();
+        let report = NetworkReport {
+            applied,
+            problems: problems.into_iter().map(Into::into).collect(),
+            description: description.map(TryInto::try_into).transpose().map_err(malformed)?,
+        };
+        let report = limits::report(report).map_err(|e| too_large("description", &e))?;
+        self.shared.leader.send(Input::NetworkStatus(node, session, report));
+        Ok(Response::new(v1::UpdateNetworkStatusResponse {}))
+    }
+
+    async fn goodbye(
+        &self,
+        request: Request<v1::GoodbyeRequest>,
+    ) -> Result<Response<v1::GoodbyeResponse>, Status> {
+        let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
+        self.shared.leader.send(Input::Session(node, SessionInput::Ended { session, goodbye: true }));
+        Ok(Response::new(v1::GoodbyeResponse {}))
+    }
+
+    async fn publish_logs(
+        &self,
+        request: Request<Streaming<v1::PublishLogsRequest>>,
+    ) -> Result<Response<v1::PublishLogsResponse>, Status> {
+        let node = caller(&request)?;
+        self.must_lead()?;
+        let mut batches = request.into_inner();
+        while let Some(batch) = batches.message().await? {
+            let Some(reader) = self.shared.commands.answers(node, &batch.command_id) else {
+                return Err(Status::cancelled("the reader of these logs has disconnected"));
+            };
+            // A slow reader makes the agent wait here.
+            if reader.send(Answer::Logs(batch)).await.is_err() {
+                return Err(Status::cancelled("the reader of these logs has disconnected"));
+            }
+        }
+        Ok(Response::new(v1::PublishLogsResponse {}))
+    }
+
+    async fn report_command(
+        &self,
+        request: Request<v1::ReportCommandRequest>,
+    ) -> Result<Response<v1::ReportCommandResponse>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        let report = request.into_inner();
+        if let Some(reader) = self.shared.commands.answers(node, &report.command_id) {
+            // The caller may have disconnected, and needs no answer then.
+            let _gone = reader.send(Answer::Report(report)).await;
+        }
+        Ok(Response::new(v1::ReportCommandResponse {}))
+    }
+
+    async fn fetch_archive(
+        &self,
+        request: Request<v1::FetchArchiveRequest>,
+    ) -> Result<Response<ArchiveStream>, Status> {
+        self.session_of(&request, &request.get_ref().session_id)?;
+        let id = &request.get_ref().transfer_id;
+        let path = self.shared.transfers.path(id);
+        let path = path.ok_or_else(|| Status::not_found(format!("there is no transfer {id}")))?;
+        let file = tokio::fs::File::open(&path).await;
+        let file = file.map_err(|e| Status::internal(format!("open the archive {}: {e}", path.display())))?;
+        let chunks = tokio_util::io::ReaderStream::with_capacity(file, CHUNK_BYTES);
+        Ok(Response::new(Box::pin(chunks.map(|chunk| match chunk {
+            Ok(data) => Ok(v1::ArchiveChunk { data }),
+            Err(e) => Err(Status::internal(format!("read the archive: {e}"))),
+        }))))
+    }
+
+    async fn find_image_source(
+        &self,
+        request: Request<v1::FindImageSourceRequest>,
+    ) -> Result<Response<v1::FindImageSourceResponse>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        image::transfer::find(&self.shared, node, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn find_build_step(
+        &self,
+        request: Request<v1::FindBuildStepRequest>,
+    ) -> Result<Response<v1::FindBuildStepResponse>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        build_step::find(&self.shared, node, &request.get_ref().step).await.map(Response::new)
+    }
+
+    async fn fetch_image(
+        &self,
+        request: Request<v1::FetchImageRequest>,
+    ) -> Result<Response<ArchiveStream>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        image::relay::fetch(&self.shared, node, &request.get_ref().image).await.map(Response::new)
+    }
+
+    async fn get_registry_login(
+        &self,
+        request: Request<v1::GetRegistryLoginRequest>,
+    ) -> Result<Response<v1::GetRegistryLoginResponse>, Status> {
+        let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
+        image::relay::login(&self.shared, node, &request.get_ref().image).map(Response::new)
+    }
+
+    async fn list_service_images(
+        &self,
+        request: Request<v1::ListServiceImagesRequest>,
+    ) -> Result<Response<v1::ListServiceImagesResponse>, Status> {
+        self.session_of(&request, &request.get_ref().session_id)?;
+        let images = image::of_services(&self.shared.state.view());
+        Ok(Response::new(v1::ListServiceImagesResponse { images }))
+    }
+
+    async fn send_archive(
+        &self,
+        request: Request<Streaming<v1::SendArchiveRequest>>,
+    ) -> Result<Response<v1::SendArchiveResponse>, Status> {
+        let node = caller(&request)?;
+        self.must_lead()?;
+        self.shared.sent_images.take(node, request.into_inner()).await?;
+        Ok(Response::new(v1::SendArchiveResponse {}))
+    }
+}
+
+fn status_in(update: v1::TaskStatusUpdate) -> Result<(TaskId, TaskStatus), Status> {
+    let task = update.task_id.parse().map_err(|_| Status::invalid_argument("task_id: malformed"))?;
+    let status = update.status.ok_or_else(|| Status::invalid_argument("status: missing"))?;
+    let status: TaskStatus = status.try_into().map_err(malformed)?;
+    Ok((task, limits::status(status).map_err(|e| too_large("status", &e))?))
+}
+
+fn too_large(message: &str, error: &TooLarge) -> Status {
+    Status::resource_exhausted(format!("{message}.{error}"))
+}

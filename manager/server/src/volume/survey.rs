@@ -1,0 +1,69 @@
+//! Asks the nodes of a restored cluster for their volumes, which may have moved after the backup.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use swarm_manager_core::volume::survey::{LastUse, Survey, record, restored_at};
+use swarm_proto::v1;
+use swarm_types::id::{NodeId, TaskId};
+use swarm_types::time::Timestamp;
+
+use crate::shared::Shared;
+
+/// Time between two checks: shorter than the restart of a task with outdated data usually takes.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Longest wait for a node's list.
+const LIST_WITHIN: Duration = Duration::from_secs(5);
+
+/// Runs until the time after a restore is over; returns immediately in any other cluster.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let shared = &*shared;
+    let mut survey = Survey::default();
+    loop {
+        let Some(restored_at) = restored_at(&shared.state.view(), shared.now()) else { return };
+        let nodes = survey.unreported(&shared.state.view());
+        let calls: Vec<_> =
+            nodes.iter().map(|node| tokio::time::timeout(LIST_WITHIN, report_of(shared, *node))).collect();
+        let reports = join_all(calls).await;
+        for (node, report) in nodes.into_iter().zip(reports) {
+            if let Ok(Some(report)) = report {
+                survey.add(node, report);
+            }
+        }
+        let findings = survey.findings(&shared.state.view(), restored_at);
+        for finding in findings {
+            let written = shared.write(|draft, _| {
+                record(draft, &finding);
+                Ok(!draft.is_empty())
+            });
+            let is_recorded = written.await.unwrap_or(false);
+            if is_recorded {
+                tracing::info!(volume.name = finding.name, node.id = %finding.node, "node has data from after the cluster backup");
+                survey.close(finding);
+            }
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+/// Returns the last use of each volume that a task has had on a node; none if the call fails.
+async fn report_of(shared: &Shared, node: NodeId) -> Option<BTreeMap<String, LastUse>> {
+    let mut client = shared.node_api(node).await.ok()?;
+    let request = v1::ListOwnVolumesRequest { name: String::new(), without_sizes: true };
+    let volumes = client.list_own_volumes(request).await.ok()?.into_inner().volumes;
+    Some(volumes.into_iter().filter(|own| !own.local).filter_map(last_use).collect())
+}
+
+fn last_use(own: v1::OwnVolume) -> Option<(String, LastUse)> {
+    let last = own.last_use?;
+    let used = LastUse {
+        task: TaskId::new(&last.task_id),
+        started_at: Timestamp(last.started_at_ms),
+        written_at: Timestamp(own.written_at_ms),
+        // A power loss also leaves a use without an end.
+        is_running: last.writable && last.ended_at_ms == 0 && own.tasks.contains(&last.task_id),
+    };
+    Some((own.name, used))
+}

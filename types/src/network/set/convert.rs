@@ -1,0 +1,119 @@
+//! Conversion of stored networks, services and tasks to the parts of a `NetworkSet`. Managers send these parts to
+//! nodes, and `swarmctl network trace` uses them to explain a connection.
+
+use super::{NetworkPart, ServiceEndpoint, TaskEndpoint};
+use crate::network::Network;
+use crate::network::port_source::PortSources;
+use crate::node::{Node, NodeState};
+use crate::service::Service;
+use crate::task::Task;
+use crate::task::state::TaskState;
+
+impl NetworkPart {
+    /// Returns the settings of a network.
+    pub fn of(network: &Network) -> Self {
+        Self {
+            id: network.id,
+            name: network.spec.annotations.name.clone(),
+            driver: network.spec.driver,
+            vni: network.vni,
+            subnets: network.subnets.iter().map(|subnet| (subnet.net, subnet.gateway)).collect(),
+            internal: network.spec.internal,
+            ingress: network.spec.ingress,
+            encrypted: network.spec.encrypted,
+            mtu: network.spec.mtu,
+            options: network.spec.options.clone(),
+            config_from: network.spec.config_from.clone(),
+        }
+    }
+}
+
+impl ServiceEndpoint {
+    /// True if nodes need the address of the service on this network. On the ingress network they need only those of
+    /// services with published ports or domains: others have an address there for outbound access alone.
+    pub fn is_on(service: &Service, network: &Network) -> bool {
+        match network.spec.ingress {
+            true => !service.endpoint.ports.is_empty() || !service.spec.domains.is_empty(),
+            false => service.spec.task.networks.iter().any(|spec| spec.network == network.id),
+        }
+    }
+
+    /// Returns the endpoint of a service on a network; none if nodes do not need it.
+    pub fn of(service: &Service, network: &Network) -> Option<Self> {
+        let attachment = service.spec.task.networks.iter().find(|spec| spec.network == network.id);
+        Self::is_on(service, network).then(|| Self {
+            service: service.id,
+            name: service.spec.annotations.name.clone(),
+            aliases: attachment.map(|spec| spec.aliases.clone()).unwrap_or_default(),
+            mode: service.spec.endpoint.mode,
+            balance: service.spec.endpoint.balance,
+            vips: service.endpoint.vips.get(&network.id).cloned().unwrap_or_default(),
+            ports: if network.spec.ingress { service.endpoint.ports.clone() } else { Vec::new() },
+            sources: if network.spec.ingress {
+                PortSources::of_service(service)
+            } else {
+                PortSources::default()
+            },
+            domains: if network.spec.ingress { service.spec.domains.clone() } else { Vec::new() },
+        })
+    }
+}
+
+impl TaskEndpoint {
+    /// Returns the endpoint of a task on a network; none if nodes do not need it. `node` is the task's node.
+    pub fn of(
+        task: &Task,
+        service: Option<&Service>,
+        node: Option<&Node>,
+        network: &Network,
+    ) -> Option<Self> {
+        let leads = || service.is_some_and(|service| ServiceEndpoint::is_on(service, network));
+        if network.spec.ingress && !leads() && !network.leaving.contains(&task.service) {
+            return None;
+        }
+        let attachment = task.attachments.iter().find(|attachment| attachment.network == network.id)?;
+        // Tasks of a node that is Down may still run. Other nodes get no endpoints for them, so that connections to
+        // them are reset and do not hang.
+        let node = node.filter(|node| node.status.state != NodeState::Down)?;
+        let has_domains = network.spec.ingress && service.is_some_and(|s| !s.spec.domains.is_empty());
+        let container = task.status.container.as_ref().filter(|_| has_domains);
+        Some(Self {
+            task: task.id,
+            node: task.node,
+            service: task.service,
+            name: task.name(),
+            addrs: task.addrs_on(attachment).to_vec(),
+            serving: task.status.state == TaskState::Running
+                && task.is_wanted()
+                && crate::service::pre_deploy::Step::of(&task.service).is_none(),
+            starting: task.status.state < TaskState::Running && task.desired_state == TaskState::Running,
+            weight: service.map_or(1, |s| s.spec.endpoint.weight(&node.spec.annotations.labels)),
+            exposed: container.map(|container| container.exposed.clone()).unwrap_or_default(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::Attachment;
+
+    #[test]
+    fn tasks_start_until_they_serve() {
+        let (network, node) = (Network { id: "n".into(), ..Network::default() }, Node::default());
+        for (state, desired, told) in [
+            (TaskState::Assigned, TaskState::Ready, (false, false)),
+            (TaskState::Assigned, TaskState::Running, (false, true)),
+            (TaskState::Starting, TaskState::Running, (false, true)),
+            (TaskState::Running, TaskState::Running, (true, false)),
+            (TaskState::Running, TaskState::Shutdown, (false, false)),
+            (TaskState::Starting, TaskState::Remove, (false, false)),
+        ] {
+            let mut task = Task { desired_state: desired, ..Task::default() };
+            task.status.state = state;
+            task.attachments = vec![Attachment { network: network.id, ..Attachment::default() }];
+            let endpoint = TaskEndpoint::of(&task, None, Some(&node), &network).unwrap();
+            assert_eq!((endpoint.serving, endpoint.starting), told, "{state:?}, wanted {desired:?}");
+        }
+    }
+}
