@@ -1,6 +1,5 @@
 //! Tests that swarmctl prints the same text as an earlier release for the recorded answers of that release's manager,
 //! because scripts parse it.
-#![allow(clippy::unwrap_used)] // all of this is test
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
 //! Questions on a terminal.
-#![allow(clippy::unwrap_used)] // all of this is test
 
 use std::fs::File;
 use std::io::Write;

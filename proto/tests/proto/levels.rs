@@ -1,5 +1,4 @@
 //! The table of feature levels agrees with the `.proto` files of the releases, and no release can undo one of its settings.
-#![allow(clippy::unwrap_used)] // all of this is test
 
 use std::collections::BTreeSet;
 use std::path::Path;

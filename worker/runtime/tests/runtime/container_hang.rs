@@ -1,5 +1,4 @@
 //! Starts that never finish, due to a bind mount from a file server that does not answer.
-#![allow(clippy::unwrap_used)] // all of this is test
 
 use std::fs::File;
 use std::io::{Read, Write};

@@ -1,6 +1,5 @@
 //! Builds images from Dockerfiles with only busybox: checks the environment of steps, the result, and that nothing is
 //! left.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use bytes::Bytes;
 use futures::StreamExt;

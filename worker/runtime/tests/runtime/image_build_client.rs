@@ -1,6 +1,5 @@
 //! Builds for clients that take part in them: they send only changed files, answer questions, and get the files of the
 //! image.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use bytes::Bytes;
 use futures::StreamExt;

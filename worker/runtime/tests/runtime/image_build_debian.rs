@@ -1,5 +1,4 @@
 //! Builds typical Dockerfiles on base images made of this machine's Debian packages, without a network.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

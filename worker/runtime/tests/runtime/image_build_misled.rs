@@ -1,6 +1,5 @@
 //! Dockerfiles and requests with links, pipes and names that point out of the build. They point to a temporary folder of
 //! the test, which must be neither read nor changed.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use std::fs;
 use std::path::Path;

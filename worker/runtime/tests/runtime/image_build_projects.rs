@@ -1,6 +1,5 @@
 //! Builds 20 projects, each as Docker's classic client sends it and as BuildKit's clients do. Both give the files and
 //! settings that `projects/NAME.txt` lists, by the rules of the Dockerfile reference.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! Tests with real containers and image builds. They need root.
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+
 mod container;
 mod container_access;
 mod container_cdi;

@@ -1,8 +1,6 @@
 //! Tests with other firewalls on the host: accept rules are added where they would drop packets, or a problem is
 //! listed.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! Tests with packets in network namespaces of their own. They need root.
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+
 mod firewalls;
 mod paths;
 mod plan;

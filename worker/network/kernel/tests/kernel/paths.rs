@@ -1,7 +1,7 @@
 //! Tests with packets: they take the planned path, also during a change of the plan, after changes by other
 //! programs, and while no driver runs.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test that cannot go on panics")]
+#![allow(clippy::print_stdout, reason = "a test that cannot go on panics")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};

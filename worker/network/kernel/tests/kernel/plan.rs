@@ -1,8 +1,6 @@
 //! Tests the planner's rules with packets: `ip` and `nft` apply the plans in namespaces, and packets are sent.
 //! Needs root.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 mod lab;
 
 use std::io::{Read, Write};

@@ -1,8 +1,6 @@
 //! Tests the planner's own plans with the kernel driver: they are applied without a problem, compare as equal
 //! afterwards, and are repaired after changes by other programs.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::time::Duration;
 
 use swarm_types::id::{NetworkId, TaskId};

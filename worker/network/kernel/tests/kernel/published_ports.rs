@@ -1,7 +1,5 @@
 //! Rules of the host for incoming packets, and the clients for which they close published ports.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::fs::File;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};

@@ -1,7 +1,5 @@
 //! Compares every statement with the output of `nft`.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::collections::BTreeMap;
 
 use swarm_worker_network_plan::firewall::{

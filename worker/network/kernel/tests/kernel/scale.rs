@@ -1,6 +1,6 @@
 //! Measures changes with many objects, and checks that nothing is left behind.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test that cannot go on panics")]
+#![allow(clippy::print_stdout, reason = "a test that cannot go on panics")]
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

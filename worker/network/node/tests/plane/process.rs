@@ -1,8 +1,6 @@
 //! The tunnel's process under the data plane: it runs while a network needs it, is taken over by the next
 //! daemon, replaced when it ends, and ended with the last network that needs it.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
 //! The tunnel in a separate process: it continues without a daemon, and the next daemon takes it over.
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};

@@ -1,5 +1,4 @@
 //! A daemon is killed: nothing leaves in clear meanwhile, and connections continue with the next one.
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};

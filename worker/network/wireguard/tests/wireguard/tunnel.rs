@@ -1,5 +1,4 @@
 //! Tunnels between hosts: which packets pass, which do not, and that none is visible on the underlay.
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};

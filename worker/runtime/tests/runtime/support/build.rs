@@ -1,5 +1,4 @@
 //! A node that builds images.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use std::sync::Arc;
 
