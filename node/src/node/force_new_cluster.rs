@@ -14,6 +14,10 @@ use swarm_sys::error::chain;
 /// The other managers may still run where this one cannot reach them.
 const WARNING: &str = "The other managers were removed from this swarm. Any that come back become workers. If a \
                        majority of them is still running, stop them, or they will continue as the old swarm.";
+/// This manager may have missed a failover.
+const VOLUMES_WAIT: &str = "Volumes with a standby copy may have failed over without this manager, so their tasks \
+                            wait. List the copies with \"swarmctl volume history VOLUME\", and choose the newest with \
+                            \"swarmctl volume use --node NODE VOLUME\".";
 
 impl Node {
     /// Restarts the same cluster with this node as its only manager: services, networks, tokens and certificates stay.
@@ -60,11 +64,13 @@ impl Node {
         })?;
         let state = active.manager.as_ref().map(|role| role.manager.state().view());
         let token = state.as_ref().and_then(|view| view.cluster()).map(|c| c.join_tokens.worker.clone());
+        let has_standby = state.as_ref().is_some_and(|view| view.volumes().any(|one| one.standby.is_some()));
+        let warnings = [others.then_some(WARNING), (others && has_standby).then_some(VOLUMES_WAIT)];
         let answer = v1::InitResponse {
             node_id: active.record.node().to_string(),
             worker_token: token.unwrap_or_default(),
             manager_addr: active.record.advertise_addr.clone(),
-            warnings: others.then(|| WARNING.to_owned()).into_iter().collect(),
+            warnings: warnings.into_iter().flatten().map(str::to_owned).collect(),
         };
         *phase = Phase::Member(Box::new(active));
         drop(phase);

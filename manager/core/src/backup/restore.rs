@@ -3,7 +3,7 @@
 //! Reads:   the cluster, nodes, volumes.
 //! Writes:  Node: the new manager, roles and states of all others; `Cluster.restored_at`; Volume.standby.
 //! Never:   changes services, networks, secrets or tasks: nodes that still run go on with theirs.
-//! Start:   [`restore`].
+//! Start:   [`restore`], [`continue_alone`].
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -93,6 +93,23 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
         ..new_node(restoring.node, Role::Manager, restoring.availability, String::new())
     });
     Ok(())
+}
+
+/// Continues the cluster with the manager `id` alone. True if there were others.
+///
+/// The others may have moved volumes without this one, so its records of them count as those of a backup.
+pub fn continue_alone(draft: &mut Draft, id: &NodeId) -> bool {
+    let had_others = node::promotion::keep_only(draft, id);
+    let has_data = draft.volumes().any(|volume| volume.newest().is_some());
+    if had_others
+        && has_data
+        && let Ok(mut cluster) = cluster::get(draft)
+    {
+        cluster.restored_at = draft.now();
+        draft.put_cluster(cluster);
+        crate::volume::standby::restored::mark(draft);
+    }
+    had_others
 }
 
 /// Returns the id of the cluster in a backup, and the addresses of its managers: the backup may only be restored if none

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_manager_core::node;
+use swarm_manager_core::backup::restore::continue_alone;
 
 use crate::shared::Shared;
 
@@ -16,7 +16,7 @@ pub(crate) async fn take_over(shared: &Shared) -> Result<(), tonic::Status> {
     // If Raft has stopped, or this manager does not lead, the write below fails.
     drop(tokio::time::timeout(PATIENCE, status.wait_for(|s| s.is_leader() || s.stopped)).await);
     shared.add_member(shared.node, shared.addr.clone(), 0).await?;
-    if shared.write(|draft, _| Ok(node::promotion::keep_only(draft, &shared.node))).await? {
+    if shared.write(|draft, _| Ok(continue_alone(draft, &shared.node))).await? {
         tracing::warn!("cluster continues with this manager only: all others were removed");
     }
     Ok(())

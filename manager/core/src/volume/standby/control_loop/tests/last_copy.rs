@@ -290,3 +290,26 @@ fn a_recent_time_of_an_older_copy_is_no_reason_to_give_up_the_standby_copy() {
     });
     assert_eq!([time(&world, now), time(&world, unrecorded::UNKNOWN_END)], [Some(now), None]);
 }
+
+#[test]
+fn a_manager_that_continues_alone_may_have_missed_a_failover() {
+    use crate::backup::restore::continue_alone;
+    use crate::volume::moving::begin;
+
+    for had_others in [false, true] {
+        let mut world = World::new(&[("data", 1)]);
+        world.copy();
+        world.bed.settle(SECOND);
+        if had_others {
+            world.bed.edit_node("w3", |node| node.spec.role = swarm_types::node::Role::Manager);
+        }
+        world.bed.change(|draft| {
+            draft.put_cluster(Cluster::default());
+            assert_eq!(continue_alone(draft, &"w1".into()), had_others);
+        });
+        let (view, now) = (world.bed.view(), world.bed.now);
+        assert_eq!(restored::waits(&view, &world.volume()), had_others);
+        assert_eq!(volume::survey::restored_at(&view, now).is_some(), had_others);
+        assert_eq!(begin(&mut Draft::new(view, now), &world.volume().id, "w2".into()).is_err(), had_others);
+    }
+}
