@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use swarm_types::container::MountKind;
 use swarm_types::id::{NodeId, SnapshotId};
-use swarm_types::node::{Node, NodeState};
+use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::volume::{Owner, volumes};
@@ -170,8 +170,12 @@ impl Group {
         let present = known.min_by_key(|(node, has_copy)| (!*has_copy, node.id));
         let with_copy = present.filter(|(_, has_copy)| *has_copy).map(|(node, _)| node);
         // No other node could get a copy from a lost holder, and a daemon that restarts is back sooner than a new copy.
-        let is_kept =
-            |node: &&Arc<Node>| !is_ready(view, &self.holder) || node.status.state == NodeState::Unknown;
+        // A drain does not wait for that daemon: it may hang, and the tasks are down meanwhile.
+        let is_drained =
+            view.node(&self.holder).is_some_and(|node| node.spec.availability == Availability::Drain);
+        let is_kept = |node: &&Arc<Node>| {
+            !is_ready(view, &self.holder) || (node.status.state == NodeState::Unknown && !is_drained)
+        };
         // A failover would replace the older copy of a node.
         let rank = |node: &&Arc<Node>| {
             let has_data = self.volumes.iter().any(|volume| volume.nodes.contains(&node.id));

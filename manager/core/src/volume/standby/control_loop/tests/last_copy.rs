@@ -313,3 +313,16 @@ fn a_manager_that_continues_alone_may_have_missed_a_failover() {
         assert_eq!(begin(&mut Draft::new(view, now), &world.volume().id, "w2".into()).is_err(), had_others);
     }
 }
+
+#[test]
+fn a_drain_does_not_wait_for_a_standby_node_that_hangs() {
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    world.bed.set_state("w2", NodeState::Unknown);
+    world.bed.settle(SECOND);
+    assert_eq!(world.state().node, "w2".into());
+    world.bed.edit_node("w1", |node| node.spec.availability = Availability::Drain);
+    world.bed.settle(SECOND);
+    let state = world.state();
+    assert_eq!((state.node, state.previous.map(|(node, _)| node)), ("w3".into(), Some("w2".into())));
+}
