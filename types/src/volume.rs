@@ -37,7 +37,8 @@ pub struct Volume {
     /// Copies by node that tasks of replicated services used and could write to. Copies of global services are not
     /// included: each belongs to its node, and none is newer than another.
     pub copies: BTreeMap<NodeId, VolumeCopy>,
-    /// Time at which the volume was reset to empty: older copies are kept but not used. Zero: never.
+    /// Start of the last copy that a user gave up, for an empty volume or for other data on another node. Copies up to that time
+    /// are kept but not used. Zero: none.
     pub emptied_at: Timestamp,
     /// Time at which the node with the newest data was last drained or removed; zero: never. A change triggers an event
     /// for users.

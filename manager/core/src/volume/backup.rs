@@ -353,6 +353,7 @@ pub fn restored(draft: &mut Draft, restore: &Restore) -> Result<(), Denied> {
     let mut volume = Arc::unwrap_or_clone(volume);
     volume.moving = None;
     let used = VolumeCopy { ended_at: draft.now(), ..VolumeCopy::default() };
+    crate::volume::moving::diverge(&mut volume, &restore.moving.to);
     choose(draft, &mut volume, restore.moving.to, used);
     crate::volume::standby::data_replaced(&mut volume, draft.now());
     draft.put_volume(volume);

@@ -216,6 +216,7 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
             let now = draft.now().max(Timestamp(newest.0 + 1));
             let used = volume.copies.get(&node).map_or(now, |copy| copy.used_at());
             let copy = VolumeCopy { task: TaskId::default(), started_at: now, ended_at: used };
+            crate::volume::moving::diverge(&mut volume, &node);
             volume.copies.insert(node, copy);
             drop_lost(draft, &mut volume);
         }

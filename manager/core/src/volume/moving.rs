@@ -112,11 +112,18 @@ pub fn base(volume: &Volume, moving: &VolumeMove) -> Option<SnapshotId> {
     standby.copy.map(|copy| copy.snapshot)
 }
 
-/// True if the destination may have data that the moved data does not contain: from before the volume was started empty, or from
-/// before a restore of the cluster.
+/// True if the destination may have data that the moved data does not contain: from before the volume was started empty or
+/// continued with other data, or from before a restore of the cluster.
 pub fn replaces_other_data(view: &View, volume: &Volume, to: &NodeId) -> bool {
     volume.copies.get(to).is_some_and(|copy| copy.started_at <= volume.emptied_at)
         || (volume.newest().is_some_and(|(from, _)| from != *to) && may_be_unrecorded(view, volume, to))
+}
+
+/// Records that the volume is about to continue on `node` with data that lacks the writes of its newest copy, so that no move
+/// overwrites that copy.
+pub(crate) fn diverge(volume: &mut Volume, node: &NodeId) {
+    let left = volume.newest().filter(|(newest, _)| newest != node).map(|(_, copy)| copy.started_at);
+    volume.emptied_at = left.unwrap_or(volume.emptied_at);
 }
 
 /// True if a node may have written to the volume after the backup from which the cluster was restored, so that no record shows it.

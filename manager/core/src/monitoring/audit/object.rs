@@ -64,7 +64,9 @@ pub(super) fn volume(volume: &Volume, view: &View, is_by_user: bool) -> Fields {
     if volume.spec.standby > 0 {
         fields.show("x-standby", volume.spec.standby);
     }
-    fields.show("emptied", time(volume.emptied_at));
+    if is_by_user && volume.newest().is_none() {
+        fields.show("emptied", time(volume.emptied_at));
+    }
     if let Some((node, _)) = volume.newest().filter(|_| is_by_user) {
         fields.show("node", view.node_name(&node));
     }

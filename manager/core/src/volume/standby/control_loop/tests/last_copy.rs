@@ -326,3 +326,20 @@ fn a_drain_does_not_wait_for_a_standby_node_that_hangs() {
     let state = world.state();
     assert_eq!((state.node, state.previous.map(|(node, _)| node)), ("w3".into(), Some("w2".into())));
 }
+
+#[test]
+fn a_move_keeps_the_data_that_a_restore_on_another_node_left_behind() {
+    use crate::volume::moving::replaces_other_data;
+
+    let mut world = World::new(&[("data", 0)]);
+    let mut begun = None;
+    world.bed.change(|draft| {
+        begun = Some(volume::backup::begin_restore(draft, "data", Some("w2".into()), false).unwrap());
+    });
+    world.bed.settle(10 * SECOND);
+    world.bed.change(|draft| volume::backup::restored(draft, begun.as_ref().unwrap()).unwrap());
+    world.bed.settle(10 * SECOND);
+    let (view, volume) = (world.bed.view(), world.volume());
+    assert_eq!(volume.newest().unwrap().0, "w2".into());
+    assert_eq!(["w1", "w3"].map(|to| replaces_other_data(&view, &volume, &to.into())), [true, false]);
+}
