@@ -69,6 +69,15 @@ impl Member {
         }
     }
 
+    /// Hands the tasks over as for a shutdown if one of them has a volume with a standby copy: a failover would lose its last
+    /// writes.
+    pub(crate) async fn switch_over_volumes(&self, machine: &Machine) {
+        let has_leases = machine.executor.leases().is_some_and(|leases| !leases.tasks().borrow().is_empty());
+        if has_leases {
+            self.hand_over_tasks(machine).await;
+        }
+    }
+
     fn live_tasks(&self) -> Vec<Arc<Task>> {
         let mut tasks = self.agent.tasks();
         tasks.retain(|task| task.is_live());

@@ -29,7 +29,10 @@ impl Node {
         let mut phase = self.phase.lock().await;
         match &*phase {
             Phase::Inactive => return Err(Status::failed_precondition("This node is not part of a swarm")),
-            Phase::Member(active) if !request.force => may_leave(active)?,
+            Phase::Member(active) if !request.force => {
+                may_leave(active)?;
+                Box::pin(active.switch_over_volumes(&self.machine)).await;
+            }
             // The unreadable state may be all that is left of the cluster.
             Phase::Failed(why) if !request.force && self.machine.state.join("manager").exists() => {
                 return Err(Status::failed_precondition(format!(
