@@ -42,6 +42,14 @@ pub fn candidates(view: &View, volume: &Volume) -> Vec<String> {
     names
 }
 
+/// Returns the holdings of a node without its data, if the node has the recorded standby copy: that replaces the data in a
+/// failover, whatever time a power loss or a container has left on it.
+pub fn without_outdated(view: &View, name: &str, node: &NodeId, holdings: Holdings) -> Holdings {
+    let standby = view.volume_by_name(name).and_then(|volume| volume.standby.as_deref());
+    let has_copy = standby.is_some_and(|standby| standby.node == *node && standby.copy.is_some());
+    Holdings { written_at: holdings.written_at.filter(|_| !has_copy), ..holdings }
+}
+
 /// Returns the snapshots that are restored for the first of the [`candidates`]: the newest ones that all of them have with
 /// the same id, or else only its own newest. Empty if it has none, or if the node's data is newer.
 pub fn choose(holdings: &[Holdings]) -> Vec<VolumeSnapshot> {

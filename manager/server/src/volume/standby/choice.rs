@@ -47,7 +47,8 @@ pub(crate) async fn take(
     }
     let mut holdings = Vec::new();
     for name in unrecorded::candidates(&view, volume) {
-        holdings.push(holdings_on(shared, node, &name).await?);
+        let own = holdings_on(shared, node, &name).await?;
+        holdings.push(unrecorded::without_outdated(&view, &name, &node, own));
     }
     let chosen = unrecorded::choose(&holdings);
     let Some(first) = chosen.first() else { return Ok(None) };

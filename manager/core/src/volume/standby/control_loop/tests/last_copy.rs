@@ -343,3 +343,17 @@ fn a_move_keeps_the_data_that_a_restore_on_another_node_left_behind() {
     assert_eq!(volume.newest().unwrap().0, "w2".into());
     assert_eq!(["w1", "w3"].map(|to| replaces_other_data(&view, &volume, &to.into())), [true, false]);
 }
+
+#[test]
+fn the_recorded_standby_copy_is_preferred_to_data_from_before_a_power_loss() {
+    use crate::volume::standby::unrecorded::{Holdings, UNKNOWN_END, choose, without_outdated};
+
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    let (view, now) = (world.bed.view(), world.bed.now);
+    let chosen = |node: &str| {
+        let holdings = Holdings { written_at: Some(UNKNOWN_END), snapshots: vec![snapshot("s1", now.0)] };
+        choose(&[without_outdated(&view, "data", &node.into(), holdings)]).len()
+    };
+    assert_eq!([chosen("w2"), chosen("w3")], [1, 0]);
+}
