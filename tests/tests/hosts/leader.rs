@@ -148,6 +148,7 @@ fn lost_quorum_stops_writes(h: &Hosts) {
     h.refused("m1", "node ls", "--stale");
     assert_eq!(h.ok("m1", "--stale node ls -q").lines().count(), 4, "it still knows its cluster");
     assert_eq!(h.ok("m1", "--stale service ps -q a23").lines().count(), 4);
+    h.ok("m1", "--stale volume ls");
     h.refused("m1", "--stale service rm a23", "no leader");
     assert!(pids.iter().all(|pid| is_alive(*pid)), "running tasks go on");
     h.cluster.start("m2").unwrap();

@@ -36,7 +36,7 @@ const LEADERS: [&str; 4] =
 
 /// Calls of these that any manager may answer from its own state, if the caller requests it ([`STALE_METADATA`]):
 /// without a quorum there is no leader.
-const FROM_ANYBODY: [&str; 10] = [
+const FROM_ANYBODY: [&str; 12] = [
     "GetCluster",
     "ListNodes",
     "GetNode",
@@ -47,6 +47,8 @@ const FROM_ANYBODY: [&str; 10] = [
     "ListTasks",
     "GetTask",
     "GetReasons",
+    "ListVolumes",
+    "GetVolume",
 ];
 
 fn may_be_stale(path: &str) -> bool {
