@@ -290,3 +290,70 @@ fn a_recent_time_of_an_older_copy_is_no_reason_to_give_up_the_standby_copy() {
     });
     assert_eq!([time(&world, now), time(&world, unrecorded::UNKNOWN_END)], [Some(now), None]);
 }
+
+#[test]
+fn a_manager_that_continues_alone_may_have_missed_a_failover() {
+    use crate::backup::restore::continue_alone;
+    use crate::volume::moving::begin;
+
+    for had_others in [false, true] {
+        let mut world = World::new(&[("data", 1)]);
+        world.copy();
+        world.bed.settle(SECOND);
+        if had_others {
+            world.bed.edit_node("w3", |node| node.spec.role = swarm_types::node::Role::Manager);
+        }
+        world.bed.change(|draft| {
+            draft.put_cluster(Cluster::default());
+            assert_eq!(continue_alone(draft, &"w1".into()), had_others);
+        });
+        let (view, now) = (world.bed.view(), world.bed.now);
+        assert_eq!(restored::waits(&view, &world.volume()), had_others);
+        assert_eq!(volume::survey::restored_at(&view, now).is_some(), had_others);
+        assert_eq!(begin(&mut Draft::new(view, now), &world.volume().id, "w2".into()).is_err(), had_others);
+    }
+}
+
+#[test]
+fn a_drain_does_not_wait_for_a_standby_node_that_hangs() {
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    world.bed.set_state("w2", NodeState::Unknown);
+    world.bed.settle(SECOND);
+    assert_eq!(world.state().node, "w2".into());
+    world.bed.edit_node("w1", |node| node.spec.availability = Availability::Drain);
+    world.bed.settle(SECOND);
+    let state = world.state();
+    assert_eq!((state.node, state.previous.map(|(node, _)| node)), ("w3".into(), Some("w2".into())));
+}
+
+#[test]
+fn a_move_keeps_the_data_that_a_restore_on_another_node_left_behind() {
+    use crate::volume::moving::replaces_other_data;
+
+    let mut world = World::new(&[("data", 0)]);
+    let mut begun = None;
+    world.bed.change(|draft| {
+        begun = Some(volume::backup::begin_restore(draft, "data", Some("w2".into()), false).unwrap());
+    });
+    world.bed.settle(10 * SECOND);
+    world.bed.change(|draft| volume::backup::restored(draft, begun.as_ref().unwrap()).unwrap());
+    world.bed.settle(10 * SECOND);
+    let (view, volume) = (world.bed.view(), world.volume());
+    assert_eq!(volume.newest().unwrap().0, "w2".into());
+    assert_eq!(["w1", "w3"].map(|to| replaces_other_data(&view, &volume, &to.into())), [true, false]);
+}
+
+#[test]
+fn the_recorded_standby_copy_is_preferred_to_data_from_before_a_power_loss() {
+    use crate::volume::standby::unrecorded::{Holdings, UNKNOWN_END, choose, without_outdated};
+
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    let (view, now) = (world.bed.view(), world.bed.now);
+    let chosen = |node: &str| {
+        let holdings = Holdings { written_at: Some(UNKNOWN_END), snapshots: vec![snapshot("s1", now.0)] };
+        choose(&[without_outdated(&view, "data", &node.into(), holdings)]).len()
+    };
+    assert_eq!([chosen("w2"), chosen("w3")], [1, 0]);
+}
