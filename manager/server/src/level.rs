@@ -7,7 +7,9 @@ use swarm_manager_core::store::{Draft, Event, Object, View, records};
 use swarm_proto::level::{self, CURRENT, Kind, LAST_UNREPORTED, release};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
+use swarm_types::network::port_source;
 use swarm_types::node::{Node, Role};
+use swarm_types::service::Service;
 use swarm_types::time::Timestamp;
 use tonic::Status;
 
@@ -80,6 +82,14 @@ pub(crate) fn hide_from_releases(mut object: Object) -> Object {
         }
     }
     object
+}
+
+/// Returns the level that enforces the labels of a service. A 0.1.0 leader stores port sources as labels only.
+///
+/// They have no row in the table, because such a manager loses nothing and needs no demotion before its upgrade.
+pub(crate) fn of_labels(service: &Service) -> u32 {
+    let mut names = service.spec.annotations.labels.keys();
+    if names.any(|name| name.starts_with(port_source::LABEL_PREFIX)) { port_source::LEVEL } else { 0 }
 }
 
 /// Returns the level of a node that an event makes a manager with a known level. Leaders up to 0.2.0 admitted any.

@@ -181,6 +181,27 @@ fn the_level_rises_with_the_last_manager_and_outlasts_the_setting() {
 }
 
 #[test]
+fn port_sources_that_are_only_labels_raise_the_level() {
+    let mut service = Service { id: "s".into(), spec: testing::service("web").build(), ..Service::default() };
+    service.spec.annotations.labels.insert("swarm.from.8080:80".into(), "10.0.0.0/8".into());
+    for (manager, expected) in [(2, 2), (CURRENT, 3)] {
+        let (state, mut machine) = ClusterState::new();
+        let mut draft = Draft::new(state.view(), Timestamp(1));
+        draft.put_node(at_level(testing::manager("m1"), manager));
+        draft.put_service(service.clone());
+        machine.apply(1, 1, &codec::encode(&draft.into_transaction()));
+        machine.applied(1);
+        assert_eq!(state.level(), expected, "from the log");
+
+        let (view, mut bytes) = (state.view(), Vec::new());
+        crate::raft::state::write_view(&view, &state.audit.until(&view), Some(0), &mut bytes).unwrap();
+        let (restored, mut other) = ClusterState::new();
+        other.restore(&mut &bytes[..]).unwrap();
+        assert_eq!(restored.level(), expected, "from a snapshot");
+    }
+}
+
+#[test]
 fn releases_cannot_read_a_backup_with_settings_that_one_of_them_lacks() {
     let plain = Service { id: "s".into(), ..Service::default() };
     let confined = Service { is_stack_scoped: true, ..plain.clone() };

@@ -199,6 +199,11 @@ impl Machine {
         let at = tx.at;
         let events = self.store.apply_owned(index, tx)?;
         self.needed = self.needed.max(level::needed::<v1::Transaction>(data));
+        for event in &events {
+            if let Some(Object::Service(service)) = event.now() {
+                self.needed = self.needed.max(crate::level::of_labels(service));
+            }
+        }
         // Rejecting a manager that an earlier release has admitted could cost the quorum. The level rises again with its upgrade.
         for admitted in events.iter().filter_map(crate::level::of_new_manager) {
             self.state
@@ -240,7 +245,9 @@ impl StateMachine for Machine {
         self.state.audit.restore(reader.audit, newest_time);
         self.store = Store::restore(version, newest_time, objects);
         self.applied.clear();
-        self.needed = self.needed.max(reader.needed);
+        let view = self.store.view();
+        let of_labels = view.services().map(|service| crate::level::of_labels(service));
+        self.needed = of_labels.fold(self.needed.max(reader.needed), u32::max);
         self.state.raise_level(reader.level);
         self.follow_level();
         self.state.history.restart(version);
