@@ -21,6 +21,7 @@ use std::sync::Arc;
 use swarm_types::container::{CONTAINER_LEVEL, Mount, MountKind};
 use swarm_types::data::{DataObject, DataReference};
 use swarm_types::id::{DataId, NodeId, SessionId, TaskId};
+use swarm_types::network::port_source::{self, PortSources};
 use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
@@ -252,7 +253,23 @@ fn as_sent(view: &View, level: Option<u32>, task: Arc<Task>) -> Arc<Task> {
     if may_start && level.is_some_and(|level| level < CONTAINER_LEVEL && level < needed(&task.spec)) {
         Arc::make_mut(&mut task).desired_state = TaskState::Shutdown;
     }
+    let ignores_sources = level.is_some_and(|level| level < port_source::LEVEL);
+    if ignores_sources && task.desired_state <= TaskState::Running && predates_sources(view, &task) {
+        Arc::make_mut(&mut task).desired_state = TaskState::Shutdown;
+    }
     task
+}
+
+/// True if the service has restricted a host-mode port since the task was created. A 0.1.0 node keeps that port open to all clients
+/// while the task runs, and cannot run its replacement. Labels alone do not count: an upgrade must not stop tasks.
+fn predates_sources(view: &View, task: &Task) -> bool {
+    let Some(service) = view.service(&task.service) else { return false };
+    let declared = &service.spec.endpoint.ports;
+    if !declared.iter().any(|port| port.is_restricted) {
+        return false;
+    }
+    let sources = PortSources::of_service(service);
+    task.spec.host_ports.iter().any(|port| !port.is_restricted && sources.admitted(port, declared).is_some())
 }
 
 /// Returns the generation of a volume for a node at `level`; 0 deletes nothing.
@@ -299,7 +316,9 @@ fn concerns_agent(old: &Task, new: &Task) -> bool {
 mod tests {
     use swarm_types::container::VolumeMount;
     use swarm_types::container::user_namespace::Userns;
+    use swarm_types::network::endpoint::{Port, PublishMode};
     use swarm_types::node::Node;
+    use swarm_types::service::Service;
     use swarm_types::testing;
     use swarm_types::time::Timestamp;
     use swarm_types::volume::Volume;
@@ -324,6 +343,30 @@ mod tests {
             let (all, _) = assignments.register(&draft, "n".into(), "s".into(), |_| false);
             let [AssignmentChange::Update(sent)] = &all.message.changes[..] else { panic!("{all:?}") };
             assert_eq!(sent.desired_state, desired, "{state:?} at level {level}");
+        }
+    }
+
+    #[test]
+    fn a_downgraded_node_stops_a_task_whose_host_port_was_restricted_since() {
+        let open = Port { target: 80, published: 8081, mode: PublishMode::Host, ..Port::default() };
+        let restricted = Port { is_restricted: true, ..open };
+        for (level, of_service, of_task, desired) in [
+            (2, restricted, open, TaskState::Shutdown),
+            (3, restricted, open, TaskState::Running),
+            (2, restricted, restricted, TaskState::Running),
+            (2, restricted, Port { published: 8082, ..open }, TaskState::Running),
+            (2, open, open, TaskState::Running),
+        ] {
+            let mut spec = testing::service("web").build();
+            spec.endpoint.ports = vec![of_service];
+            spec.annotations.labels.insert("swarm.from.8081:80".into(), "10.0.0.0/8".into());
+            let mut draft = Draft::new(View::default(), Timestamp(1));
+            draft.put_service(Service { id: "s".into(), spec, ..Service::default() });
+            let mut task = Task { id: "t".into(), service: "s".into(), ..Task::default() };
+            (task.status.state, task.desired_state) = (TaskState::Running, TaskState::Running);
+            Arc::make_mut(&mut task.spec).host_ports = vec![of_task];
+            let sent = as_sent(&draft, Some(level), Arc::new(task));
+            assert_eq!(sent.desired_state, desired, "{of_service:?}, {of_task:?} at level {level}");
         }
     }
 
