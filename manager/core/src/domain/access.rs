@@ -217,8 +217,13 @@ fn ports(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
 fn domains(old: &Table<'_>, new: &Table<'_>) -> Vec<Widened> {
     // Requests change their route only at the beginning of a path.
     let one = |Domain { name, path, .. }: &Domain| {
-        let now = new.route(name, path).filter(|now| now.place.rules.redirect.is_empty())?;
-        let before = old.route(name, path).filter(|old| old.place.rules.redirect.is_empty())?;
+        let (before, now) = (old.route(name, path)?, new.route(name, path)?);
+        // A new redirect leads to no task. A domain that loses its own checks counts even as a redirect: a later command
+        // that makes it serve the tasks would find none to compare.
+        let is_same_domain = before.place.name == now.place.name && before.place.path == now.place.path;
+        if !now.place.rules.redirect.is_empty() && !is_same_domain {
+            return None;
+        }
         compare([&before.gate], now, || format!("domain {name}{path}"))
     };
     old.all_domains().chain(new.all_domains()).filter_map(|entry| one(&entry.place)).collect()

@@ -651,3 +651,20 @@ fn a_restricted_service_that_moves_to_the_host_network_is_named() {
     let warnings = deploy(&mut world, on_host);
     assert_eq!(warnings, ["host network of service db now admits all addresses instead of 10.0.0.0/8"]);
 }
+
+#[test]
+fn a_domain_with_a_redirect_that_loses_its_checks_is_named() {
+    let (closed, closed_redirect) = ("a.test,from=10.0.0.0/8", "a.test,from=10.0.0.0/8,redirect=b.test");
+    let open_redirect = "a.test,redirect=b.test";
+    for (old, new) in [(closed_redirect, "a.test"), (closed_redirect, open_redirect), (closed, open_redirect)]
+    {
+        let mut world = world();
+        deploy(&mut world, spec("web", &[old], None));
+        assert_eq!(
+            places(&deploy(&mut world, spec("web", &[new], None))),
+            ["domain a.test"],
+            "{old} to {new}"
+        );
+        assert_eq!(audited(&world), ["access.domain a.test"], "{old} to {new}");
+    }
+}
