@@ -1,6 +1,6 @@
 //! Access: who is admitted at each published port and domain, and which changes admit more.
 //!
-//! Reads:   services, the middlewares of the cluster.
+//! Reads:   services, nodes, the middlewares of the cluster.
 //! Writes:  nothing.
 //! Never:   looks at a command: it compares the states before and after.
 //! Start:   [`widened`], [`warnings`].
@@ -9,6 +9,7 @@ mod backend;
 mod gate;
 mod login;
 mod rollback;
+mod unapplied;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -139,7 +140,15 @@ pub fn warnings(before: &View, after: &View) -> Vec<String> {
     widened(before, after).into_iter().map(text).collect()
 }
 
-/// Returns the warnings about the changes of a command: sites that close, and ports and domains that admit more clients.
+/// Returns the warnings that even a quiet command prints: ports and domains that admit more clients, and restrictions that
+/// nodes may not have applied.
+pub fn exposure_warnings(draft: &Draft) -> Vec<String> {
+    let mut all = warnings(draft.base(), draft);
+    all.extend(unapplied::warning(draft.base(), draft));
+    all
+}
+
+/// Returns the warnings about the changes of a command: sites that close, and [`exposure_warnings`].
 pub fn all_warnings(draft: &Draft) -> Vec<String> {
     let lost = lost_logins(draft.base(), draft).into_iter().map(|(service, domain, login)| {
         format!(
@@ -148,7 +157,7 @@ pub fn all_warnings(draft: &Draft) -> Vec<String> {
             service.spec.annotations.name
         )
     });
-    [middleware::closing(draft.base(), draft), lost.collect(), warnings(draft.base(), draft)].concat()
+    [middleware::closing(draft.base(), draft), lost.collect(), exposure_warnings(draft)].concat()
 }
 
 /// Returns [`widened`] for a transaction with these events. `view` is the state after it.

@@ -27,7 +27,7 @@ pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1
     if is_dry_run {
         return stack_data::try_out(shared, |draft, context| {
             let applied = apply(draft, &commands, context)?;
-            let access_warnings = access::warnings(draft.base(), draft);
+            let access_warnings = access::exposure_warnings(draft);
             Ok(v1::ApplyResponse {
                 access_warnings,
                 ..answer(applied, draft, &commands, access::all_warnings(draft))

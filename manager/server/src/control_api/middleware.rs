@@ -20,10 +20,10 @@ pub(super) async fn change(
     if dry_run {
         let mut draft = Draft::new(shared.state.view(), shared.now());
         let sites = middleware::change(&mut draft, &change).map_err(|e| denied(&e))?;
-        return Ok(response(&draft, sites, access::warnings(draft.base(), &draft)));
+        return Ok(response(&draft, sites, access::exposure_warnings(&draft)));
     }
     let (sites, widened) = shared
-        .write(|draft, _| Ok((middleware::change(draft, &change)?, access::warnings(draft.base(), draft))))
+        .write(|draft, _| Ok((middleware::change(draft, &change)?, access::exposure_warnings(draft))))
         .await?;
     tracing::info!(sites.closed = ?sites.closed, "middlewares changed");
     Ok(response(&shared.state.view(), sites, widened))

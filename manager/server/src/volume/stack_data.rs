@@ -79,7 +79,7 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<(Out
             for (one, taken) in &all {
                 outdated.extend(stack_data::record(draft, one, taken)?);
             }
-            Ok((applied, access::all_warnings(draft), access::warnings(draft.base(), draft), outdated))
+            Ok((applied, access::all_warnings(draft), access::exposure_warnings(draft), outdated))
         })
         .await;
     let (outcome, unused) = match written {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use swarm_types::network::Network;
+use swarm_types::node::{NodeReason, NodeState};
 use swarm_types::service::{ServiceSpec, UpdateState};
 use swarm_types::task::policy::FailureAction;
 use swarm_types::testing;
@@ -667,4 +668,23 @@ fn a_domain_with_a_redirect_that_loses_its_checks_is_named() {
         );
         assert_eq!(audited(&world), ["access.domain a.test"], "{old} to {new}");
     }
+}
+
+#[test]
+fn a_restriction_names_the_nodes_that_may_not_have_applied_it() {
+    let mut world = world();
+    for name in ["down", "left", "silent", "stopping"] {
+        world.node(testing::node(name));
+    }
+    world.set_state("down", NodeState::Down);
+    world.set_state("left", NodeState::Down);
+    world.edit_node("left", |node| node.status.reason = NodeReason::Left);
+    world.set_state("silent", NodeState::Unknown);
+    world.edit_node("stopping", |node| node.description.is_shutting_down = true);
+    assert_eq!(deploy(&mut world, spec("db", &["db.test"], Some(""))), NONE);
+    let closed = spec("db", &["db.test,from=10.0.0.0/8"], Some("10.0.0.0/8"));
+    let warning = "the restriction of domain db.test, port 5432/tcp may not be in force on nodes that are not \
+                   ready (down, silent, stopping): they can admit the same clients as before until they reconnect";
+    assert_eq!(deploy(&mut world, closed.clone()), [warning]);
+    assert_eq!(deploy(&mut world, with_image(closed, "next")), NONE);
 }
