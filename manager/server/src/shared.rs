@@ -8,7 +8,7 @@ use swarm_identity::peer::PeerIdentity;
 use swarm_manager_core::cluster_clock::ClusterClock;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::{self, Denied};
-use swarm_manager_core::store::{Draft, View};
+use swarm_manager_core::store::{Draft, Refused, View};
 use swarm_manager_raft::RaftHandle;
 use swarm_manager_raft::node::ProposeError;
 use swarm_proto::{LEADER_METADATA, Traffic, v1};
@@ -138,11 +138,7 @@ impl Shared {
             crate::level::check_changes(&draft, self.state.level()).map_err(|e| status::denied(&e))?;
             match self.propose(author::entry(draft)).await {
                 Ok(Ok(())) => return Ok(answer),
-                Ok(Err(Rejected::Refused(why))) => {
-                    last = Status::aborted(format!(
-                        "the cluster changes too fast for this command: try it again (last reason: {why})"
-                    ));
-                }
+                Ok(Err(Rejected::Refused(why))) => last = refused_every_time(&why),
                 Ok(Err(e @ Rejected::Unreadable(_))) => return Err(Status::internal(e.to_string())),
                 // The leader transfers leadership, or has too many proposals under way: nothing was written.
                 Err(e @ (ProposeError::Busy | ProposeError::NotLeader { leader: None })) => {
@@ -359,4 +355,30 @@ impl Leadership for Shared {
 /// Returns the state machine's result for an entry.
 pub(crate) fn verdict(applied: swarm_manager_raft::node::Applied) -> Verdict {
     *applied.response.downcast::<Verdict>().expect("the state machine answers every entry with a verdict")
+}
+
+/// Returns the error of a command whose last attempt the store has refused.
+fn refused_every_time(why: &Refused) -> Status {
+    // The store checks one service at a time, so it can refuse a domain that moves within a transaction, however often it is tried.
+    if matches!(why, Refused::DomainTaken(_)) {
+        return Status::failed_precondition(format!(
+            "{why}: remove it from that service first, then run this command again"
+        ));
+    }
+    Status::aborted(format!(
+        "the cluster changes too fast for this command: try it again (last reason: {why})"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_that_cannot_move_is_not_reported_as_a_busy_cluster() {
+        let status = refused_every_time(&Refused::DomainTaken("a.test".into()));
+        assert_eq!(status.code(), Code::FailedPrecondition);
+        assert!(status.message().contains("remove it from that service first"), "{status}");
+        assert_eq!(refused_every_time(&Refused::NameTaken("web".into())).code(), Code::Aborted);
+    }
 }
