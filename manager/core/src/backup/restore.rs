@@ -196,8 +196,9 @@ pub fn nodes_back(view: &View, own: &NodeId) -> (usize, usize) {
     })
 }
 
-/// Returns a warning that names the users whose certificates a cluster from a backup accepts; none if there are none.
-pub fn valid_certificates(cluster: &Cluster, now: Timestamp) -> Option<String> {
+/// Returns the warnings about the user certificates that a cluster from a backup accepts: those that the backup knows, by name,
+/// and those that its CA has signed since.
+pub fn valid_certificates(cluster: &Cluster, now: Timestamp) -> Vec<String> {
     let valid = cluster.admin_certificates.values().filter(|one| {
         let revoked = cluster.revoked_admins.get(&one.name);
         one.validity.expires >= now && revoked.is_none_or(|at| one.validity.issued > *at)
@@ -205,13 +206,16 @@ pub fn valid_certificates(cluster: &Cluster, now: Timestamp) -> Option<String> {
     let users: BTreeSet<String> = valid
         .map(|one| format!("{} ({})", one.name, if one.rights.is_empty() { "admin" } else { &one.rights }))
         .collect();
-    (!users.is_empty()).then(|| {
+    let known = (!users.is_empty()).then(|| {
         format!(
             "the certificates of these users are valid, even if they were revoked after the backup: {}. \
              Revoke those again with `swarmctl admin-cert --revoke NAME`",
             users.into_iter().collect::<Vec<_>>().join(", ")
         )
-    })
+    });
+    let later = "user certificates that were issued after the backup are valid, even if they were revoked, and \
+                 cannot be listed. Revoke them by name, or invalidate all user certificates with `swarmctl ca --rotate`";
+    known.into_iter().chain([later.to_owned()]).collect()
 }
 
 /// Returns a warning if the state in a backup has ports or domains. Their later restrictions are unknown, so none can be named.
@@ -336,7 +340,8 @@ mod tests {
     fn a_restore_names_the_users_whose_certificates_are_valid() {
         use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
         let mut cluster = Cluster::default();
-        assert_eq!(valid_certificates(&cluster, Timestamp(50)), None);
+        let unlisted = valid_certificates(&cluster, Timestamp(50));
+        assert!(unlisted.len() == 1 && unlisted[0].contains("issued after the backup"), "{unlisted:?}");
         for (name, rights, expires) in
             [("eve", "", 99), ("ci", "viewer", 99), ("old", "", 20), ("gone", "", 99)]
         {
@@ -346,7 +351,9 @@ mod tests {
             cluster.admin_certificates.insert(name.into(), one);
         }
         cluster.revoked_admins.insert("gone".into(), Timestamp(15));
-        let warning = valid_certificates(&cluster, Timestamp(50)).unwrap();
+        let warnings = valid_certificates(&cluster, Timestamp(50));
+        assert_eq!(warnings.last(), unlisted.last());
+        let warning = &warnings[0];
         assert!(
             warning.contains(": ci (viewer), eve (admin). ") && warning.contains("--revoke"),
             "{warning}"
