@@ -289,6 +289,12 @@ impl Manager {
         &self.shared.raft
     }
 
+    /// Records that the node was removed from the cluster, so that its lack of a leader raises no alert. The Raft log
+    /// does not show a removal that happened while the node was down.
+    pub fn set_removed(&self) {
+        self.shared.outages.set_removed();
+    }
+
     /// Returns `host:port` of all managers, the leader first.
     pub fn manager_addrs(&self) -> Vec<String> {
         self.shared.manager_addrs()

@@ -159,6 +159,10 @@ impl Node {
             return self.try_again(&mut phase).await;
         }
         let Phase::Member(active) = &mut *phase else { return Ok(()) };
+        let is_removed = active.agent.status().borrow().removed;
+        if let Some(role) = active.manager.as_ref().filter(|_| is_removed) {
+            role.manager.set_removed();
+        }
         let encrypted = active.follow_unlock_key();
         active.give_way(&self.machine).await?;
         let wanted = active.agent.status().borrow().node.as_ref().map(|n| n.role);

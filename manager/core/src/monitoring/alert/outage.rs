@@ -41,13 +41,15 @@ pub struct OutageWatch {
     gap: Option<Gap>,
     /// Time of the newest change in the store when the manager started: there was a leader then.
     last_change: Timestamp,
+    /// True if the node was removed from the cluster. It then has no leader even if the cluster is healthy.
+    is_removed: bool,
 }
 
 impl OutageWatch {
     /// Creates the watch of a manager that starts. `before`: the gap in which it stopped.
     pub fn new(before: Option<Gap>, last_change: Timestamp, now: Timestamp) -> OutageWatch {
         let gap = Some(Gap { since: now, is_exact: false, is_reported: false });
-        let mut watch = OutageWatch { gap, last_change: last_change.min(now) };
+        let mut watch = OutageWatch { gap, last_change: last_change.min(now), is_removed: false };
         before.into_iter().for_each(|gap| watch.merge(gap));
         watch
     }
@@ -78,6 +80,16 @@ impl OutageWatch {
         own.since = since.max(self.last_change);
         own.is_exact |= other.is_exact;
         own.is_reported |= other.is_reported;
+    }
+
+    /// Records that the node was removed from the cluster.
+    pub fn set_removed(&mut self) {
+        self.is_removed = true;
+    }
+
+    /// Returns the present gap, unless it is no sign of an outage of the cluster.
+    pub fn gap_to_report(&self) -> Option<Gap> {
+        self.gap.filter(|_| !self.is_removed)
     }
 
     /// Records that this manager has sent the alert.
@@ -114,6 +126,15 @@ mod tests {
         assert_eq!(watch.observe(true, at(2)), None);
         watch.observe(false, at(second));
         watch
+    }
+
+    #[test]
+    fn a_removed_manager_reports_no_outage() {
+        let mut watch = lost_at(100);
+        assert!(watch.gap_to_report().unwrap().is_due(0, at(130)));
+        watch.set_removed();
+        assert_eq!(watch.gap_to_report(), None);
+        assert!(watch.gap().is_some(), "it must not report that it has a leader again either");
     }
 
     #[test]

@@ -82,6 +82,11 @@ impl Outages {
         lock(&self.watch).gap()
     }
 
+    /// Records that the node was removed from the cluster.
+    pub(crate) fn set_removed(&self) {
+        lock(&self.watch).set_removed();
+    }
+
     /// Returns the gap for other managers, as a duration because their clocks may differ.
     pub(crate) fn to_message(&self) -> Option<v1::Leaderless> {
         let Gap { since, is_exact, is_reported } = self.gap()?;
@@ -224,7 +229,8 @@ fn due_text(shared: &Shared, report: &Report, now: Timestamp) -> Option<String> 
     let voters: Vec<&MemberStatus> =
         status.members.iter().filter(|m| m.member.role == MemberRole::Voter).collect();
     let rank = voters.iter().filter(|m| is_in_election(m) && m.member.raft_id < status.id).count();
-    let is_due = shared.outages.gap()?.is_due(u32::try_from(rank).unwrap_or(u32::MAX), now);
+    let gap = lock(&shared.outages.watch).gap_to_report()?;
+    let is_due = gap.is_due(u32::try_from(rank).unwrap_or(u32::MAX), now);
     if status.removed || (!is_due && report.informed.is_empty()) {
         return None;
     }
