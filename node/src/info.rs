@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use swarm_manager_server::backup::{UNSEEN_KEY, is_key_unseen};
+use swarm_proto::refusal::NODE_REMOVED;
 use swarm_proto::v1;
 use swarm_types::node::NodeDescription;
 use swarm_types::task::resources::NANO_CPU;
@@ -10,9 +11,6 @@ use swarm_types::time::Timestamp;
 use swarm_worker_runtime::cgroup::Controllers;
 
 use crate::member::{Machine, Member};
-
-const REMOVED: &str =
-    "this node was removed from the swarm: run `swarmctl leave` before joining a swarm again";
 
 /// Returns the information about the machine.
 pub(crate) fn of_machine(machine: &Machine, description: &NodeDescription) -> v1::InfoResponse {
@@ -58,7 +56,7 @@ pub(crate) fn of_active(info: &mut v1::InfoResponse, active: &Member, trouble: O
     let agent = agent.borrow();
     info.root_cert_pem.clone_from(&agent.root_cert_pem);
     if agent.removed {
-        info.error = REMOVED.into();
+        info.error = NODE_REMOVED.into();
     } else if own.expires < now {
         let why = active.not_renewed.as_deref().unwrap_or("no manager has responded yet");
         info.error = format!(

@@ -5,6 +5,10 @@ use tonic::metadata::MetadataValue;
 
 use crate::{released_text, v1};
 
+/// Error in the `Info` response of a node that was removed from its cluster. Clients compare it.
+pub const NODE_REMOVED: &str =
+    "this node was removed from the swarm: run `swarmctl leave` before joining a swarm again";
+
 /// Metadata key for the reason, in the status of a refused call.
 const KEY: &str = "swarm-refusal";
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_proto::refusal::Refusal;
+use swarm_proto::refusal::{NODE_REMOVED, Refusal};
 use swarm_proto::v1;
 use swarm_types::alert::Alerts;
 use swarm_types::node::{Node, NodeState};
@@ -78,12 +78,31 @@ pub(super) async fn connect_and_gather(
     globals: &Globals,
     limit: Duration,
 ) -> Outcome<Option<(Client, Cluster, Vec<Finding>)>> {
-    let limit = limit.min(LONGEST * 100);
-    let due = Instant::now() + limit.max(GRACE);
+    let limit = usable(limit);
+    let due = Instant::now() + limit;
     let Ok(client) = timeout_at(due, Client::connect_to_any(globals)).await else { return Ok(None) };
     let client = client?;
     let found = Box::pin(gather(&client, due, limit)).await?;
+    if found.as_ref().is_some_and(|(cluster, _)| !cluster.has_leader) {
+        let mut local = client.local();
+        if let Ok(Ok(info)) = timeout(AGAIN, local.info(v1::InfoRequest {})).await {
+            check_membership(&info.into_inner().error)?;
+        }
+    }
     Ok(found.map(|(cluster, others)| (client, cluster, others)))
+}
+
+/// Returns a time limit in which a healthy leader can respond, so that it is not reported as missing.
+fn usable(limit: Duration) -> Duration {
+    limit.clamp(GRACE, LONGEST * 100)
+}
+
+/// Fails if the node's `error` says that it was removed. It then finds no leader even in a healthy cluster.
+fn check_membership(error: &str) -> Outcome {
+    if error == NODE_REMOVED {
+        return Err(Failure::Refused(format!("{error}. To check the cluster, use another manager.")));
+    }
+    Ok(())
 }
 
 /// Returns the facts, and the findings of the checks that have none unless something is wrong; none if the connected manager
@@ -315,5 +334,20 @@ mod tests {
         let began = Instant::now();
         assert!(Box::pin(gather(&client, began + limit, limit)).await.unwrap().is_none());
         assert!(began.elapsed() < Duration::from_secs(5));
+    }
+
+    #[test]
+    fn a_removed_manager_does_not_report_on_the_cluster() {
+        assert!(
+            matches!(check_membership(NODE_REMOVED), Err(Failure::Refused(why)) if why.contains("leave"))
+        );
+        assert!(check_membership("").is_ok());
+        assert!(check_membership("this node's certificate has expired").is_ok());
+    }
+
+    #[test]
+    fn the_leader_always_has_time_to_respond() {
+        assert_eq!(usable(Duration::ZERO), GRACE);
+        assert_eq!(usable(Duration::from_secs(3)), Duration::from_secs(3));
     }
 }
