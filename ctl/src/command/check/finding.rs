@@ -386,7 +386,8 @@ fn backups(cluster: &Cluster) -> Vec<Finding> {
 }
 
 fn domains(cluster: &Cluster) -> Vec<Finding> {
-    let remedy = "fix the labels, or set traefik.enable=false if it should not be served";
+    let remedy = "fix the labels or the --domain option of the service; if it should not be served, set \
+                  traefik.enable=false or use --domain-rm";
     cluster.closed.iter().flatten().map(|line| wrong("domains", "", line.as_str(), remedy)).collect()
 }
 

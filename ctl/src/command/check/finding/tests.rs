@@ -116,6 +116,7 @@ fn a_site_that_its_labels_have_closed() {
     let line = "a.example of service web is not served: no label describes the middleware auth";
     let closed = Cluster { closed: Ok(vec![line.into()]), ..five() };
     assert!(only_complaint(&closed).starts_with(&format!("domains : {line} (fix the labels")));
+    assert!(only_complaint(&closed).contains("--domain-rm"), "the site may have no labels");
 }
 
 #[test]
