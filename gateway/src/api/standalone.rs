@@ -222,7 +222,12 @@ fn done(unchanged: bool) -> Reply {
 }
 
 pub(crate) async fn start(daemon: &Daemon, id: &str) -> Outcome<Reply> {
-    let container_id = own(daemon, id).await?.container.container_id;
+    let found = own(daemon, id).await?;
+    if found.standalone.as_ref().is_some_and(|standalone| standalone.state == "paused") {
+        let why = format!("cannot start container {id} because it is paused: unpause it instead");
+        return Err(Problem::new(StatusCode::CONFLICT, why));
+    }
+    let container_id = found.container.container_id;
     let request = v1::StartContainerRequest { container_id, is_restart: false };
     let started = daemon.standalone().start_container(request).await?;
     Ok(done(started.into_inner().unchanged))

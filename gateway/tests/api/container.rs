@@ -317,6 +317,14 @@ async fn no_program_starts_in_a_paused_container() {
 }
 
 #[tokio::test]
+async fn a_paused_container_cannot_be_started() {
+    let world = World::new(node(standalone("tool", State::Paused)));
+    let reply = world.post("/v1.50/containers/tool/start", "").await;
+    let why = "cannot start container tool because it is paused: unpause it instead";
+    assert_eq!((reply.status, reply.json()["message"].as_str()), (409, Some(why)));
+}
+
+#[tokio::test]
 async fn logs_that_were_not_kept_are_refused() {
     let mut container = standalone("tool", State::Running);
     let mut task = Task::try_from(container.task.unwrap()).unwrap();
