@@ -68,7 +68,13 @@ pub(crate) fn failure_of(config: &ContainerConfig, what: &str, error: &io::Error
     }
 }
 
-fn above_range(what: &str, id: u32) -> StartFailure {
+fn unmapped(what: &str, id: u32) -> StartFailure {
+    if id < IdRange::SIZE {
+        return ruled_out(format!(
+            "{what} {id} is not mapped, to make room for IDs above {}",
+            IdRange::SIZE - 1
+        ));
+    }
     ruled_out(format!("{what} {id} is above {}", IdRange::SIZE - 1))
 }
 
@@ -208,7 +214,7 @@ impl IdMapping {
     /// Gives the pipes or the terminal of this process to the user, so that `/dev/stdout` can be opened, and enters the
     /// namespace. The process then has all capabilities in it and none on the host, and has to change its ids next.
     pub(crate) fn enter_for(self, user: &User) -> Done {
-        let to_host = |what: &str, id: u32| self.ids.to_host(id).ok_or_else(|| above_range(what, id));
+        let to_host = |what: &str, id: u32| self.ids.to_host(id).ok_or_else(|| unmapped(what, id));
         let (uid, gid) = (to_host("its user", user.uid)?, to_host("its group", user.gid)?);
         user.groups.iter().try_for_each(|id| to_host("its group", *id).map(drop))?;
         let (input, output, errors) = (io::stdin(), io::stdout(), io::stderr());
@@ -313,7 +319,7 @@ fn shift_settings(config: &mut ContainerConfig, ids: &IdMap) -> Done {
         for option in options {
             let Some((name @ ("uid" | "gid"), id)) = option.split_once('=') else { continue };
             let Ok(id) = id.parse::<u32>() else { continue };
-            let id = ids.to_host(id).ok_or_else(|| above_range("the tmpfs owner", id))?;
+            let id = ids.to_host(id).ok_or_else(|| unmapped("the tmpfs owner", id))?;
             *option = format!("{name}={id}");
         }
     }
@@ -349,6 +355,12 @@ mod tests {
         }
         assert!(rules_out(&mapped, libc::EOVERFLOW));
         assert!(!rules_out(&ContainerConfig::default(), libc::EOVERFLOW));
+    }
+
+    #[test]
+    fn an_unmapped_id_within_the_range_is_not_called_too_high() {
+        let why = "its user 60600 is not mapped, to make room for IDs above 65535";
+        assert_eq!(unmapped("its user", 60_600), ruled_out(why.into()));
     }
 
     #[test]
