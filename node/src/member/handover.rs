@@ -20,6 +20,8 @@ use crate::manager_role::ManagerRole;
 
 /// Time for the managers to confirm the announcement, or to record a status. It outlasts the election of a leader.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for the confirmation if the node has a session. It must open another one, which is slow on a busy host.
+const CONNECTED_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest time that a manager without which there is no quorum waits for the replacements of its tasks.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for the final copies of volumes, and for their switchover to the standby nodes.
@@ -32,11 +34,12 @@ impl Member {
     /// them, and until volumes with a standby copy have switched over. The agent and the manager must still run.
     pub(crate) async fn hand_over_tasks(&self, machine: &Machine) {
         let services: BTreeSet<ServiceId> = self.live_tasks().iter().map(|task| task.service).collect();
-        self.agent.announce_shutdown();
         let mut status = self.agent.status();
+        let limit = if status.borrow().session.is_some() { CONNECTED_TIMEOUT } else { MANAGER_TIMEOUT };
+        self.agent.announce_shutdown();
         let is_confirmed =
             |status: &Status| status.node.as_ref().is_some_and(|n| n.description.is_shutting_down);
-        if !timeout(MANAGER_TIMEOUT, status.wait_for(is_confirmed)).await.is_ok_and(|seen| seen.is_ok()) {
+        if !timeout(limit, status.wait_for(is_confirmed)).await.is_ok_and(|seen| seen.is_ok()) {
             tracing::info!("no manager confirmed the shutdown: tasks are stopped without a handover");
             return;
         }
