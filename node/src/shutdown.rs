@@ -14,8 +14,10 @@ use tokio::time::timeout;
 use crate::sd_notify;
 
 const SYSTEMCTL: &str = "systemctl";
-/// Time limit for the answer of the service manager; without one, the system counts as not shutting down.
+/// Time within which the service manager normally responds.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Additional time on a host that is busy, as during a shutdown. After that, the system counts as not shutting down.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval at which the service manager gets a request to wait longer, and the time requested.
 const EXTEND_EVERY: Duration = Duration::from_secs(5);
 const EXTEND_BY: Duration = Duration::from_secs(30);
@@ -43,15 +45,22 @@ pub(crate) async fn with_more_time(work: impl Future<Output = ()>) {
 
 /// True if the daemon ends because the whole system shuts down.
 pub(crate) async fn is_machine_stopping() -> bool {
-    is_system_stopping(OsStr::new(SYSTEMCTL)).await
+    is_system_stopping(OsStr::new(SYSTEMCTL), PATIENCE).await
 }
 
 /// True if the system shuts down according to `systemctl`. False without systemd, because there is no other way to find
 /// out.
-async fn is_system_stopping(systemctl: &OsStr) -> bool {
+async fn is_system_stopping(systemctl: &OsStr, usual: Duration) -> bool {
     let mut ask = Command::new(systemctl);
     ask.arg("is-system-running").stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    match timeout(PATIENCE, ask.output()).await {
+    let mut output = Box::pin(ask.output());
+    let mut result = timeout(usual, &mut output).await;
+    if result.is_err() {
+        tracing::warn!("systemctl is slow to report whether the system is shutting down: waiting longer");
+        sd_notify::extend_stop(EXTEND_BY);
+        result = timeout(BUSY_TIMEOUT, &mut output).await;
+    }
+    match result {
         Ok(Ok(answer)) => answer.stdout.trim_ascii() == b"stopping",
         Ok(Err(_)) | Err(_) => false,
     }
@@ -69,11 +78,15 @@ mod tests {
             [("stopping", 1, true), ("running", 0, false), ("degraded", 1, false)].into_iter().enumerate()
         {
             let program = dir.path().join(format!("systemctl{n}"));
-            let script = format!("#!/bin/sh\n[ \"$1\" = is-system-running ] && echo {state}\nexit {code}\n");
+            let script = format!(
+                "#!/bin/sh\nsleep 0.05\n[ \"$1\" = is-system-running ] && echo {state}\nexit {code}\n"
+            );
             std::fs::write(&program, script).unwrap();
             std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
-            assert_eq!(is_system_stopping(program.as_os_str()).await, expected, "{state}");
+            assert_eq!(is_system_stopping(program.as_os_str(), PATIENCE).await, expected, "{state}");
+            let late = is_system_stopping(program.as_os_str(), Duration::ZERO).await;
+            assert_eq!(late, expected, "a late response counts too: {state}");
         }
-        assert!(!is_system_stopping(OsStr::new("/no/such/systemctl")).await);
+        assert!(!is_system_stopping(OsStr::new("/no/such/systemctl"), PATIENCE).await);
     }
 }
