@@ -229,8 +229,7 @@ pub(crate) async fn start(daemon: &Daemon, id: &str) -> Outcome<Reply> {
     }
     let container_id = found.container.container_id;
     let request = v1::StartContainerRequest { container_id, is_restart: false };
-    let started = daemon.standalone().start_container(request).await?;
-    Ok(done(started.into_inner().unchanged))
+    Ok(done(daemon.standalone().start_container(request).await?.into_inner().unchanged))
 }
 
 /// Parses a signal: `SIGTERM`, `TERM` or `15`. Returns `None` if the parameter is missing.

@@ -169,7 +169,7 @@ fn an_older_node_is_named_for_a_list_in_a_middleware() {
 }
 
 #[test]
-fn a_node_without_domains_is_not_said_to_reject_clients() {
+fn a_node_without_domains_is_not_reported_to_reject_clients() {
     let mut world = founded();
     let mut old = testing::node("w9");
     (old.description.container_level, old.description.engine_version) = (1, "0.1.0".into());
