@@ -1,7 +1,8 @@
 //! Malicious Dockerfiles: parsing must always return a result or an error, and quickly.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use nix::time::{ClockId, clock_gettime};
 use proptest::prelude::*;
 
 use super::*;
@@ -112,9 +113,11 @@ fn time_grows_as_the_text_does() {
         let time = |bytes: usize| -> Duration {
             let text = start.to_owned() + &piece.repeat(bytes / piece.len());
             let once = || {
-                let begun = Instant::now();
+                // Wall time would also count the other processes of a busy machine.
+                let cpu_time = || Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).unwrap());
+                let begun = cpu_time();
                 drop(read(&text));
-                begun.elapsed()
+                cpu_time().saturating_sub(begun)
             };
             (0..3).map(|_| once()).min().unwrap_or_default()
         };
