@@ -1,5 +1,4 @@
-//! `swarmd-shim --exec BUNDLE`: runs another program in a running container, or reads and writes a
-//! container's files.
+//! `swarmd-shim --exec BUNDLE`: runs another program in a running container, or reads and writes a container's files.
 //!
 //! The program gets the same namespaces, cgroups, limits and privileges as the container's own. It inherits
 //! the output of this process, which ends with the program's exit code. With a terminal, input consists of
@@ -28,7 +27,7 @@ use crate::kernel_files::open_null;
 use crate::record::{self, StartFailure, Started};
 use crate::sealed::open_sealed;
 use crate::terminal::Terminal;
-use crate::{at_rest, debug_root, init, reaper, seccomp, sys};
+use crate::{at_rest, debug_root, init, procfs, reaper, seccomp, sys};
 pub use frame::Frame;
 
 /// First argument of `swarmd-shim` for this command; the bundle follows.
@@ -100,6 +99,7 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
     let cgroup_entry = config.cgroup.open(Some(first.pid)).map_err(StartFailure::setup)?;
     let null = null(request).map_err(|e| fail("open the null device", &e))?;
     let open_files: OwnedFd = File::open("/proc/self/fd").map_err(|e| fail("open /proc/self/fd", &e))?.into();
+    procfs::set_oom_score(&config)?;
     // Programs of the container must not read this process's memory or open files.
     sys::prctl(libc::PR_SET_DUMPABLE, 0).map_err(|e| fail("hide from the container", &e))?;
     setns(&pidfd, namespaces(request)).map_err(|e| fail("enter the container", &e.into()))?;

@@ -24,6 +24,12 @@ const IPC: [&str; 8] = ["msgmax", "msgmnb", "msgmni", "sem", "shmall", "shmmax",
 /// Writes all settings of the configuration.
 pub(crate) fn apply(config: &ContainerConfig) -> Result<(), StartFailure> {
     sysctls(config)?;
+    set_oom_score(config)
+}
+
+/// Gives this process and its future children the container's `oom_score_adj`. They would inherit the daemon's low value, and the
+/// kernel would kill the container's main process in their place.
+pub(crate) fn set_oom_score(config: &ContainerConfig) -> Result<(), StartFailure> {
     write(Path::new("/proc/self/oom_score_adj"), &config.oom_score_adj.to_string())
         .map_err(|e| StartFailure::setup(format!("set oom_score_adj: {}", reason(&e))))
 }

@@ -26,6 +26,13 @@ async fn run(place: &Place, program: &ExecConfig) -> (i32, String, String) {
 }
 
 #[tokio::test]
+async fn it_has_the_oom_score_of_the_container() {
+    let place = Place::default();
+    running(ContainerConfig { oom_score_adj: 321, ..place.config(&["sleep", "1000"]) }, &place).await;
+    assert_eq!(run(&place, &shell("cat /proc/self/oom_score_adj")).await.1, "321");
+}
+
+#[tokio::test]
 async fn it_is_in_the_container_and_its_end_is_told() {
     let place = Place::default();
     running(
