@@ -87,7 +87,7 @@ pub fn due(view: &View) -> Vec<CopyJob> {
 fn copy_job(view: &View, group: &group::Group) -> Option<CopyJob> {
     let (from, to, base) = (group.holder, group.node()?, group.copy());
     let volumes: Vec<String> = group.names().map(str::to_owned).collect();
-    let is_unused = volumes.iter().all(|name| users(view, name).is_empty());
+    let is_unused = volumes.iter().all(|name| active_users(view, name, &from).is_empty());
     let is_final = is_unused && switchover::needs_final_copy(view, group);
     if !can_be_copied(view, group) || (is_final && base.is_some_and(|copy| copy.is_current)) {
         return None;
@@ -97,6 +97,12 @@ fn copy_job(view: &View, group: &group::Group) -> Option<CopyJob> {
         return None;
     }
     Some(CopyJob { volumes, from, to, base: base.map(|copy| copy.snapshot), is_unused, is_final })
+}
+
+/// Returns the tasks for which a change of holder waits. A task on a lost node other than the holder does not count: it
+/// cannot write to the holder's data, and its end is not reported until that node returns.
+fn active_users(view: &View, name: &str, holder: &NodeId) -> Vec<Arc<Task>> {
+    users(view, name).into_iter().filter(|task| task.node == *holder || is_ready(view, &task.node)).collect()
 }
 
 fn can_be_copied(view: &View, group: &group::Group) -> bool {

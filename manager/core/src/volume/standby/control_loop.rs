@@ -29,8 +29,8 @@ use crate::task::rules::Unfit;
 use crate::volume::control::users;
 use crate::volume::standby::group::{self, Group};
 use crate::volume::standby::{
-    absence, change_holder, due_holder, edited, failback, failover, is_ready, longest_needed, name_of,
-    obstacle, previous, restored, switchover,
+    absence, active_users, change_holder, due_holder, edited, failback, failover, is_ready, longest_needed,
+    name_of, obstacle, previous, restored, switchover,
 };
 
 /// The control loop. Few volumes have a standby copy, so it checks all of them after a change that may concern one.
@@ -114,7 +114,7 @@ fn updated(view: &View, volume: &Volume, now: Timestamp) -> Volume {
         let holder = standby.holder;
         if let Some(copy) = &mut standby.copy {
             let is_away = !is_ready(view, &holder) || switchover::is_leaving(view, &holder);
-            copy.is_current &= users.is_empty() && is_away;
+            copy.is_current &= is_away && active_users(view, name_of(volume), &holder).is_empty();
         }
         let is_free = !restored::waits(view, volume)
             && (holder.is_empty()

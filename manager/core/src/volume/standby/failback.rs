@@ -18,9 +18,8 @@ use swarm_types::volume::{Volume, VolumeCopy};
 
 use super::fit::misfit;
 use super::group::{self, Group};
-use super::{data_replaced, failover, is_ready, name_of, restored};
+use super::{active_users, data_replaced, failover, is_ready, name_of, restored};
 use crate::store::View;
-use crate::volume::control::users;
 
 /// Returns the last writer for the record of a standby copy that takes over from `from`. While both records name the same
 /// task, none has run with the new copy. Empty if no task is going to write, as it would never be replaced.
@@ -65,7 +64,7 @@ fn wanted(view: &View, group: &Group) -> Option<(NodeId, Timestamp)> {
         former(volume) == Some(to)
             && volume.moving.is_none()
             && !restored::waits(view, volume)
-            && users(view, name_of(volume)).iter().all(is_early)
+            && active_users(view, name_of(volume), &group.holder).iter().all(is_early)
     };
     if !is_ready(view, &group.holder) || !group.volumes.iter().all(is_idle) {
         return None;
@@ -90,7 +89,7 @@ pub(super) fn is_possible(view: &View, volume: &Volume, node: &NodeId) -> bool {
         return false;
     };
     let is_starting = |task: &Arc<Task>| task.is_wanted() && task.status.state < TaskState::Running;
-    let users = users(view, name_of(volume));
+    let users = active_users(view, name_of(volume), &group.holder);
     (!users.is_empty() && users.iter().all(is_starting)) || wanted(view, &group).is_some()
 }
 

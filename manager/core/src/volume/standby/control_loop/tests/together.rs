@@ -134,3 +134,22 @@ fn volumes_are_still_copied_together_after_their_service_was_removed() {
     world.bed.settle(SECOND);
     assert_eq!(jobs(&world), ["data", "logs"]);
 }
+
+#[test]
+fn a_switchover_does_not_wait_for_the_node_that_was_lost_in_an_earlier_failover() {
+    let mut world = World::new(&[("data", 1), ("logs", 1)]);
+    let old = world.task("w1");
+    world.copy();
+    world.bed.set_state("w1", NodeState::Down);
+    world.bed.settle(10 * SECOND);
+    assert!(world.drive());
+    world.bed.settle(SECOND);
+    world.copy();
+    world.set_availability("w2", Availability::Drain);
+    assert!(world.bed.view().task(&old.id).unwrap().is_live(), "w1 has not reported its end");
+    assert!(standby::due(&world.bed.view())[0].is_final);
+    world.copy();
+    world.bed.settle(SECOND);
+    assert!(world.drive());
+    assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:1");
+}
