@@ -33,6 +33,11 @@ impl Member {
     /// Announces the shutdown, and waits until the managers have taken the tasks out of the load balancers and stopped
     /// them, and until volumes with a standby copy have switched over. The agent and the manager must still run.
     pub(crate) async fn hand_over_tasks(&self, machine: &Machine) {
+        self.try_hand_over(machine).await;
+    }
+
+    /// Returns false if no manager has confirmed the shutdown, or the end of the switchovers.
+    async fn try_hand_over(&self, machine: &Machine) -> bool {
         let services: BTreeSet<ServiceId> = self.live_tasks().iter().map(|task| task.service).collect();
         let mut status = self.agent.status();
         let limit = if status.borrow().session.is_some() { CONNECTED_TIMEOUT } else { MANAGER_TIMEOUT };
@@ -41,7 +46,7 @@ impl Member {
             |status: &Status| status.node.as_ref().is_some_and(|n| n.description.is_shutting_down);
         if !timeout(limit, status.wait_for(is_confirmed)).await.is_ok_and(|seen| seen.is_ok()) {
             tracing::info!("no manager confirmed the shutdown: tasks are stopped without a handover");
-            return;
+            return false;
         }
         tracing::info!("system is shutting down: moving tasks to other nodes");
         let tasks = || self.live_tasks();
@@ -59,26 +64,40 @@ impl Member {
         let longest = tasks().iter().map(grace).max().unwrap_or_default();
         wait_until(longest + MANAGER_TIMEOUT, || tasks().iter().all(|task| task.is_wanted())).await;
         wait_until(MANAGER_TIMEOUT, || status.borrow().owed == 0 || status.borrow().session.is_none()).await;
+        let mut is_complete = true;
         if machine.executor.leases().is_some() {
             tokio::select! {
                 () = self.agent.until_switched_over() => {}
                 () = wait_until(SWITCHOVER_TIMEOUT, is_cut_off) => {
                     tracing::info!("no manager confirmed that all standby copies are up to date");
+                    is_complete = false;
                 }
             }
         }
         if let Some(role) = self.manager.as_ref().filter(|role| is_needed_for_quorum(role)) {
             wait_for_replacements(role, &services, machine).await;
         }
+        is_complete
     }
 
     /// Hands the tasks over as for a shutdown if one of them has a volume with a standby copy: a failover would lose its last
-    /// writes.
-    pub(crate) async fn switch_over_volumes(&self, machine: &Machine) {
+    /// writes. Returns false if that did not finish; the tasks then start on this node again.
+    pub(crate) async fn switch_over_volumes(&self, machine: &Machine) -> bool {
         let has_leases = machine.executor.leases().is_some_and(|leases| !leases.tasks().borrow().is_empty());
-        if has_leases {
-            self.hand_over_tasks(machine).await;
+        let status = self.agent.status();
+        let is_removed = status.borrow().removed;
+        // The tasks that a failed attempt has stopped may not have their leases yet.
+        let is_needed = !is_removed && (has_leases || self.agent.has_announced_shutdown());
+        if !is_needed || self.try_hand_over(machine).await {
+            return true;
         }
+        self.agent.cancel_shutdown();
+        // Otherwise the next attempt could take this confirmation for its own.
+        wait_until(CONNECTED_TIMEOUT, || {
+            status.borrow().node.as_ref().is_none_or(|node| !node.description.is_shutting_down)
+        })
+        .await;
+        false
     }
 
     fn live_tasks(&self) -> Vec<Arc<Task>> {

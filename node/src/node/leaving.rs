@@ -22,6 +22,9 @@ const LEFTOVERS: Duration = Duration::from_secs(20);
 pub(super) const FAREWELL: Duration = Duration::from_secs(5);
 const PARTICIPATES: &str =
     "You are attempting to leave the swarm on a node that is participating as a manager. ";
+const NO_SWITCHOVER: &str = "This node stays in the swarm: no manager confirmed that its volumes have switched over to \
+     their standby nodes. `swarmctl volume ls` and `swarmctl volume inspect` on a manager show their state. Fix the error \
+     or move the volumes with `swarmctl volume move`, or use `--force` to leave without their last writes.";
 
 impl Node {
     /// Leaves the cluster.
@@ -31,7 +34,9 @@ impl Node {
             Phase::Inactive => return Err(Status::failed_precondition("This node is not part of a swarm")),
             Phase::Member(active) if !request.force => {
                 may_leave(active)?;
-                Box::pin(active.switch_over_volumes(&self.machine)).await;
+                if !Box::pin(active.switch_over_volumes(&self.machine)).await {
+                    return Err(Status::failed_precondition(NO_SWITCHOVER));
+                }
             }
             // The unreadable state may be all that is left of the cluster.
             Phase::Failed(why) if !request.force && self.machine.state.join("manager").exists() => {

@@ -51,7 +51,7 @@ pub struct Agent {
     pub(crate) status: watch::Sender<Status>,
     pub(crate) tasks: OwnTasks,
     pub(crate) leave: CancellationToken,
-    pub(crate) host_shutdown: CancellationToken,
+    pub(crate) host_shutdown: watch::Sender<HostShutdown>,
     pub(crate) named_leader: NamedLeader,
     pub(crate) extension: watch::Sender<Extension>,
     pub(crate) layers: LayerApi,
@@ -60,13 +60,21 @@ pub struct Agent {
 /// Address of a leader that the daemon has learned from elsewhere, until the agent dials it.
 pub(crate) type NamedLeader = Arc<Mutex<Option<String>>>;
 
+/// State of the announcement that this node shuts down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HostShutdown {
+    None,
+    Announced,
+    Cancelled,
+}
+
 /// Access to a running agent.
 #[derive(Debug, Clone)]
 pub struct Handle {
     status: watch::Receiver<Status>,
     tasks: OwnTasks,
     leave: CancellationToken,
-    host_shutdown: CancellationToken,
+    host_shutdown: watch::Sender<HostShutdown>,
     named_leader: NamedLeader,
     extension: watch::Sender<Extension>,
     layers: LayerApi,
@@ -115,7 +123,17 @@ impl Handle {
     /// Tells the managers that the host shuts down, so that they move its tasks away. They confirm it in the description
     /// of [`Status::node`]; managers of released versions do not.
     pub fn announce_shutdown(&self) {
-        self.host_shutdown.cancel();
+        self.host_shutdown.send_replace(HostShutdown::Announced);
+    }
+
+    /// Withdraws the announcement of a shutdown, so that this node gets tasks again.
+    pub fn cancel_shutdown(&self) {
+        self.host_shutdown.send_replace(HostShutdown::Cancelled);
+    }
+
+    /// True if this agent has announced a shutdown, even one that was cancelled.
+    pub fn has_announced_shutdown(&self) -> bool {
+        *self.host_shutdown.borrow() != HostShutdown::None
     }
 
     /// Makes this node leave the cluster: informs a manager, stops and removes every container.
@@ -136,7 +154,7 @@ impl Agent {
     ) -> (Self, Handle) {
         let (status, watcher) = watch::channel(Status::default());
         let leave = CancellationToken::new();
-        let host_shutdown = CancellationToken::new();
+        let host_shutdown = watch::Sender::new(HostShutdown::None);
         let tasks = OwnTasks::default();
         let named_leader = NamedLeader::default();
         let extension = watch::Sender::new(Extension::None);

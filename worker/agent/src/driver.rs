@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, error, info, warn};
 
 use self::networks::Networks;
-use crate::agent::{Agent, NETWORKS};
+use crate::agent::{Agent, HostShutdown, NETWORKS};
 use crate::executor::NetworkStatus;
 use crate::journal::{Journal, JournalError};
 use crate::managers::Managers;
@@ -139,7 +139,8 @@ impl Driver {
     }
 
     async fn serve(&mut self, shutdown: CancellationToken) {
-        let (leave, host_shutdown) = (self.agent.leave.clone(), self.agent.host_shutdown.clone());
+        let (leave, mut host_shutdown) = (self.agent.leave.clone(), self.agent.host_shutdown.subscribe());
+        host_shutdown.mark_changed();
         let mut disk_error = self.agent.executor.disk_error();
         loop {
             let done = self.core.is_idle() && !self.networks.is_keeping();
@@ -154,7 +155,7 @@ impl Driver {
                 biased;
                 () = shutdown.cancelled() => return,
                 () = leave.cancelled(), if !self.leaving => self.leave(),
-                () = host_shutdown.cancelled(), if !self.is_shutting_down => self.announce_shutdown(),
+                Ok(()) = host_shutdown.changed() => self.report_shutdown(),
                 Some(event) = self.events.recv() => self.event(event),
                 Some(done) = self.running.join_next(), if !self.running.is_empty() => {
                     self.joined(done);
@@ -197,9 +198,11 @@ impl Driver {
         self.handle(Input::Leave);
     }
 
-    fn announce_shutdown(&mut self) {
-        self.is_shutting_down = true;
-        self.register_again();
+    fn report_shutdown(&mut self) {
+        let is_announced = *self.agent.host_shutdown.borrow() == HostShutdown::Announced;
+        if std::mem::replace(&mut self.is_shutting_down, is_announced) != is_announced {
+            self.register_again();
+        }
     }
 
     /// Sends a changed description. A node sends it when it registers, so each new leader gets it too.
@@ -222,8 +225,8 @@ impl Driver {
                     status.error = None;
                 });
                 self.handle(Input::Connected(session, term));
-                // The shutdown began while this session was being opened.
-                if self.is_shutting_down && !self.registers_shutdown {
+                // The shutdown began or was cancelled while this session was being opened.
+                if self.is_shutting_down != self.registers_shutdown {
                     self.register_again();
                 }
             }

@@ -133,6 +133,13 @@ async fn a_shutdown_is_announced_although_it_begins_without_a_session() {
     node.handle.announce_shutdown();
     let is_announced = |description: &v1::NodeDescription| description.is_shutting_down;
     world.manager.until("the announcement", |s| s.descriptions.iter().any(is_announced).then_some(())).await;
+    node.handle.cancel_shutdown();
+    let is_cancelled = |description: &v1::NodeDescription| !description.is_shutting_down;
+    world
+        .manager
+        .until("the cancellation", |s| s.descriptions.last().is_some_and(is_cancelled).then_some(()))
+        .await;
+    assert!(node.handle.has_announced_shutdown());
 }
 
 #[tokio::test]
