@@ -23,6 +23,7 @@ use swarm_types::data::{DataObject, DataReference};
 use swarm_types::id::{DataId, NodeId, SessionId, TaskId};
 use swarm_types::network::port_source::{self, PortSources};
 use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
+use swarm_types::task::placement::Constraint;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::template::task as template;
@@ -257,7 +258,29 @@ fn as_sent(view: &View, level: Option<u32>, task: Arc<Task>) -> Arc<Task> {
     if ignores_sources && task.desired_state <= TaskState::Running && predates_sources(view, &task) {
         Arc::make_mut(&mut task).desired_state = TaskState::Shutdown;
     }
+    if level == Some(0) {
+        remove_unparsable(&mut task);
+    }
     task
+}
+
+/// Removes the settings that 80a0fc7 cannot parse: it rejects a whole message for one of them, even in a finished task.
+///
+/// The node never starts a container without its volumes: [`as_sent`] has ended such a task unless it is already running.
+/// Nodes do not evaluate constraints.
+fn remove_unparsable(task: &mut Arc<Task>) {
+    let parses_mount = |mount: &Mount| !matches!(mount.kind, MountKind::Volume(_));
+    let parses_constraint = |constraint: &Constraint| {
+        constraint.value.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/ *".contains(c))
+    };
+    if task.spec.container.mounts.iter().all(parses_mount)
+        && task.spec.placement.constraints.iter().all(parses_constraint)
+    {
+        return;
+    }
+    let spec = Arc::make_mut(&mut Arc::make_mut(task).spec);
+    spec.container.mounts.retain(parses_mount);
+    spec.placement.constraints.retain(parses_constraint);
 }
 
 /// True if the service has restricted a host-mode port since the task was created. A 0.1.0 node keeps that port open to all clients
@@ -342,6 +365,30 @@ mod tests {
             assignments.set_level("n".into(), level);
             let (all, _) = assignments.register(&draft, "n".into(), "s".into(), |_| false);
             let [AssignmentChange::Update(sent)] = &all.message.changes[..] else { panic!("{all:?}") };
+            assert_eq!(sent.desired_state, desired, "{state:?} at level {level}");
+        }
+    }
+
+    #[test]
+    fn the_first_release_gets_only_mounts_and_constraints_that_it_can_parse() {
+        let tmpfs = MountKind::Tmpfs { size_bytes: 0, mode: 0, options: Vec::new() };
+        let mounts =
+            [tmpfs, MountKind::Volume(VolumeMount::default())].map(|kind| Mount { kind, ..Mount::default() });
+        let constraints =
+            ["node.labels.a!=b-1", "node.labels.a!=b(1)"].map(|text| Constraint::parse(text).unwrap());
+        for (level, state, kept, desired) in [
+            (0, TaskState::Assigned, 1, TaskState::Shutdown),
+            (0, TaskState::Running, 1, TaskState::Running),
+            (0, TaskState::Failed, 1, TaskState::Running),
+            (1, TaskState::Assigned, 2, TaskState::Running),
+        ] {
+            let mut task = Task::default();
+            (task.status.state, task.desired_state) = (state, TaskState::Running);
+            let spec = Arc::make_mut(&mut task.spec);
+            (spec.container.mounts, spec.placement.constraints) = (mounts.to_vec(), constraints.to_vec());
+            let sent = as_sent(&View::default(), Some(level), Arc::new(task));
+            assert_eq!(sent.spec.container.mounts, mounts[..kept], "{state:?} at level {level}");
+            assert_eq!(sent.spec.placement.constraints, constraints[..kept], "{state:?} at level {level}");
             assert_eq!(sent.desired_state, desired, "{state:?} at level {level}");
         }
     }
