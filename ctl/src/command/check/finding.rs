@@ -168,6 +168,9 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
         why.map_or(Ok(text.to_owned()), |why| Err(format!("cannot be read: {why}")))
     };
     let backups_made = match cluster.place {
+        _ if manager::leader_lacks_backups(cluster) => {
+            Err("the leader's release has no backups: copy the state directory instead".into())
+        }
         Some(_) => readable(cluster.alerts.as_ref().err(), "every 12 h on each manager"),
         None => Err("the backup target did not respond in time".into()),
     };
@@ -310,7 +313,7 @@ fn versions(cluster: &Cluster) -> Vec<Finding> {
         let version = version_of(facts);
         let why = match &facts.machine {
             _ if is_older(&version, &newest) => format!("swarmd {version}; others have {newest}"),
-            Err(NoMachine::Older) => {
+            Err(NoMachine::Older) if !manager::any_older_than(cluster, &version) => {
                 format!("an older swarmd {version}: its clock, disk and certificate are unknown")
             }
             _ => return None,

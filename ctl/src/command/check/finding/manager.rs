@@ -154,3 +154,16 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     }
     found
 }
+
+/// True if the leader runs a release from before backups.
+pub(super) fn leader_lacks_backups(cluster: &Cluster) -> bool {
+    const BACKUP_LEVEL: u32 = 2;
+    let leaders = cluster.nodes.iter().filter(|facts| facts.manager.as_ref().is_some_and(|it| it.leader));
+    leaders.filter_map(|facts| level::of_node(&facts.node)).any(|level| level < BACKUP_LEVEL)
+}
+
+/// True if a manager runs an older version than `version`. It may not forward calls that newer nodes support.
+pub(super) fn any_older_than(cluster: &Cluster, version: &str) -> bool {
+    let mut managers = cluster.nodes.iter().filter(|facts| facts.manager.is_some());
+    managers.any(|facts| super::is_older(&super::version_of(facts), version))
+}

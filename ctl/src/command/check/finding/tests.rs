@@ -106,6 +106,18 @@ fn a_line_for_each_check_when_all_is_right() {
 }
 
 #[test]
+fn an_old_leader_has_no_backups_and_upgraded_nodes_are_not_reported_as_older() {
+    let mut mixed = cluster(&["m1", "w1"]);
+    let leader = &mut mixed.nodes[0].node.description;
+    (leader.engine_version, leader.container_level) = ("0.1.0".into(), 0);
+    mixed.nodes[1].machine = Err(NoMachine::Older);
+    let versions: Vec<String> = versions(&mixed).into_iter().map(|finding| finding.node).collect();
+    assert_eq!(versions, ["m1"]);
+    let unknown = unknown(&mixed);
+    assert!(unknown.iter().any(|line| line.contains("release has no backups")), "{unknown:?}");
+}
+
+#[test]
 fn a_backup_key_that_no_user_has_seen() {
     let lost = Cluster { is_key_unseen: true, ..five() };
     assert!(only_complaint(&lost).ends_with("(store the key outside the cluster: swarmctl backup key)"));
