@@ -1,7 +1,9 @@
 //! [`Extension`]: the keys of stack files that are swarmd's own. Every other key that starts with `x-` is for other programs,
 //! or holds values to refer to, and has no effect.
 
-use crate::node::Entry;
+use swarm_types::domain::Domain;
+
+use crate::node::{Entry, Kind, Node};
 use crate::value::Context;
 use crate::value::object::edits;
 
@@ -134,6 +136,39 @@ impl Extension {
     /// Returns the names of the keys that have their effect at this path.
     pub(crate) fn names_at(path: &[String]) -> impl Iterator<Item = &'static str> {
         Extension::ALL.into_iter().filter(|own| own.is_at(path)).map(Extension::name)
+    }
+}
+
+/// Returns the merge function of a key that starts with `x-`; none if a later file replaces its value.
+pub(crate) fn merge_of(name: &str) -> Option<fn(&mut Node, Node)> {
+    if name == Extension::Domains.name() { Some(merge_domains) } else { None }
+}
+
+/// Replaces the domains, but keeps the restricted ones whose requests a shorter path or a wildcard of `over` would get.
+fn merge_domains(base: &mut Node, over: Node) {
+    let items = |node: &Node| match &node.kind {
+        Kind::List(items) => items.clone(),
+        _ => vec![node.clone()],
+    };
+    let parse = |node: &Node| node.as_text().and_then(|text| text.parse::<Domain>().ok());
+    let mut all = items(&over);
+    let later: Vec<Domain> = all.iter().filter_map(parse).collect();
+    let is_bypassed = |old: Domain| {
+        let gets_requests = |new: &Domain| {
+            let is_below = new.name.strip_prefix('*').is_some_and(|parent| old.name.ends_with(parent));
+            (new.name == old.name || is_below) && new.covers(&old.path)
+        };
+        (old.rules.is_restricted() || !old.rules.middlewares.is_empty())
+            && later.iter().any(gets_requests)
+            && !later.iter().any(|new| new.clashes(&old))
+    };
+    let mut kept = items(base);
+    kept.retain(|node| parse(node).is_some_and(is_bypassed));
+    if kept.is_empty() {
+        *base = over;
+    } else {
+        all.append(&mut kept);
+        *base = Node::list(over.at, all);
     }
 }
 

@@ -225,8 +225,11 @@ fn unchecked(node: &Node) -> Option<endpoint::Port> {
     })
 }
 
-/// Removes ports that collide with a different port of a later file.
+/// Removes ports that collide with a different port of a later file. That one inherits their `x-from`.
 fn replace(own: &mut Vec<Node>, later: &[Node]) {
+    let key = Extension::From.name();
+    let restricted: Vec<(endpoint::Port, Node)> =
+        own.iter().filter_map(|node| Some((unchecked(node)?, node.get(key)?.clone()))).collect();
     let mut taken: BTreeMap<(u16, Protocol), Vec<endpoint::Port>> = BTreeMap::new();
     for port in later.iter().filter_map(unchecked).filter(|port| port.published != 0) {
         taken.entry((port.published, port.protocol)).or_default().push(port);
@@ -236,4 +239,15 @@ fn replace(own: &mut Vec<Node>, later: &[Node]) {
         let others = taken.get(&(port.published, port.protocol));
         !others.into_iter().flatten().any(|other| *other != port && other.collides_with(&port))
     });
+    for node in later {
+        let Some(port) = unchecked(node).filter(|port| port.published != 0) else { continue };
+        if let Some((_, sources)) = restricted.iter().find(|(old, _)| old.collides_with(&port))
+            && !own.iter().any(|other| unchecked(other) == Some(port))
+        {
+            // The later port is then merged over this copy, so its own `x-from` takes precedence.
+            let mut copy = node.clone();
+            copy.insert(key, sources.clone());
+            own.push(copy);
+        }
+    }
 }

@@ -181,7 +181,10 @@ fn distance(a: &str, b: &str) -> usize {
 
 /// Merges a mapping over another one, key by key.
 pub(crate) fn merge(base: &mut Node, over: Node, keys: &[Key]) {
-    merge_maps(base, over, |name| keys.iter().find(|key| key.name == name).map(|key| key.merge));
+    merge_maps(base, over, |name| match keys.iter().find(|key| key.name == name) {
+        Some(key) => Some(key.merge),
+        None => extension::merge_of(name),
+    });
 }
 
 /// Merges a mapping over another one. `how` returns the merge function for a key; without one, the value is replaced.

@@ -226,3 +226,28 @@ fn merged_with_their_variables() {
     assert_eq!(variables.keys().collect::<Vec<_>>(), ["DATA", "N", "PORT", "TAG"]);
     assert!(variables["DATA"].is_required && variables["TAG"].default == "1");
 }
+
+#[test]
+fn a_later_file_drops_no_restriction_by_accident() {
+    let merged = |base: &str, over: &str| {
+        Machine::new(&format!("services: {{web: {{image: a, {base}}}}}"))
+            .file("/app/over.yaml", format!("services: {{web: {{{over}}}}}"))
+            .yaml_of(&["compose.yaml", "over.yaml"])
+    };
+    let domains = "x-domains: ['a.b.example/admin,from=192.0.2.0/24', old.example]";
+    let port = "ports: [{target: 80, published: 7070, x-from: [192.0.2.0/24]}]";
+    for (base, over, is_kept) in [
+        (domains, "x-domains: [a.b.example]", true),
+        (domains, "x-domains: '*.b.example'", true),
+        (domains, "x-domains: [c.example]", false),
+        (domains, "x-domains: [a.b.example, a.b.example/admin]", false),
+        (domains, "x-domains: !override [a.b.example]", false),
+        (port, "ports: ['7070:81']", true),
+        (port, "ports: [{target: 81, published: 7070, x-from: [10.0.0.0/8]}]", false),
+        (port, "ports: !override ['7070:81']", false),
+    ] {
+        let yaml = merged(base, over);
+        assert_eq!(yaml.contains("192.0.2.0/24"), is_kept, "{over}: {yaml}");
+        assert!(!yaml.contains("old.example") && !yaml.contains("target: 80"), "{over}: {yaml}");
+    }
+}
