@@ -324,8 +324,17 @@ fn of_labels(
     let former = Former { domains: &domains, described: &described };
     let mut read = traefik::read(spec, labels(spec), &around.shared, &former);
     let own = &spec.domains;
+    let is_replaced = |domain: &Domain| own.iter().any(|given| !given.is_from_label && given.clashes(domain));
+    let mut protected = read.closed_guards();
+    protected.extend(read.domains.iter().filter(|domain| domain.rules.is_restricted()).cloned());
+    for Domain { name, path, .. } in protected.into_iter().filter(is_replaced) {
+        read.remarks.push(format!(
+            "the access rules in the Traefik labels of {name}{path} have no effect, because --domain or x-domains sets \
+             the same domain: remove that domain, or add the rules to it and remove the labels"
+        ));
+    }
     read.domains.retain(|domain| {
-        if own.iter().any(|given| !given.is_from_label && given.clashes(domain)) {
+        if is_replaced(domain) {
             return false;
         }
         let other = view.other_with_domain(id, domain).map(|other| &other.spec.annotations.name);

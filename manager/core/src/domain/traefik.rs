@@ -252,6 +252,22 @@ pub(crate) fn read(site: &ServiceSpec, own: &Labels, shared: &Shared<'_>, former
 }
 
 impl Read {
+    /// Returns the places that a router protects and that are not served, each with the port of its tasks.
+    pub(crate) fn closed_guards(&self) -> Vec<Domain> {
+        let is_closed = |guard: &&Guard| {
+            self.closed
+                .iter()
+                .any(|closed| closed.host == guard.place.host && closed.path == guard.place.path)
+        };
+        let domain = |guard: &Guard| Domain {
+            name: guard.place.host.clone(),
+            path: guard.place.path.clone(),
+            port: guard.port,
+            ..Domain::default()
+        };
+        self.guards.iter().filter(is_closed).map(domain).collect()
+    }
+
     fn remark(&mut self, key: &str, reason: &str) {
         let remark = format!("label {key} has no effect: {reason}");
         if !self.remarks.contains(&remark) {

@@ -137,7 +137,14 @@ pub(super) fn sites(draft: &Draft, rights: &Rights) -> Result<(), String> {
         if let Some(service) = draft.service(&id).filter(|service| is_foreign(service)) {
             if borrows_middleware(draft.base(), rights, service) {
                 let remaining = &service.spec.domains;
-                domains.retain(|old| !old.is_from_label || remaining.iter().any(|now| now.clashes(old)));
+                let is_closed =
+                    |old: &&Domain| old.is_from_label && !remaining.iter().any(|now| now.clashes(old));
+                let closed: Vec<Domain> = domains.iter().filter(is_closed).cloned().collect();
+                // The domains that would get their requests close with them.
+                let closes_with = |old: &Domain, one: &Domain| {
+                    old.clashes(one) || (!old.is_from_label && label_domain::middleware::is_within(one, old))
+                };
+                domains.retain(|old| !closed.iter().any(|one| closes_with(old, one)));
             }
             domains.retain(|domain| after.get(&id).is_none_or(|now| !now.contains(domain)));
             affected.append(&mut domains);

@@ -15,7 +15,7 @@ use swarm_types::meta::Labels;
 use swarm_types::service::{Service, ServiceSpec};
 
 use super::login_route::{self, Routes};
-use super::{Kept, Unserved, around, follow, is_same, unserved};
+use super::{Kept, Unserved, around, follow, has_labels, is_same, of_labels, unserved};
 use crate::control::{Denied, all_managers_know};
 use crate::domain::traefik::file::{self, File};
 use crate::store::{Draft, View};
@@ -148,31 +148,56 @@ pub(crate) fn is_used(domains: &[Domain]) -> bool {
     domains.iter().any(|domain| !domain.rules.middlewares.is_empty())
 }
 
-/// True if nodes may get other domains than these: one has the option `middleware=`, or a login service at a host name.
-pub(crate) fn needs_resolving(domains: &[Domain]) -> bool {
-    is_used(domains) || domains.iter().any(|domain| login_route::url(domain).is_some())
+/// True if nodes may get other domains than those of the spec: one has the option `middleware=` or a login service at a host
+/// name, or may get the requests of a router that is not served.
+pub(crate) fn needs_resolving(spec: &ServiceSpec) -> bool {
+    is_used(&spec.domains)
+        || is_mixed(spec)
+        || spec.domains.iter().any(|domain| login_route::url(domain).is_some())
+}
+
+/// True if a service has Traefik labels, and domains that do not come from them.
+fn is_mixed(spec: &ServiceSpec) -> bool {
+    spec.domains.iter().any(|domain| !domain.is_from_label) && has_labels(spec)
+}
+
+/// True if a domain that does not come from labels would pass the requests of a closed router to the same tasks.
+fn bypasses(domain: &Domain, guard: &Domain) -> bool {
+    let is_same_port = guard.port == domain.port || guard.port == 0 || domain.port == 0;
+    !domain.is_from_label
+        && domain.rules.redirect.is_empty()
+        && is_same_port
+        && is_within(guard, domain)
+        && domain.covers(&guard.path)
 }
 
 /// Returns each service whose domains need resolving, and these with the rules of their middlewares.
 pub(super) fn with_middlewares(view: &View) -> Vec<(&Service, Vec<Outcome>)> {
-    let services: Vec<&Service> = view
-        .services()
-        .map(|service| &**service)
-        .filter(|service| needs_resolving(&service.spec.domains))
-        .collect();
+    let services: Vec<&Service> =
+        view.services().map(|service| &**service).filter(|service| needs_resolving(&service.spec)).collect();
     if services.is_empty() {
         return Vec::new();
     }
     let kept = Kept::all(view);
-    let shared = around(view, &kept).shared;
-    let resolve = |spec: &ServiceSpec| {
-        let one = |domain: &Domain| match domain.rules.middlewares.is_empty() {
-            true => Ok(domain.clone()),
-            false => file::resolve(spec, domain, &shared),
+    let around = around(view, &kept);
+    let resolve = |service: &Service| {
+        let spec = &service.spec;
+        let mut guards = match is_mixed(spec) {
+            true => of_labels(view, view, &service.id, spec, &around).closed_guards(),
+            false => Vec::new(),
+        };
+        // A domain with the name and path of a router replaces it.
+        guards.retain(|guard| !spec.domains.iter().any(|domain| domain.clashes(guard)));
+        let one = |domain: &Domain| match guards.iter().find(|guard| bypasses(domain, guard)) {
+            Some(Domain { name, path, .. }) => Err(format!(
+                "requests would bypass the Traefik router of {name}{path}, which is not served: fix or remove its labels"
+            )),
+            None if domain.rules.middlewares.is_empty() => Ok(domain.clone()),
+            None => file::resolve(spec, domain, &around.shared),
         };
         without_bypasses(&spec.domains, spec.domains.iter().map(one).collect())
     };
-    services.into_iter().map(|service| (service, resolve(&service.spec))).collect()
+    services.into_iter().map(|service| (service, resolve(service))).collect()
 }
 
 /// Returns each service whose domains need resolving, and these as nodes get them.
@@ -201,7 +226,7 @@ fn without_bypasses(domains: &[Domain], resolved: Vec<Outcome>) -> Vec<Outcome> 
 }
 
 /// True if `outer` may get the requests of `inner` when that is not served.
-fn is_within(inner: &Domain, outer: &Domain) -> bool {
+pub(crate) fn is_within(inner: &Domain, outer: &Domain) -> bool {
     let is_below = outer.name.strip_prefix('*').is_some_and(|parent| inner.name.ends_with(parent));
     (inner.name == outer.name || is_below) && inner.path.starts_with(&outer.path)
 }
@@ -211,8 +236,8 @@ pub(crate) fn served(view: &View) -> BTreeMap<ServiceId, Vec<Domain>> {
     users(view).into_iter().map(|(service, all)| (service.id, all.into_iter().flatten().collect())).collect()
 }
 
-/// Returns the domains that nodes do not get, because the middlewares of an option `middleware=` cannot be used, or their login
-/// service has lost its domain.
+/// Returns the domains that nodes do not get, because the middlewares of an option `middleware=` cannot be used, their login
+/// service has lost its domain, or they would bypass a closed router.
 pub fn closed(view: &View) -> Vec<Unserved> {
     let mut closed = Vec::new();
     for (Service { spec, .. }, all) in users(view) {
@@ -247,7 +272,7 @@ pub(crate) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(
 
 /// Returns a warning for each domain of a service that is [`closed`].
 pub(crate) fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
-    if !needs_resolving(&spec.domains) {
+    if !needs_resolving(spec) {
         return Vec::new();
     }
     let own = closed(view).into_iter().filter(|one| one.service == spec.annotations.name);

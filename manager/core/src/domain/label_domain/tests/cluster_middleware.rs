@@ -194,3 +194,40 @@ fn a_site_follows_a_login_service_that_has_only_a_published_port() {
     world.remove("sso");
     assert_eq!(world.domains("web"), "");
 }
+
+#[test]
+fn a_closed_router_closes_the_domains_that_would_get_its_requests() {
+    let mut world = founded();
+    add(&mut world, &[("auth.basicauth.users", BOB)]).unwrap();
+    let mut spec = site("web", "auth@file", &[]);
+    for (_, rule) in spec.annotations.labels.iter_mut().filter(|(_, value)| value.contains("Host(")) {
+        *rule = "Host(`a.web.example`) && PathPrefix(`/admin`)".into();
+    }
+    let domains = ["a.web.example", "*.web.example", "b.example"];
+    spec.domains = domains.iter().map(|text| text.parse().unwrap()).collect();
+    world.create(spec.clone());
+    let served = |world: &Testbed| -> Vec<String> {
+        middleware::served(&world.store.view()).values().flatten().map(Domain::with_rules).collect()
+    };
+    assert_eq!(served(&world).len(), 4);
+    assert_eq!(remove(&mut world, "auth", true).unwrap().closed.len(), 3);
+    assert_eq!(served(&world), ["b.example"]);
+    let warnings = middleware::warnings(&world.store.view(), &spec).join("\n");
+    assert!(warnings.contains("bypass the Traefik router of a.web.example/admin"), "{warnings}");
+
+    spec.domains.push("a.web.example/admin,from=10.0.0.0/8".parse().unwrap());
+    world.update(spec);
+    assert_eq!(served(&world).len(), 4, "a domain replaces the router");
+}
+
+#[test]
+fn a_domain_that_replaces_a_protected_router_gets_a_warning() {
+    for (middlewares, is_warned) in [("auth", true), ("absent@file", true), ("", false)] {
+        let mut world = founded();
+        let mut spec = site("web", middlewares, &[(USERS, BOB)]);
+        spec.domains = vec!["web.example".parse().unwrap()];
+        world.create(spec.clone());
+        let warnings = domain::label_domain::warnings(&world.store.view(), &spec).join("\n");
+        assert_eq!(warnings.contains("labels of web.example have no effect"), is_warned, "{warnings}");
+    }
+}

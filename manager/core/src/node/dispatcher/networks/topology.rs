@@ -248,7 +248,7 @@ impl Topology {
     fn refresh_middlewares(&mut self, view: &View, dirty: &mut Dirty) {
         let is_due = |id: &ServiceId| {
             !self.resolved.is_empty()
-                || view.service(id).is_some_and(|s| middleware::needs_resolving(&s.spec.domains))
+                || view.service(id).is_some_and(|s| middleware::needs_resolving(&s.spec))
         };
         if dirty.middlewares || dirty.services.iter().any(is_due) {
             let now = middleware::served(view);
@@ -259,6 +259,7 @@ impl Topology {
 
     fn refresh_service(&mut self, view: &View, id: &ServiceId, delta: &mut TopologyChange) {
         let service = view.service(id);
+        let is_resolved = service.is_some_and(|service| middleware::needs_resolving(&service.spec));
         for (network, net) in &mut self.networks {
             let stored = view.network(network);
             let mut now =
@@ -266,7 +267,7 @@ impl Topology {
             if let Some((now, service)) = now.as_mut().zip(service) {
                 port_source::mark_allocated(&mut now.ports, &now.sources, &service.spec.endpoint.ports);
             }
-            if let Some(now) = now.as_mut().filter(|now| middleware::needs_resolving(&now.domains)) {
+            if let Some(now) = now.as_mut().filter(|now| is_resolved && !now.domains.is_empty()) {
                 now.domains = self.resolved.get(id).cloned().unwrap_or_default();
             }
             put_service(net, *network, *id, now, delta);
