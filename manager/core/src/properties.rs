@@ -323,6 +323,12 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
             .is_none_or(|service| crate::service::dependency::unmet(view, service).is_none())
     };
     let mut waiting: Vec<Arc<Task>> = view.tasks().filter(waits).filter(may_start).cloned().collect();
+    // A group waits while the node of a task that it replaces has returned, but not reported yet.
+    let undecided = waiting
+        .iter()
+        .filter(|t| t.node.is_empty() && crate::task::enforcer::handover::may_be_needless(view, t));
+    let undecided: BTreeSet<GroupKey> = undecided.map(|t| GroupKey::waiting(t)).collect();
+    waiting.retain(|t| !t.node.is_empty() || !undecided.contains(&GroupKey::waiting(t)));
     // First the tasks of global services, by node; then group by group, slot by slot.
     waiting.sort_by_key(|t| (t.node.is_empty(), t.node, GroupKey::waiting(t), t.slot, t.id));
     waiting.sort_by_key(|t| if t.node.is_empty() { None } else { Some((t.node, t.id)) });
@@ -489,6 +495,18 @@ fn a_global_task_that_starts_first_needs_its_own_resources() {
         unplace(&mut world);
         assert_eq!(scheduler_of(&world), dumb_twin(&world.view(), world.now));
     }
+}
+
+#[test]
+fn replacements_wait_for_the_report_of_a_node_that_has_returned() {
+    let mut world = world(&["n0"]);
+    let service = Op::Service { name: 0, replicas: 2, image: 0, shape: 0, reach: 0 };
+    for op in [service, Op::Pass, Op::Agents, Op::NodeState(0, 1), Op::Pass, Op::NodeState(0, 0), Op::Pass] {
+        perform(&mut world, &op);
+    }
+    assert!(world.view().tasks().any(|task| task.status.state == TaskState::Pending));
+    assert_eq!(scheduler_of(&world), []);
+    assert_eq!(dumb_twin(&world.view(), world.now), []);
 }
 
 /// The update order changes while a task waits for the one that it relieves.
