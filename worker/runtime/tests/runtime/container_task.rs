@@ -167,7 +167,9 @@ async fn a_volume_is_copied_while_a_task_writes_and_the_rest_afterwards() {
     let place = Place::default();
     let executor = daemon(&place).await;
     let copies = executor.volumes();
-    let script = "trap 'exit 0' TERM; dd if=/dev/zero of=/data/log bs=1M count=4; echo up; while :; do echo 7 > /data/orders; sleep 0.05; done";
+    // The last changes exceed the reader's buffer of 2 MiB, so that the last pass cannot end before it is received.
+    let script = "trap 'dd if=/dev/urandom of=/data/last bs=1M count=8; exit 0' TERM; \
+        dd if=/dev/zero of=/data/log bs=1M count=4; echo up; while :; do echo 7 > /data/orders; sleep 0.05; done";
     let writer = task("t1", script, |spec| spec.container.mounts = vec![volume("db", "/data", |_| ())]);
     within(executor.start(&writer)).await.expect("start");
     place.until_written("t1", "up").await;
