@@ -12792,7 +12792,7 @@ pub struct VolumeStart {
     /// What its files take on the disk: a node without that much room refuses at once. 0: unknown.
     #[prost(uint64, tag = "4")]
     pub size_bytes: u64,
-    /// It is still to be filled from an image.
+    /// It is empty. Nodes up to 0.3.0 fill it from an image only then.
     #[prost(bool, tag = "5")]
     pub is_new: bool,
     /// As in OwnVolume.

@@ -3,7 +3,6 @@
 //! ```text
 //! DIR/NAME/_data        the data, or the mount point of its file system
 //! DIR/NAME/volume.json  its options and state
-//! DIR/NAME/new          marker: still to be filled from an image by `swarmd-shim`
 //! DIR/.making-…         a volume that is being created or removed
 //! DIR/.reserve.tmp      reserved space for changing a record on a full disk
 //! ```
@@ -76,15 +75,6 @@ pub struct Volumes {
     changes: Arc<Mutex<()>>,
     /// Locked while a volume is removed: a command and the leader may request the same removal.
     pub(crate) removing: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// A volume that can be mounted into a container.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ready {
-    /// Directory with the data.
-    pub data: PathBuf,
-    /// Marker file, if the volume is still to be filled from an image.
-    pub new: Option<PathBuf>,
 }
 
 /// Error of a volume operation.
@@ -183,11 +173,11 @@ impl Volumes {
         Ok(volumes)
     }
 
-    /// Returns the volume `name`, which is created and mounted if needed. `owner`: container with which it is removed.
+    /// Returns the data directory of the volume `name`, which is created and mounted if needed. `owner`: container with which it is removed.
     ///
     /// # Errors
     /// If the volume cannot be created or mounted.
-    pub async fn ready(&self, name: &str, mount: &VolumeMount, owner: &str) -> Result<Ready, VolumeError> {
+    pub async fn ready(&self, name: &str, mount: &VolumeMount, owner: &str) -> Result<PathBuf, VolumeError> {
         let place = self.dir.join(name);
         if !self.exists(name).map_err(|source| disk("read", name, source))? {
             let record = Record {
@@ -199,8 +189,7 @@ impl Volumes {
                 needs_reflinks: mount.needs_reflinks && mount.options.is_empty(),
                 ..Record::default()
             };
-            let is_new = !mount.no_copy && record.options.is_empty();
-            self.make(name, &record, is_new).map_err(|source| disk("make", name, source))?;
+            self.make(name, &record).map_err(|source| disk("make", name, source))?;
         }
         let record = self.adopt(name, mount)?;
         let data = place.join(DATA_DIR);
@@ -211,9 +200,9 @@ impl Volumes {
                 self.mount(name, &record.options, &data).await?;
             }
         }
-        let new = place.join("new");
-        let is_new = new.exists() && !mount.no_copy && record.options.is_empty();
-        Ok(Ready { data, new: is_new.then_some(new) })
+        // Releases up to 0.3.0 empty a volume that has this marker.
+        file::remove_if_exists(&place.join("new")).map_err(|source| disk("change", name, source))?;
+        Ok(data)
     }
 
     /// Creates a volume, which is mounted when a container uses it. Returns the options of the volume with this name, which
@@ -229,7 +218,6 @@ impl Volumes {
     ) -> Result<BTreeMap<String, String>, VolumeError> {
         if !self.exists(name).map_err(|source| disk("read", name, source))? {
             let (options, labels) = (options.clone(), labels.clone());
-            let is_new = options.is_empty();
             let created_at_ms = self.clock.wall().0;
             let record = Record {
                 options,
@@ -239,7 +227,7 @@ impl Volumes {
                 is_local: true,
                 ..Record::default()
             };
-            self.make(name, &record, is_new).map_err(|source| disk("make", name, source))?;
+            self.make(name, &record).map_err(|source| disk("make", name, source))?;
         }
         Ok(self.record(name).map_err(|source| disk("read", name, source))?.options)
     }
@@ -411,8 +399,7 @@ mod tests {
         let volumes = Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(Noon)).unwrap();
         let labels: Labels = [("app".to_owned(), "shop".to_owned())].into();
         assert_eq!(volumes.create("data", &BTreeMap::new(), &labels).unwrap(), BTreeMap::new());
-        let ready = volumes.ready("data", &VolumeMount::default(), "").await.unwrap();
-        assert!(ready.new.is_some(), "it is filled from the image");
+        assert_eq!(volumes.ready("data", &VolumeMount::default(), "").await.unwrap(), volumes.data("data"));
         let nfs: BTreeMap<String, String> = [("type".to_owned(), "nfs".to_owned())].into();
         assert_eq!(volumes.create("data", &nfs, &Labels::new()).unwrap(), BTreeMap::new(), "unchanged");
         assert_eq!(volumes.create("far", &nfs, &Labels::new()).unwrap(), nfs, "not mounted yet");
@@ -446,11 +433,9 @@ mod tests {
         let open = || Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(Noon)).unwrap();
         let volumes = open();
         let first = volumes.ready("data", &VolumeMount::default(), "").await.unwrap();
-        assert!(first.data.is_dir() && first.new.as_ref().is_some_and(|new| new.exists()));
-        fs::remove_file(first.new.unwrap()).unwrap();
-        fs::write(first.data.join("x"), "").unwrap();
+        fs::write(first.join("x"), "").unwrap();
         let again = volumes.ready("data", &VolumeMount::default(), "").await.unwrap();
-        assert!(again.new.is_none() && again.data.join("x").exists());
+        assert!(again.join("x").exists());
         volumes.ready("anonymous", &VolumeMount::default(), "task1").await.unwrap();
         assert_eq!(volumes.list().unwrap().len(), 2);
         fs::create_dir(dir.path().join("volumes/.making-7-half")).unwrap();
@@ -467,7 +452,6 @@ mod tests {
         let options = [("type".to_owned(), "nfs".to_owned())].into();
         let server = VolumeMount { options, generation: 5, ..VolumeMount::default() };
         volumes.ready("data", &server, "").await.unwrap_err();
-        assert!(!dir.path().join("volumes/data/new").exists(), "nothing empties a file server");
         volumes.remove("data").unwrap();
         let left = fs::read_dir(dir.path().join("volumes")).unwrap().map(|entry| entry.unwrap().file_name());
         assert_eq!(left.collect::<Vec<_>>(), [file::RESERVE]);

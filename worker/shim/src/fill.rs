@@ -1,72 +1,118 @@
-//! Copies the image's content at the mount point into a new volume, as Docker does.
+//! Copies the image's content at the mount point into an empty volume, as Docker does.
 //!
-//! A marker file indicates that the volume is new. It is locked during the copy and removed afterwards: if
-//! two containers start together, only one of them copies, and an interrupted copy starts again.
+//! ```text
+//! VOLUME/.swarmd-fill/BOOT-ID   the copy in progress; nodes that share a file server each have their own
+//! VOLUME/.swarmd-fill/ready     the complete copy, whose entries are moved into the volume
+//! ```
+//!
+//! Nothing outside of that directory is deleted or overwritten, so an interrupted copy is never confused with a user's files.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
-use std::io;
+use std::fs::{self, DirBuilder, File, Metadata};
+use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::AtFlags;
 use nix::sys::stat::{FchmodatFlags, Mode, SFlag, UtimensatFlags, fchmodat, mknod, utimensat};
 use nix::sys::time::TimeSpec;
-use nix::unistd::{Gid, Uid, UnlinkatFlags, fchownat, unlinkat};
+use nix::unistd::{Gid, Uid, fchownat};
+use swarm_sys::file::if_exists;
 
-/// Marker file of a new volume, opened so that it can be removed after the root has changed.
-pub(crate) struct Marker {
-    folder: OwnedFd,
-    name: PathBuf,
-    file: File,
-}
+const WORK: &str = ".swarmd-fill";
+const READY: &str = ".swarmd-fill/ready";
 
-impl Marker {
-    /// Opens a marker; `None` if the volume is no longer new.
-    pub(crate) fn open(path: &Path) -> io::Result<Option<Marker>> {
-        let file = match File::options().read(true).write(true).open(path) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            other => other?,
-        };
-        let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(io::ErrorKind::InvalidInput.into());
-        };
-        Ok(Some(Marker { folder: File::open(folder)?.into(), name: name.into(), file }))
-    }
-
-    /// Copies `from`, a directory of the image, into the volume with the root directory `volume`, unless
-    /// another process has done so meanwhile. Changes the working directory of this process to `/`.
-    pub(crate) fn fill(self, from: &Path, volume: &OwnedFd) -> io::Result<()> {
-        self.file.lock()?;
-        if self.file.metadata()?.nlink() == 0 {
-            return Ok(());
-        }
-        // The image may contain anything at `/proc`, so the volume is only reachable through its descriptor.
-        nix::unistd::fchdir(volume)?;
-        let to = Path::new(".");
-        empty(to)?;
-        if fs::metadata(from).is_ok_and(|found| found.is_dir()) {
-            copy_dir(from, to, &mut BTreeMap::new())?;
-        }
-        nix::unistd::syncfs(File::open(to)?)?;
-        nix::unistd::chdir("/")?;
-        unlinkat(&self.folder, &self.name, UnlinkatFlags::NoRemoveDir)?;
-        // A marker that a power loss brings back would have the volume emptied, with what programs have synced since.
-        Ok(nix::unistd::fsync(&self.folder)?)
-    }
-}
-
-/// Removes the files of an interrupted copy.
-fn empty(dir: &Path) -> io::Result<()> {
+/// True if a directory has no files, apart from an unfinished copy from an image.
+///
+/// # Errors
+/// If the directory cannot be read.
+pub fn is_empty(dir: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => fs::remove_dir_all(entry.path())?,
-            false => fs::remove_file(entry.path())?,
+        if entry?.file_name() != WORK {
+            return Ok(false);
         }
     }
-    Ok(())
+    Ok(true)
+}
+
+/// Fills a volume. Created before the root changes, while the host's `/proc` can be read.
+pub(crate) struct Filler {
+    staging: PathBuf,
+}
+
+impl Filler {
+    pub(crate) fn new() -> io::Result<Filler> {
+        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+        Ok(Filler { staging: Path::new(WORK).join(boot_id.trim()) })
+    }
+
+    /// Copies `from`, a directory of the image, into the volume with the root directory `volume`, if that is empty.
+    /// Changes the working directory of this process to `/`.
+    pub(crate) fn fill(&self, from: &Path, volume: &OwnedFd) -> io::Result<()> {
+        // The image may contain anything at `/proc`, so the volume is only reachable through its descriptor.
+        let filled = nix::unistd::fchdir(volume).map_err(Into::into).and_then(|()| self.fill_here(from));
+        nix::unistd::chdir("/")?;
+        // A file server may be read-only or deny root, and still serve the container's user.
+        let denied = [ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem, ErrorKind::Unsupported];
+        filled.or_else(|e| if denied.contains(&e.kind()) { Ok(()) } else { Err(e) })
+    }
+
+    fn fill_here(&self, from: &Path) -> io::Result<()> {
+        let here = Path::new(".");
+        let is_due = from.is_dir() && is_empty(here)?;
+        // Checked second: the files of a container that is filling the volume appear before this directory is removed.
+        if !is_directory(WORK) {
+            if !is_due {
+                return Ok(());
+            }
+            if is_empty(from)? {
+                return copy_attributes(from, here, &fs::metadata(from)?);
+            }
+            DirBuilder::new().recursive(true).mode(0o700).create(WORK)?;
+        }
+        // Not the volume's own directory, which databases lock while they run. Only saves work, so it may fail.
+        let _lock = File::open(WORK).and_then(|work| work.lock().map(|()| work));
+        let staged = if from.is_dir() { self.stage(from) } else { Ok(()) };
+        // The copy also fails if another node was faster, and has removed it.
+        let is_overtaken = is_directory(READY) || !is_empty(here)?;
+        publish()?;
+        // The next mount removes what is left.
+        let _left = fs::remove_dir_all(WORK);
+        if is_overtaken { Ok(()) } else { staged }
+    }
+
+    /// Makes the complete copy, unless there is one or the volume has files.
+    fn stage(&self, from: &Path) -> io::Result<()> {
+        let is_due = || Ok::<_, io::Error>(!is_directory(READY) && is_empty(Path::new("."))?);
+        if is_due()? {
+            if_exists(fs::remove_dir_all(&self.staging))?;
+            DirBuilder::new().recursive(true).mode(0o700).create(&self.staging)?;
+            copy_dir(from, &self.staging, &mut BTreeMap::new())?;
+            nix::unistd::syncfs(File::open(&self.staging)?)?;
+            if is_due()? {
+                fs::rename(&self.staging, READY)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_directory(path: &str) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.is_dir())
+}
+
+/// Moves the entries of a complete copy into the volume, except for names that it has. Another node may do the same meanwhile.
+fn publish() -> io::Result<()> {
+    let (ready, here) = (Path::new(READY), Path::new("."));
+    let Some(about) = if_exists(fs::symlink_metadata(ready))?.filter(Metadata::is_dir) else { return Ok(()) };
+    for entry in if_exists(fs::read_dir(ready))?.into_iter().flatten() {
+        let name = entry?.file_name();
+        if if_exists(fs::symlink_metadata(&name))?.is_none() {
+            if_exists(fs::rename(ready.join(&name), &name))?;
+        }
+    }
+    copy_attributes(ready, here, &about)
 }
 
 /// Copied files with several hard links: device and inode number, and the path of the first copy.
@@ -156,38 +202,90 @@ mod tests {
         std::os::unix::fs::symlink("sub/file", image.join("link")).unwrap();
         fs::set_permissions(&image, fs::Permissions::from_mode(0o750)).unwrap();
         fs::create_dir(&volume).unwrap();
-        fs::write(dir.path().join("new"), "").unwrap();
         (dir, image, volume)
     }
 
-    fn fill(dir: &Path, image: &Path, volume: &Path) -> bool {
-        let Some(marker) = Marker::open(&dir.join("new")).unwrap() else { return false };
-        marker.fill(image, &File::open(volume).unwrap().into()).unwrap();
-        true
+    fn fill(image: &Path, volume: &Path) {
+        Filler::new().unwrap().fill(image, &File::open(volume).unwrap().into()).unwrap();
+    }
+
+    fn names(dir: &Path) -> Vec<String> {
+        let entries = fs::read_dir(dir).unwrap();
+        let mut names: Vec<_> = entries.map(|one| one.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        names
+    }
+
+    fn mode(dir: &Path) -> u32 {
+        fs::metadata(dir).unwrap().mode() & 0o777
+    }
+
+    fn put(path: &Path, text: &str) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
     }
 
     #[test]
-    fn a_new_volume_gets_all_that_the_image_has_there() {
-        let (dir, image, volume) = world();
-        fs::write(volume.join("half"), "of a copy that was killed").unwrap();
-        assert!(fill(dir.path(), &image, &volume));
+    fn an_empty_volume_gets_all_that_the_image_has_there() {
+        let (_dir, image, volume) = world();
+        fill(&image.join("absent"), &volume);
+        assert!(names(&volume).is_empty());
+        put(&volume.join(Filler::new().unwrap().staging).join("half"), "of a copy that was killed");
+        fill(&image, &volume);
+        assert_eq!(names(&volume), ["link", "sub", "twin"]);
         assert_eq!(fs::read_to_string(volume.join("link")).unwrap(), "content");
         let ino = |name: &str| fs::metadata(volume.join(name)).unwrap().ino();
         assert_eq!(ino("twin"), ino("sub/file"));
-        assert_eq!(fs::metadata(&volume).unwrap().mode() & 0o777, 0o750);
-        assert!(!volume.join("half").exists());
-        fs::write(volume.join("mine"), "x").unwrap();
-        assert!(!fill(dir.path(), &image, &volume), "it is not new any more");
-        assert!(volume.join("mine").exists());
+        assert_eq!(mode(&volume), 0o750);
     }
 
     #[test]
-    fn of_two_that_fill_it_one_does() {
-        let (dir, image, volume) = world();
-        let [first, second] = [0, 1].map(|_| Marker::open(&dir.path().join("new")).unwrap().unwrap());
-        first.fill(&image, &File::open(&volume).unwrap().into()).unwrap();
-        fs::write(volume.join("mine"), "x").unwrap();
-        second.fill(&image, &File::open(&volume).unwrap().into()).unwrap();
-        assert!(volume.join("mine").exists());
+    fn an_empty_directory_of_the_image_passes_on_its_mode() {
+        let (dir, _, volume) = world();
+        let image = dir.path().join("empty");
+        DirBuilder::new().mode(0o700).create(&image).unwrap();
+        fill(&image, &volume);
+        assert_eq!((mode(&volume), names(&volume).len()), (0o700, 0));
+    }
+
+    #[test]
+    fn a_volume_with_files_is_not_changed() {
+        for was_interrupted in [false, true] {
+            let (_dir, image, volume) = world();
+            if was_interrupted {
+                put(&volume.join(WORK).join("earlier-boot/half"), "");
+            }
+            put(&volume.join("mine"), "x");
+            let before = mode(&volume);
+            fill(&image, &volume);
+            assert_eq!((names(&volume), mode(&volume)), (vec!["mine".to_owned()], before));
+        }
+    }
+
+    #[test]
+    fn a_complete_copy_is_moved_in_after_an_interruption_and_overwrites_nothing() {
+        let (_dir, image, volume) = world();
+        put(&volume.join(READY).join("rest"), "image");
+        put(&volume.join(READY).join("both"), "image");
+        put(&volume.join("both"), "mine");
+        fill(&image, &volume);
+        assert_eq!(names(&volume), ["both", "rest"]);
+        assert_eq!(fs::read_to_string(volume.join("both")).unwrap(), "mine");
+    }
+
+    #[test]
+    fn containers_that_start_together_each_find_all_files() {
+        let (_dir, image, volume) = world();
+        (0..200).for_each(|number| put(&image.join(number.to_string()), "x"));
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    nix::sched::unshare(nix::sched::CloneFlags::CLONE_FS).unwrap();
+                    fill(&image, &volume);
+                    assert_eq!(names(&volume).iter().filter(|name| *name != WORK).count(), 203);
+                });
+            }
+        });
+        assert_eq!(names(&volume), names(&image));
     }
 }

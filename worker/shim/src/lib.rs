@@ -56,7 +56,7 @@ mod at_rest;
 mod debug_root;
 mod exec;
 mod executable;
-mod fill;
+pub mod fill;
 mod hooks;
 mod host_root;
 mod id_mapping;

@@ -5,7 +5,7 @@ use std::net::ToSocketAddrs;
 use std::process::ExitCode;
 
 use nix::errno::Errno;
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::exec::reason;
 
@@ -28,13 +28,12 @@ pub fn main() -> ExitCode {
     };
     let done = parse(kind, options).and_then(|(flags, data)| {
         let kind = Some(kind.as_str()).filter(|kind| !kind.is_empty() && *kind != "none");
-        mount(Some(device.as_str()), target.as_str(), kind, flags, Some(data.as_str())).map_err(|e| {
-            match (e, kind) {
-                (Errno::ENODEV, Some(kind)) => {
-                    format!("the kernel of this node does not support the file system {kind}")
-                }
-                (e, _) => reason(&e.into()),
+        let mounted = mount(Some(device.as_str()), target.as_str(), kind, flags, Some(data.as_str()));
+        mounted.and_then(|()| apply_read_only(target, flags)).map_err(|e| match (e, kind) {
+            (Errno::ENODEV, Some(kind)) => {
+                format!("the kernel of this node does not support the file system {kind}")
             }
+            (e, _) => reason(&e.into()),
         })
     });
     match done {
@@ -44,6 +43,18 @@ pub fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Makes a bind mount read-only if the flags say so: the kernel ignores that flag when it creates one.
+fn apply_read_only(target: &str, flags: MsFlags) -> nix::Result<()> {
+    if !flags.contains(MsFlags::MS_BIND | MsFlags::MS_RDONLY) {
+        return Ok(());
+    }
+    let none = None::<&str>;
+    mount(none, target, none, flags | MsFlags::MS_REMOUNT, none).inspect_err(|_| {
+        // The next task would use the writable mount.
+        let _unmounted = umount2(target, MntFlags::MNT_DETACH);
+    })
 }
 
 /// Converts options of mount(8) to the kernel's flags and the text for the file system.

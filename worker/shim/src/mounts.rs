@@ -11,7 +11,7 @@ use nix::mount::MsFlags;
 
 use crate::config::{ContainerConfig, Mount, Propagation};
 use crate::exec::reason;
-use crate::fill::Marker;
+use crate::fill::Filler;
 use crate::kernel_files::{PLAIN, mount_tmpfs};
 use crate::mount::flag;
 use crate::record::StartFailure;
@@ -42,13 +42,13 @@ impl Prepared {
 }
 
 enum What {
-    Bind { source: Source, propagation: MsFlags, new_volume: Option<NewVolume> },
+    Bind { source: Source, propagation: MsFlags, volume: Option<Fillable> },
     Tmpfs { flags: MsFlags, options: String },
 }
 
-/// New volume that may have to be filled before it is mounted. It becomes read-only only after that.
-struct NewVolume {
-    marker: Marker,
+/// Volume that is filled before it is mounted, if it is empty. It becomes read-only only after that.
+struct Fillable {
+    filler: Filler,
     read_only: Option<ReadOnly>,
 }
 
@@ -61,14 +61,14 @@ pub(crate) fn prepare(config: &ContainerConfig) -> Result<Vec<Prepared>, StartFa
     let mut prepared = Vec::with_capacity(config.mounts.len() + config.files.len());
     for file in &config.files {
         let source = open(&file.source, "", false, file.read_only.then_some(ReadOnly::Alone))?;
-        let what = What::Bind { source, propagation: MsFlags::MS_PRIVATE, new_volume: None };
+        let what = What::Bind { source, propagation: MsFlags::MS_PRIVATE, volume: None };
         prepared.push(Prepared { target: target(&file.target)?, what });
     }
     for m in &config.mounts {
         prepared.push(match m {
             Mount::Bind { target: t, propagation, .. } => {
-                let (source, new_volume) = open_bind(m)?;
-                let what = What::Bind { source, propagation: flags(*propagation), new_volume };
+                let (source, volume) = open_bind(m)?;
+                let what = What::Bind { source, propagation: flags(*propagation), volume };
                 Prepared { target: target(t)?, what }
             }
             Mount::Tmpfs { target: t, size_bytes, mode, options } => {
@@ -88,28 +88,24 @@ enum ReadOnly {
     WithThoseBelow,
 }
 
-fn open_bind(mount: &Mount) -> Result<(Source, Option<NewVolume>), StartFailure> {
-    let Mount::Bind {
-        source, read_only, non_recursive, writable_below, subpath, new_volume, options, ..
-    } = mount
+fn open_bind(mount: &Mount) -> Result<(Source, Option<Fillable>), StartFailure> {
+    let Mount::Bind { source, read_only, non_recursive, writable_below, subpath, fill, options, .. } = mount
     else {
         return Err(StartFailure::setup("not a bind mount"));
     };
     let below = if *writable_below { ReadOnly::Alone } else { ReadOnly::WithThoseBelow };
     let read_only = read_only.then_some(below);
-    let marker = match new_volume {
-        Some(path) => Marker::open(path).map_err(|e| fail(format!("open {}", path.display()), &e))?,
-        None => None,
-    };
-    let (opened, new_volume) = match marker {
-        Some(marker) => (open(source, subpath, !non_recursive, None)?, Some(NewVolume { marker, read_only })),
-        None => (open(source, subpath, !non_recursive, read_only)?, None),
+    let (opened, volume) = if *fill && source.is_dir() {
+        let filler = Filler::new().map_err(|e| fail("read the boot ID", &e))?;
+        (open(source, subpath, !non_recursive, None)?, Some(Fillable { filler, read_only }))
+    } else {
+        (open(source, subpath, !non_recursive, read_only)?, None)
     };
     let restrictions = options.iter().filter_map(|option| flag(option)).filter(|(is_set, _)| *is_set);
     let restrictions = restrictions.fold(MsFlags::empty(), |all, (_, flag)| all | flag);
     sys::restrict_tree(opened.tree.as_fd(), restrictions, !non_recursive)
         .map_err(|e| fail(format!("restrict bind source {}", source.display()), &e))?;
-    Ok((opened, new_volume))
+    Ok((opened, volume))
 }
 
 /// Opens a path below a directory. Links cannot lead out of that directory.
@@ -201,12 +197,12 @@ fn tmpfs_options(size_bytes: u64, mode: u32, more: &[String]) -> (MsFlags, Strin
     (flags, text)
 }
 
-/// Copies the image's content at the targets into new volumes. Nothing else may be mounted in the root yet.
+/// Copies the image's content at the targets into empty volumes. Nothing else may be mounted in the root yet.
 pub(crate) fn fill(prepared: &mut [Prepared], config: &ContainerConfig) -> Done {
     prepared.iter_mut().try_for_each(|Prepared { target, what }| {
-        let What::Bind { source, new_volume, .. } = what else { return Ok(()) };
-        let Some(NewVolume { marker, read_only }) = new_volume.take() else { return Ok(()) };
-        let mut filled = marker.fill(target, &source.tree);
+        let What::Bind { source, volume, .. } = what else { return Ok(()) };
+        let Some(Fillable { filler, read_only }) = volume.take() else { return Ok(()) };
+        let mut filled = filler.fill(target, &source.tree);
         if read_only.is_some() {
             filled = filled.and_then(|()| sys::make_tree_read_only(source.tree.as_fd(), true));
         }

@@ -355,7 +355,7 @@ fn bind(source: PathBuf, mount: &Mount, read_only: bool) -> ShimMount {
         non_recursive: false,
         writable_below: false,
         subpath: String::new(),
-        new_volume: None,
+        fill: false,
         options: Vec::new(),
     }
 }

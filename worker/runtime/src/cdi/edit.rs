@@ -154,7 +154,7 @@ fn mount(mount: Mount, look: Look<'_>) -> Result<config::Mount, String> {
         non_recursive: has("bind") && !has("rbind"),
         writable_below: !has("rro"),
         subpath: String::new(),
-        new_volume: None,
+        fill: false,
         options: restrictions,
     })
 }

@@ -103,7 +103,7 @@ pub(super) fn shared_memory() -> Mount {
         non_recursive: false,
         writable_below: false,
         subpath: String::new(),
-        new_volume: None,
+        fill: false,
         options: Vec::new(),
     }
 }

@@ -11,6 +11,7 @@ mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -34,7 +35,7 @@ use tokio::task::JoinSet;
 use super::containers::NodeContainers;
 use super::{fatal, temporary};
 use crate::volume::saved::Saving;
-use crate::volume::{Outdated, Ready, Record, VolumeError, Volumes, Watch};
+use crate::volume::{Outdated, Record, VolumeError, Volumes, Watch};
 use crate::walk::size;
 use copy::{Reader, Writer};
 
@@ -76,9 +77,9 @@ impl NodeVolumes {
             let has_name = plan.mounts.get(i).is_some_and(|given| !given.source.is_empty());
             let owner = if has_name { "" } else { id };
             self.drop_outdated(&mount.source, volume)?;
-            let ready = self.store.ready(&mount.source, volume, owner).await.map_err(temporary)?;
+            let data = self.store.ready(&mount.source, volume, owner).await.map_err(temporary)?;
             let target = mount.target.trim_end_matches('/').to_owned();
-            mounts.insert(target, bind(ready, &mount.target, volume, mount.read_only));
+            mounts.insert(target, bind(data, &mount.target, volume, mount.read_only));
         }
         Ok(mounts)
     }
@@ -238,16 +239,16 @@ impl NodeVolumes {
     }
 }
 
-fn bind(ready: Ready, target: &str, volume: &VolumeMount, read_only: bool) -> Mount {
+fn bind(data: PathBuf, target: &str, volume: &VolumeMount, read_only: bool) -> Mount {
     Mount::Bind {
-        source: ready.data,
+        source: data,
         target: target.to_owned(),
         read_only,
         propagation: Propagation::default(),
         non_recursive: false,
         writable_below: false,
         subpath: volume.subpath.clone(),
-        new_volume: ready.new.filter(|_| volume.subpath.is_empty()),
+        fill: !volume.no_copy && volume.subpath.is_empty(),
         options: Vec::new(),
     }
 }

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use swarm_types::container::ContainerSpec;
 use swarm_worker_shim::config::{IdMap, Mount};
+use swarm_worker_shim::fill::is_empty;
 
 use crate::build::view::View;
 
@@ -28,9 +29,9 @@ pub(crate) fn extra_ids(
     let (own, accounts) = swarm_worker_shim::user::ids(user, groups, &passwd, &group);
     let mut owners = BTreeSet::new();
     for volume in volumes {
-        let Mount::Bind { source, target, new_volume, .. } = volume else { continue };
+        let Mount::Bind { source, target, fill, .. } = volume else { continue };
         owners.extend(fs::metadata(source).into_iter().flat_map(|about| [about.uid(), about.gid()]));
-        if new_volume.as_ref().is_some_and(|marker| marker.exists()) {
+        if *fill && is_empty(source).unwrap_or(false) {
             add_owners(&view, Path::new(target), &mut owners).ok();
         }
     }

@@ -15,6 +15,7 @@ use swarm_types::volume;
 use swarm_types::volume::replaced::KEPT_FOR;
 use swarm_types::volume::snapshot::VolumeSnapshot;
 use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
+use swarm_worker_shim::fill::is_empty;
 
 use super::entry::invalid;
 use super::pack::{PIECE, pack};
@@ -32,7 +33,7 @@ impl Volumes {
     /// # Errors
     /// If the data is not in the volume's directory, or its files cannot be read.
     pub(crate) fn start_of_copy(&self, name: &str) -> Result<Option<VolumeStart>, VolumeError> {
-        let place = self.place(name)?;
+        self.place(name)?;
         if !self.exists(name).map_err(|source| disk("read", name, source))? {
             return Ok(None);
         }
@@ -43,7 +44,7 @@ impl Volumes {
             labels: record.labels,
             options: record.options,
             size_bytes: 0,
-            is_new: place.join("new").exists(),
+            is_new: is_empty(&self.data(name)).unwrap_or(false),
             written: Timestamp(record.written_at_ms),
             generation: record.generation.unwrap_or(0),
             ..VolumeStart::default()
@@ -221,11 +222,7 @@ impl Arriving {
             return Ok(true);
         }
         let clone = || -> io::Result<Making> {
-            let base = Making(volumes.prepare(
-                name,
-                &Record { needs_reflinks: true, ..Record::default() },
-                false,
-            )?);
+            let base = Making(volumes.prepare(name, &Record { needs_reflinks: true, ..Record::default() })?);
             clone_tree(snapshot.data(), &base.0.join(DATA_DIR))?;
             Ok(base)
         };
@@ -279,7 +276,7 @@ impl Arriving {
         };
         let former = self.base.take().or(self.copy.take());
         let write = || -> io::Result<Option<(Making, Option<Making>, VolumeContent)>> {
-            let copy = Making(volumes.prepare(name, &record, start.is_new)?);
+            let copy = Making(volumes.prepare(name, &record)?);
             let data = copy.0.join(DATA_DIR);
             let former_data = former.as_ref().map(|former| former.0.join(DATA_DIR));
             let content = unpack(&mut from, &data, former_data.as_deref())?;
@@ -332,8 +329,7 @@ impl Arriving {
     /// As `put`.
     pub(crate) fn put_beside(&mut self) -> Result<Option<String>, VolumeError> {
         let place = self.volumes.place(&self.name)?;
-        // A volume that no task has filled yet has nothing to keep.
-        if !place.exists() || place.join("new").exists() {
+        if !place.exists() || is_empty(&place.join(DATA_DIR)).unwrap_or(false) {
             return self.put().map(|()| None);
         }
         let copy =

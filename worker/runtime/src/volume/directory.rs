@@ -14,8 +14,8 @@ use super::{MAKING, Record, Volumes, discard, reserve};
 
 impl Volumes {
     /// Creates a complete volume with one rename. If another task has just created it, that one is used.
-    pub(super) fn make(&self, name: &str, record: &Record, is_new: bool) -> io::Result<()> {
-        let making = self.prepare(name, record, is_new)?;
+    pub(super) fn make(&self, name: &str, record: &Record) -> io::Result<()> {
+        let making = self.prepare(name, record)?;
         let place = self.dir.join(name);
         let _one_at_a_time = lock(&self.changes);
         // A rename would replace a link.
@@ -46,9 +46,9 @@ impl Volumes {
     }
 
     /// Creates the directory of a volume under a temporary name.
-    pub(super) fn prepare(&self, name: &str, record: &Record, is_new: bool) -> io::Result<PathBuf> {
+    pub(super) fn prepare(&self, name: &str, record: &Record) -> io::Result<PathBuf> {
         let making = if record.needs_reflinks { self.aside_with_reflinks(name)? } else { self.aside(name) };
-        if let Err(e) = fill(&making, record, is_new) {
+        if let Err(e) = fill(&making, record) {
             // The next daemon removes what is left.
             let _left = discard(&making);
             return Err(e);
@@ -59,14 +59,11 @@ impl Volumes {
 }
 
 /// Writes the files of a volume without data.
-fn fill(dir: &Path, record: &Record, is_new: bool) -> io::Result<()> {
+fn fill(dir: &Path, record: &Record) -> io::Result<()> {
     fs::create_dir_all(dir.join(DATA_DIR))?;
     fs::set_permissions(dir, fs::Permissions::from_mode(0o711))?;
     fs::set_permissions(dir.join(DATA_DIR), fs::Permissions::from_mode(0o755))?;
     write(&dir.join("volume.json"), record, Durability::Synced)?;
-    if is_new {
-        fs::write(dir.join("new"), "")?;
-    }
     // The rename that follows can reach the disk without these entries: it is outside the pool, or Btrfs logs it alone.
     file::sync_dir(dir)
 }

@@ -2,7 +2,6 @@
 //! and created again with other options while the node was offline.
 
 use std::fs;
-use std::io;
 use std::path::Path;
 
 use swarm_types::container::VolumeMount;
@@ -65,13 +64,6 @@ impl Volumes {
         }
         if !takes_options && record.generation.unwrap_or(0) >= mount.generation {
             return Ok(record);
-        }
-        if takes_options {
-            // A mounted file system must not be filled from an image, which would first delete its content.
-            match fs::remove_file(self.dir.join(name).join("new")) {
-                Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(failed(e)),
-                _ => {}
-            }
         }
         self.change(name, |record| {
             record.generation = record.generation.max(Some(mount.generation));

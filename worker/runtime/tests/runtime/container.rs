@@ -297,7 +297,7 @@ async fn later_mounts_of_the_host_come_through_a_slave_bind() {
         non_recursive: false,
         writable_below: false,
         subpath: String::new(),
-        new_volume: None,
+        fill: false,
         options: Vec::new(),
     }];
     place.begin("c", config).await.expect("start");
@@ -330,7 +330,7 @@ async fn of_a_read_only_tree_those_below_may_be_writable() {
             non_recursive: false,
             writable_below,
             subpath: String::new(),
-            new_volume: None,
+            fill: false,
             options: Vec::new(),
         }];
         place.begin(name, config).await.expect("start");

@@ -50,12 +50,11 @@ impl Case<'_> {
     }
     /// A volume that is to be filled from the image.
     fn new_volume(&mut self, target: &str) {
-        let (source, new) = (self.dir.join("volume"), self.dir.join("new"));
+        let source = self.dir.join("volume");
         fs::create_dir_all(&source).expect("mkdir");
-        fs::write(&new, "").expect("write");
         let mut mount = bind(&source, target, false);
-        let Mount::Bind { new_volume, .. } = &mut mount else { unreachable!("made above") };
-        *new_volume = Some(new);
+        let Mount::Bind { fill, .. } = &mut mount else { unreachable!("made above") };
+        *fill = true;
         self.config.mounts.push(mount);
     }
     fn run(&mut self, script: &str) {

@@ -111,6 +111,46 @@ fn volume(name: &str, target: &str, change: impl FnOnce(&mut VolumeMount)) -> Mo
 }
 
 #[tokio::test]
+async fn a_volume_is_filled_whenever_it_is_empty_and_only_then() {
+    let place = Place::default();
+    fs::create_dir_all(place.path("image/data")).expect("mkdir");
+    fs::write(place.path("image/data/seed"), "").expect("write");
+    let executor = daemon(&place).await;
+    let mut count = 0;
+    let mut output = async |script: &str, mount: Mount| {
+        count += 1;
+        let task = task(&format!("t{count}"), script, |spec| spec.container.mounts = vec![mount]);
+        let (code, output) = run(&executor, &task).await;
+        executor.remove(task.id).await.expect("remove");
+        assert_eq!(code, 0, "{output}");
+        output
+    };
+    let plain = |name: &str| volume(name, "/data", |_| ());
+
+    let mut imported = swarm_types::volume::VolumeSpec::default();
+    imported.annotations.name = "imported".into();
+    executor.volumes().create(imported).expect("create");
+    fs::write(place.path("volumes/imported/_data/mine"), "").expect("write");
+    // As in a volume that 0.3.0 has created.
+    fs::write(place.path("volumes/imported/new"), "").expect("write");
+    assert_eq!(output("ls -A /data", Mount { read_only: true, ..plain("imported") }).await, "mine");
+
+    assert_eq!(output("ls -A /backup", volume("db", "/backup", |_| ())).await, "");
+    assert_eq!(output("ls -A /data; rm /data/seed", plain("db")).await, "seed");
+    let script = "ls -A /data; ! touch /data/x 2>/dev/null";
+    assert_eq!(output(script, Mount { read_only: true, ..plain("db") }).await, "seed");
+
+    for (name, options, expected) in [("bound", "bind", "seed"), ("locked", "bind,ro", "")] {
+        let device = place.path(name);
+        fs::create_dir(&device).expect("mkdir");
+        let options = [("type", "none"), ("o", options), ("device", device.to_str().expect("text"))];
+        let options = options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        assert_eq!(output("ls -A /data", volume(name, "/data", |one| one.options = options)).await, expected);
+        executor.volumes().remove(named(name)).await.expect("remove");
+    }
+}
+
+#[tokio::test]
 async fn a_new_volume_has_what_the_image_has_there_and_outlives_tasks() {
     let place = Place::default();
     let data = place.path("image/data");

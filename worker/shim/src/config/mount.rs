@@ -30,10 +30,9 @@ pub enum Mount {
         /// File or directory of the source to mount instead of all of it. Links in it are resolved within the source.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         subpath: String,
-        /// Marker file on the host. If it exists, the source is a new volume: the image's content at the
-        /// target is copied into it, and the marker removed.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        new_volume: Option<PathBuf>,
+        /// True to copy the image's content at the target into the source, if that is empty.
+        #[serde(default, rename = "new_volume", with = "fill", skip_serializing_if = "std::ops::Not::not")]
+        fill: bool,
         /// Additional options of mount(8): `nosuid`, `nodev` and `noexec`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         options: Vec<String>,
@@ -99,7 +98,7 @@ impl Mount {
                     non_recursive: !recursive,
                     writable_below: *writable_below,
                     subpath: String::new(),
-                    new_volume: None,
+                    fill: false,
                     options: Vec::new(),
                 }
             }
@@ -123,5 +122,18 @@ impl From<types::Propagation> for Propagation {
             types::Propagation::RSlave => Propagation::Rslave,
             types::Propagation::Slave => Propagation::Slave,
         }
+    }
+}
+
+/// Stored form of `fill`. Up to 0.3.0 it was the path of a marker file, and those releases reject other fields.
+mod fill {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<T, S: Serializer>(_: &T, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str("")
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+        Ok(Option::<String>::deserialize(deserializer)?.is_some())
     }
 }

@@ -65,7 +65,7 @@ fn mounts_have_the_options_of_the_specification() {
         non_recursive: true,
         writable_below: true,
         subpath: String::new(),
-        new_volume: None,
+        fill: false,
         options: vec!["nosuid".into(), "noexec".into()],
     };
     assert_eq!(applied(mount, before).unwrap().mounts, [target("/m"), bind]);

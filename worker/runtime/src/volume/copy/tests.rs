@@ -35,7 +35,7 @@ fn volumes() -> (tempfile::TempDir, Volumes) {
 }
 
 async fn volume(volumes: &Volumes, name: &str) -> PathBuf {
-    volumes.ready(name, &VolumeMount { no_copy: true, ..VolumeMount::default() }, "").await.unwrap().data
+    volumes.ready(name, &VolumeMount { no_copy: true, ..VolumeMount::default() }, "").await.unwrap()
 }
 
 fn archive(volumes: &Volumes, name: &str) -> (Vec<u8>, VolumeContent) {

@@ -89,23 +89,22 @@ async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
 
     disk.mount(MsFlags::MS_REMOUNT, 560);
     let ready = volumes.ready("db", &pooled(), "").await.unwrap();
-    assert!(ready.new.is_some_and(|new| new.exists()));
-    fs::write(ready.data.join("row"), "1").unwrap();
-    volumes.make("db", &Record { needs_reflinks: true, ..Record::default() }, true).unwrap();
-    assert!(ready.data.join("row").exists(), "a second task that creates it gets the first one");
+    fs::write(ready.join("row"), "1").unwrap();
+    volumes.make("db", &Record { needs_reflinks: true, ..Record::default() }).unwrap();
+    assert!(ready.join("row").exists(), "a second task that creates it gets the first one");
     volumes.ready("plain", &pooled(), "").await.unwrap();
     assert_eq!(["db", "plain", "none"].map(|name| volumes.has_reflinks(name)), [true, false, false]);
 
     // A daemon has ended in the middle of a copy. A directory without a link is not known to be useless.
-    volumes.prepare("half", &Record { needs_reflinks: true, ..Record::default() }, false).unwrap();
+    volumes.prepare("half", &Record { needs_reflinks: true, ..Record::default() }).unwrap();
     symlink("../pool/never-created", disk.path("volumes/.making-9-early")).unwrap();
     fs::create_dir(disk.path("pool/unknown")).unwrap();
     assert_eq!(disk.directories(), 3);
     // A container has the file system, while its mount is gone.
-    let held = File::open(ready.data.join("row")).unwrap();
+    let held = File::open(ready.join("row")).unwrap();
     umount2(&disk.path(DIR), MntFlags::MNT_DETACH).unwrap();
     let volumes = disk.open();
-    assert_eq!(fs::metadata(&ready.data).unwrap().dev(), held.metadata().unwrap().dev(), "one device");
+    assert_eq!(fs::metadata(&ready).unwrap().dev(), held.metadata().unwrap().dev(), "one device");
     assert_eq!(disk.directories(), 2);
     assert!(!disk.path("volumes/.making-9-early").is_symlink());
     drop(held);
@@ -126,7 +125,7 @@ async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
 async fn the_holder_of_a_full_pool_gives_up_the_base_of_its_standby_copy() {
     let disk = Disk::new(560);
     let volumes = disk.open();
-    let data = volumes.ready("db", &pooled(), "").await.unwrap().data;
+    let data = volumes.ready("db", &pooled(), "").await.unwrap();
     let has_base = |at: u64| {
         // It may fail for lack of space.
         drop(volumes.begin_snapshot(
@@ -151,7 +150,7 @@ async fn the_holder_of_a_full_pool_gives_up_the_base_of_its_standby_copy() {
 async fn a_pool_grows_and_a_full_one_loses_its_oldest_snapshot() {
     let disk = Disk::new(560);
     let volumes = disk.open();
-    let data = volumes.ready("db", &pooled(), "").await.unwrap().data;
+    let data = volumes.ready("db", &pooled(), "").await.unwrap();
     for (id, kind, at) in [
         ("copy", SnapshotKind::Standby, 1),
         ("read", SnapshotKind::Base, 2),
@@ -204,7 +203,7 @@ async fn a_pool_grows_and_a_full_one_loses_its_oldest_snapshot() {
 async fn a_pool_that_does_not_mount_gives_no_empty_volume() {
     let disk = Disk::new(560);
     let volumes = disk.open();
-    fs::write(volumes.ready("db", &pooled(), "").await.unwrap().data.join("row"), "1").unwrap();
+    fs::write(volumes.ready("db", &pooled(), "").await.unwrap().join("row"), "1").unwrap();
     volumes.ready("plain", &VolumeMount::default(), "task").await.unwrap();
     disk.unmount_pool();
     let image = File::options().write(true).open(disk.path(IMAGE)).unwrap();
@@ -234,7 +233,7 @@ async fn a_pool_that_does_not_mount_gives_no_empty_volume() {
     image.write_all_at(b"XFSB", 0).unwrap();
     // As when the time for the next attempt has come.
     lock(&volumes.pool.state).failure = None;
-    let data = volumes.ready("db", &pooled(), "").await.unwrap().data;
+    let data = volumes.ready("db", &pooled(), "").await.unwrap();
     assert_eq!(fs::read_to_string(data.join("row")).unwrap(), "1");
     assert_eq!(volumes.pool_state().unwrap().error, "");
 }
@@ -255,7 +254,7 @@ async fn replaced_data_from_outside_the_pool_returns_into_it() {
     const FORMER: &str = "db.before-2026-11-21T034203Z";
     let disk = Disk::new(400);
     let volumes = disk.open();
-    let data = volumes.ready(FORMER, &VolumeMount::default(), "").await.unwrap().data;
+    let data = volumes.ready(FORMER, &VolumeMount::default(), "").await.unwrap();
     // Larger than the buffer of a pipe.
     let rows = vec![7; 300_000];
     fs::write(data.join("rows"), &rows).unwrap();

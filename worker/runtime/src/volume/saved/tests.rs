@@ -60,11 +60,7 @@ impl Node {
     }
 
     async fn volume(&self, name: &str) -> PathBuf {
-        self.volumes
-            .ready(name, &VolumeMount { no_copy: true, ..VolumeMount::default() }, "")
-            .await
-            .unwrap()
-            .data
+        self.volumes.ready(name, &VolumeMount { no_copy: true, ..VolumeMount::default() }, "").await.unwrap()
     }
 
     /// Runs a job. `prepared` is called when the daemon would freeze the containers.

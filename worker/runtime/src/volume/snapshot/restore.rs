@@ -65,7 +65,7 @@ impl Volumes {
             needs_reflinks: true,
             ..Record::default()
         };
-        let making = self.prepare(name, &record, false).map_err(failed)?;
+        let making = self.prepare(name, &record).map_err(failed)?;
         let data = making.join(DATA_DIR);
         let fill = || -> io::Result<()> {
             clone_tree(snapshot.data(), &data)?;

@@ -223,7 +223,7 @@ pub fn bind(source: &Path, target: &str, read_only: bool) -> Mount {
         non_recursive: false,
         writable_below: false,
         subpath: String::new(),
-        new_volume: None,
+        fill: false,
         options: Vec::new(),
     }
 }

@@ -90,9 +90,7 @@ fn receive(
 impl Step {
     fn run(self, volumes: &Volumes) -> Result<(), Box<dyn Error>> {
         match self {
-            Step::Create => {
-                volumes.make("empty", &Record { needs_reflinks: true, ..Record::default() }, false)?
-            }
+            Step::Create => volumes.make("empty", &Record { needs_reflinks: true, ..Record::default() })?,
             Step::Receive(byte, needs_reflinks) => receive(volumes, byte, needs_reflinks)?.put()?,
             Step::EnterPool => volumes.give_reflinks("db")?,
             Step::GrowPool => {

@@ -81,7 +81,7 @@ impl Pair {
     fn open(machine: &Machine, base: Option<SnapshotId>) -> Pair {
         let volumes = Volumes::open(machine.path("state/volumes"), "/none".into(), Arc::new(Ahead)).unwrap();
         if !volumes.exists("db").unwrap() {
-            volumes.make("db", &Record { needs_reflinks: true, ..Record::default() }, false).unwrap();
+            volumes.make("db", &Record { needs_reflinks: true, ..Record::default() }).unwrap();
         }
         Pair { volumes, base }
     }

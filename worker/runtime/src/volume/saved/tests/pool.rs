@@ -76,7 +76,7 @@ async fn of_a_large_file_only_the_changed_parts_are_read() {
     let volumes = Volumes::open(disk.0.path().join("volumes"), "/none".into(), Arc::new(Now)).unwrap();
     let node = Node { dir: tempfile::tempdir().unwrap(), volumes };
     let pooled = VolumeMount { needs_reflinks: true, no_copy: true, ..VolumeMount::default() };
-    let data = node.volumes.ready("db", &pooled, "").await.unwrap().data;
+    let data = node.volumes.ready("db", &pooled, "").await.unwrap();
     node.copies(Work::List { creates: true });
     // Zeros end a blob, whatever the polynomial of the repository is.
     let mut block = noise(1 << 20);
