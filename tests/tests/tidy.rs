@@ -613,6 +613,49 @@ fn unsafe_code_is_in_one_file_of_a_crate() {
     no_complaints("files that allow unsafe code", &odd.collect::<Vec<_>>());
 }
 
+/// Calls that can delete or overwrite a directory tree.
+const DESTRUCTIVE: [&str; 7] = [
+    "tree::remove",
+    "remove_dir_all(",
+    " exchange(",
+    "sys::exchange",
+    "fs::rename(",
+    ".remove_snapshot(",
+    ".remove_snapshots_if(",
+];
+/// Files of the runtime's volume code outside of `volume/retire` with such calls: their number, and what they are for.
+const NO_VOLUME_DATA: [(&str, usize, &str); 10] = [
+    ("executor/volumes/commands.rs", 2, "records of backup commands"),
+    ("volume/delta.rs", 1, "scratch directory of a mirror"),
+    ("volume/directory.rs", 1, "a new volume, whose rename fails if the name is taken"),
+    ("volume/pool/image.rs", 1, "a new pool"),
+    ("volume/saved/process.rs", 1, "cache of a repository"),
+    ("volume/snapshot.rs", 2, "a snapshot that has no record yet"),
+    ("volume/snapshot/pin.rs", 1, "a snapshot that has no record any more"),
+    ("volume/snapshot/reuse.rs", 1, "the same, as the start of the next one"),
+    ("volume/snapshot/take.rs", 1, "links of a snapshot that is being taken"),
+    ("volume/snapshot/tree.rs", 1, "files of a snapshot that is being taken"),
+];
+
+#[test]
+fn one_module_deletes_and_replaces_volume_data() {
+    let mut odd = Vec::new();
+    for (path, text) in sources() {
+        let Some(own) = path.strip_prefix("worker/runtime/src/") else { continue };
+        if !(own.starts_with("volume") || own.starts_with("executor/volumes"))
+            || own.starts_with("volume/retire")
+        {
+            continue;
+        }
+        let found: usize = DESTRUCTIVE.iter().map(|call| before_tests(&text).matches(call).count()).sum();
+        let allowed = NO_VOLUME_DATA.iter().find(|(file, ..)| *file == own).map_or(0, |(_, count, _)| *count);
+        if found != allowed {
+            odd.push(format!("{path} has {found} of {DESTRUCTIVE:?}, not {allowed}: use volume/retire.rs"));
+        }
+    }
+    no_complaints("calls that can destroy volume data", &odd);
+}
+
 /// Returns every `](target)` of a text outside of code blocks.
 fn links(text: &str) -> Vec<String> {
     let mut in_code = false;

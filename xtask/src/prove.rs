@@ -149,6 +149,11 @@ const PROOFS: &[Proof] = &[
         },
     },
     Proof {
+        name: "volumes/orders",
+        about: "200 seeds of stale and repeated orders between writes",
+        run: |_, _| long_form("runtime", &["volume_orders::"], &[("SWARM_TEST_ORDER_SEEDS", "200")]),
+    },
+    Proof {
         name: "volumes/copies",
         about: "50 seeds of random file operations between standby copies",
         run: |_, _| {

@@ -264,6 +264,8 @@ pub(crate) async fn prune(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
         let is_of_container = is_anonymous(&volume.name);
         (sees_services || is_of_container || volume.local)
             && volume.error.is_empty()
+            // Replaced data may be the only copy, and is removed only by name.
+            && swarm_types::volume::replaced::replaced_at(&volume.name).is_none()
             && !used.contains_key(&volume.name)
             && filter.fits(&volume.labels, is_of_container || volume.labels.contains_key(ANONYMOUS_LABEL))
     };

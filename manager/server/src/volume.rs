@@ -1,9 +1,10 @@
 //! Volumes: calls to the nodes that move, save, restore and delete their data.
 //!
 //! Files in reading order: `moving.rs`, `snapshot.rs`, `backup.rs`, `stack_data.rs`, `survey.rs`, `removed.rs`,
-//! `standby.rs`. In other crates: `types/src/volume.rs`, `manager/core/src/volume.rs`.
+//! `kept.rs`, `standby.rs`. In other crates: `types/src/volume.rs`, `manager/core/src/volume.rs`.
 
 pub(crate) mod backup;
+pub(crate) mod kept;
 pub(crate) mod moving;
 pub(crate) mod removed;
 pub(crate) mod snapshot;

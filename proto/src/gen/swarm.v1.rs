@@ -6403,6 +6403,23 @@ pub struct ListVolumeSnapshotsResponse {
     /// Nodes that may have more and do not answer, each with the reason.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub kept: ::prost::alloc::vec::Vec<KeptVolume>,
+}
+/// Data of a volume that a node has replaced or set aside.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptVolume {
+    /// `VOLUME.before-TIME`: the name of a volume of that node, and an id for RestoreVolume.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Name of the node.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub size_bytes: u64,
+    /// As in OwnVolume.
+    #[prost(uint64, tag = "4")]
+    pub kept_until_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveVolumeSnapshotRequest {
@@ -12635,6 +12652,9 @@ pub struct ListOwnVolumesResponse {
     /// Of the disk with the volumes; 0: not known.
     #[prost(uint64, tag = "310")]
     pub free_bytes: u64,
+    /// A move keeps the data that it replaces on this node. Nodes up to 0.3.0 delete it.
+    #[prost(bool, tag = "311")]
+    pub keeps_replaced_data: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OwnVolume {
@@ -12678,6 +12698,12 @@ pub struct OwnVolume {
     /// Reason why it cannot be read, so that its size, times, labels and options are not known; empty: none.
     #[prost(string, tag = "231")]
     pub error: ::prost::alloc::string::String,
+    /// Those of `containers` that cannot write to it.
+    #[prost(string, repeated, tag = "232")]
+    pub read_only_containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When the node deletes it, because its data was replaced; 0: it stays, or the node runs 0.3.0 or older.
+    #[prost(uint64, tag = "233")]
+    pub kept_until_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeUse {

@@ -103,6 +103,16 @@ fn a_database_waits_for_its_data(h: &Hosts) {
     let root = format!("/proc/{}/root/data", h.pid_of("m1", &task.id));
     let rows = ["row", "more"].map(|name| fs::read_to_string(format!("{root}/{name}")).unwrap());
     assert_eq!(rows, ["42", "43"]);
+    // The move has kept the older copy. Its restore keeps the newer data in turn.
+    for has_more in [false, true] {
+        let history = h.rows("m2", "volume history db");
+        let [kept] = &history[..] else { panic!("{history:?}") };
+        assert!(kept["Kind"] == "kept" && kept["Where"] == "w1" && kept["KeptUntil"] != "", "{kept}");
+        h.ok("m2", &format!("volume restore --force --id {} db", kept["ID"].as_str().unwrap()));
+        h.until_running("m2", "db", 1);
+        assert_eq!(h.cluster.state_dir("w1").join("volumes/db/_data/more").exists(), has_more);
+    }
+    h.ok("m2", &format!("volume rm {}", h.rows("m2", "volume history db")[0]["ID"].as_str().unwrap()));
     fs::remove_dir_all(h.cluster.state_dir("m1").join("volumes/db")).unwrap();
     h.refused("m2", "volume use --node m1 db", "m1 has no copy of volume db");
     h.ok("m2", "volume rm --node m1 db");

@@ -111,8 +111,8 @@ impl Usage {
 }
 
 /// Returns the snapshots to remove now: those whose time is over, or else one if space is short. Only one, because the space
-/// that it frees is not known before. It is the oldest, but those of backups go first: they only save time. The caller leaves out
-/// those that are being read.
+/// that it frees is not known before. It is the oldest, but those of backups go first: they only save time. Replaced data goes
+/// last, as it may be the only copy. The caller leaves out those that are being read.
 pub fn to_remove(snapshots: &[VolumeSnapshot], now: Timestamp, is_short: bool) -> Vec<&VolumeSnapshot> {
     let removable = || snapshots.iter().filter(|snapshot| snapshot.kind != SnapshotKind::Standby);
     let is_over = |snapshot: &&VolumeSnapshot| (1..=now.0).contains(&snapshot.kept_until.0);
@@ -122,7 +122,8 @@ pub fn to_remove(snapshots: &[VolumeSnapshot], now: Timestamp, is_short: bool) -
     }
     removable()
         .min_by_key(|&one| {
-            (one.kind != SnapshotKind::Base, one.taken_at.0, one.id.as_str(), one.volume.as_str())
+            let rank = (one.kind != SnapshotKind::Base, one.kind == SnapshotKind::Replaced);
+            (rank, one.taken_at.0, one.id.as_str(), one.volume.as_str())
         })
         .into_iter()
         .collect()
@@ -228,6 +229,8 @@ mod tests {
         };
         assert_eq!(ids(&all, 49, false), "");
         assert_eq!(ids(&all, 49, true), "old");
+        assert_eq!(ids(&[all[0].clone(), all[2].clone()], 49, true), "new", "replaced data goes last");
+        assert_eq!(ids(&all[2..], 49, true), "unlimited");
         assert_eq!(ids(&all, 50, true), "new");
         assert_eq!(ids(&all, 90, false), "new old");
         assert_eq!(ids(&all[3..], 90, true), "");

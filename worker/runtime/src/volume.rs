@@ -23,6 +23,7 @@ pub(crate) mod outgoing;
 mod pack;
 mod pool;
 mod record;
+mod retire;
 pub mod saved;
 mod sent;
 pub(crate) mod snapshot;
@@ -37,7 +38,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
-use swarm_sys::{file, lock, tree};
+use swarm_sys::{file, lock};
 use swarm_types::container::VolumeMount;
 use swarm_types::container::volume::DATA_DIR;
 use swarm_types::meta::Labels;
@@ -46,11 +47,12 @@ use swarm_worker_shim::record::{Durability, read};
 
 pub(crate) use copy::Arriving;
 pub use generation::Outdated;
-use mount::{Mounting, is_mounted, unmount};
+use mount::{Mounting, is_mounted};
+use pool::Pool;
 pub(crate) use pool::Watch;
 pub use pool::missing_for_pool;
-use pool::{Pool, discard_link, is_pooled};
 pub use record::{ContainerKind, Record, Use};
+pub use retire::Reason;
 use snapshot::Reusable;
 pub use turn::Turn;
 use turn::Turns;
@@ -123,7 +125,7 @@ pub enum VolumeError {
     /// The disk does not have enough space for a copy.
     #[error(
         "copy volume {name}: it needs {wanted} MB, and {dir} has {free} MB left: free up space, or choose \
-         another node"
+         another node{kept}"
     )]
     NoRoom {
         /// Name of the volume.
@@ -134,6 +136,8 @@ pub enum VolumeError {
         wanted: u64,
         /// Free space in megabytes.
         free: u64,
+        /// Advice on replaced data that could be removed; empty if there is none.
+        kept: String,
     },
     /// The copy differs from its source.
     #[error("copy volume {0}: the copy differs from what was read, and was removed: copy it again")]
@@ -141,7 +145,7 @@ pub enum VolumeError {
 }
 
 impl Volumes {
-    /// Opens the directory of the volumes, and creates it if needed. Removes unfinished volumes of an earlier daemon.
+    /// Opens the directory of the volumes, and creates it if needed. Removes unfinished and expired volumes.
     ///
     /// # Errors
     /// If the directory cannot be used.
@@ -149,14 +153,6 @@ impl Volumes {
         fs::create_dir_all(&dir)?;
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o711))?;
         let pool = Arc::new(Pool::open(&dir));
-        for entry in fs::read_dir(&dir)?.flatten() {
-            if entry.file_name().to_string_lossy().starts_with(MAKING) {
-                let path = entry.path();
-                if let Err(e) = discard(&path) {
-                    tracing::warn!(path = %path.display(), error = %e, "an unfinished volume cannot be removed yet");
-                }
-            }
-        }
         let volumes = Volumes {
             dir,
             program,
@@ -169,6 +165,8 @@ impl Volumes {
             changes: Arc::default(),
             removing: Arc::default(),
         };
+        volumes.delete_unfinished()?;
+        volumes.delete_expired();
         reserve(&volumes.dir.join(file::RESERVE));
         Ok(volumes)
     }
@@ -192,6 +190,10 @@ impl Volumes {
             self.make(name, &record).map_err(|source| disk("make", name, source))?;
         }
         let record = self.adopt(name, mount)?;
+        // Replaced data that a user mounts is no longer deleted automatically.
+        if record.kept_until_ms > 0 || record.displaced.is_some() {
+            self.commit_change(name, |record| (record.kept_until_ms, record.displaced) = (0, None))?;
+        }
         let data = place.join(DATA_DIR);
         if !record.options.is_empty() {
             // Otherwise, each of several tasks that start at the same time would mount it.
@@ -279,32 +281,6 @@ impl Volumes {
         self.dir.join(name).join(DATA_DIR)
     }
 
-    /// Removes a volume with its data and snapshots; of data that is mounted from elsewhere, only the mount. Succeeds
-    /// if there is none.
-    ///
-    /// # Errors
-    /// If its files cannot be removed.
-    pub fn remove(&self, name: &str) -> Result<(), VolumeError> {
-        match self.remove_snapshots(name, 0) {
-            Err(e) if self.has_reflinks(name) => return Err(e),
-            // A pool that does not mount must not keep the volumes outside of it.
-            _ => {}
-        }
-        let remove = || -> io::Result<()> {
-            let place = self.dir.join(name);
-            if !self.exists(name)? {
-                return Ok(());
-            }
-            unmount(&place.join(DATA_DIR))?;
-            // Renamed first, so that the rest is not taken for a volume if this is interrupted.
-            let going = self.aside(name);
-            fs::rename(&place, &going)?;
-            file::sync_dir(&self.dir)?;
-            discard(&going)
-        };
-        remove().map_err(|source| disk("remove", name, source))
-    }
-
     /// Returns the volumes that are removed with a container.
     ///
     /// # Errors
@@ -361,19 +337,6 @@ fn reserve(path: &Path) {
         // Fails on a full disk; the next call tries again.
         let _full = file::reserve(path, RESERVE_BYTES);
     }
-}
-
-/// Removes the directory of a volume, also behind a link into the pool; of data that is mounted from elsewhere, only the
-/// mount.
-fn discard(dir: &Path) -> io::Result<()> {
-    if is_pooled(dir) {
-        return discard_link(dir);
-    }
-    let data = dir.join("_data");
-    if data.exists() {
-        unmount(&data)?;
-    }
-    tree::remove(dir)
 }
 
 fn disk(what: &'static str, name: &str, source: io::Error) -> VolumeError {
@@ -443,16 +406,16 @@ mod tests {
         assert_eq!(volumes.of("task1").unwrap(), ["anonymous"]);
         volumes.keep("anonymous").unwrap();
         assert!(volumes.of("task1").unwrap().is_empty());
-        volumes.remove("anonymous").unwrap();
+        volumes.delete("anonymous", Reason::Requested).unwrap();
         let names: Vec<_> = volumes.list().unwrap().into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, ["data"]);
-        volumes.remove("data").unwrap();
-        volumes.remove("data").unwrap();
+        volumes.delete("data", Reason::Requested).unwrap();
+        volumes.delete("data", Reason::Requested).unwrap();
         volumes.ready("data", &VolumeMount::default(), "").await.unwrap();
         let options = [("type".to_owned(), "nfs".to_owned())].into();
         let server = VolumeMount { options, generation: 5, ..VolumeMount::default() };
         volumes.ready("data", &server, "").await.unwrap_err();
-        volumes.remove("data").unwrap();
+        volumes.delete("data", Reason::Requested).unwrap();
         let left = fs::read_dir(dir.path().join("volumes")).unwrap().map(|entry| entry.unwrap().file_name());
         assert_eq!(left.collect::<Vec<_>>(), [file::RESERVE]);
     }

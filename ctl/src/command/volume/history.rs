@@ -1,14 +1,15 @@
-//! `swarmctl volume history`: lists the snapshots and backups of a volume.
+//! `swarmctl volume history`: lists the snapshots, backups and replaced data of a volume.
 
 use std::cmp::Reverse;
 
 use serde_json::json;
 use swarm_proto::v1::{
-    GetBackupTargetRequest, GetVolumeRequest, ListVolumeBackupsRequest, ListVolumeBackupsResponse,
-    ListVolumeSnapshotsRequest, VolumeBackup, VolumeSnapshotEntry,
+    GetBackupTargetRequest, GetVolumeRequest, KeptVolume, ListVolumeBackupsRequest,
+    ListVolumeBackupsResponse, ListVolumeSnapshotsRequest, VolumeBackup, VolumeSnapshotEntry,
 };
 use swarm_types::time::Timestamp;
 use swarm_types::time::zone::TimeZone;
+use swarm_types::volume::replaced::replaced_at;
 use swarm_types::volume::snapshot::SnapshotKind;
 
 use super::Known;
@@ -40,7 +41,7 @@ const COLUMNS: &[Column] = &[
 /// Length of the ids of backups, as `backup ls` prints them.
 const SHORT: usize = 8;
 
-/// A snapshot or a backup.
+/// A snapshot, a backup, or replaced data.
 struct Entry {
     id: String,
     taken_at: Timestamp,
@@ -63,7 +64,9 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     });
     // The list names the zone, so UTC misleads no reader.
     let zone = crate::system::time_zone().unwrap_or_default();
-    output::text(&listing(&name, &snapshots.entries, &backups.backups, &zone).render(&args.format)?);
+    output::text(
+        &listing(&name, &snapshots.entries, &snapshots.kept, &backups.backups, &zone).render(&args.format)?,
+    );
     output::warnings(&snapshots.warnings);
     output::warnings(&backups.warnings);
     Ok(())
@@ -92,6 +95,17 @@ fn of_snapshot(entry: &VolumeSnapshotEntry) -> Option<Entry> {
     })
 }
 
+fn of_kept(kept: &KeptVolume) -> Entry {
+    Entry {
+        id: kept.name.clone(),
+        taken_at: replaced_at(&kept.name).unwrap_or_default(),
+        kind: "kept",
+        place: kept.node.clone(),
+        size_bytes: kept.size_bytes,
+        kept_until: Timestamp(kept.kept_until_ms),
+    }
+}
+
 fn of_backup(backup: &VolumeBackup) -> Entry {
     Entry {
         id: backup.snapshot_id.chars().take(SHORT).collect(),
@@ -109,11 +123,13 @@ fn of_backup(backup: &VolumeBackup) -> Entry {
 fn listing(
     volume: &str,
     snapshots: &[VolumeSnapshotEntry],
+    kept: &[KeptVolume],
     backups: &[VolumeBackup],
     zone: &TimeZone,
 ) -> Listing {
     let backups = backups.iter().filter(|backup| backup.volume == volume).map(of_backup);
-    let mut entries: Vec<Entry> = snapshots.iter().filter_map(of_snapshot).chain(backups).collect();
+    let mut entries: Vec<Entry> =
+        snapshots.iter().filter_map(of_snapshot).chain(kept.iter().map(of_kept)).chain(backups).collect();
     entries.sort_by_key(|entry| Reverse(entry.taken_at));
     let row = |entry: &Entry| {
         let kept_until =
@@ -163,11 +179,14 @@ mod tests {
             snapshot("c", v1::SnapshotKind::Standby, 4000),
         ];
         let zone = TimeZone::parse("Europe/Berlin").unwrap();
-        let list = listing("db", &snapshots, &[backup("db"), backup("web")], &zone);
+        let name = "db.before-1970-01-01T000005Z".to_owned();
+        let kept = [KeptVolume { name, node: "w2".into(), size_bytes: 1000, kept_until_ms: 0 }];
+        let list = listing("db", &snapshots, &kept, &[backup("db"), backup("web")], &zone);
         let template = "{{.ID}}|{{.When}}|{{.Kind}}|{{.Where}}|{{.Size}}|{{.KeptUntil}}";
         assert_eq!(
             list.render(&Format { format: Some(template.into()), quiet: false }).unwrap(),
-            "b|1970-01-01 01:00:03 CET|deploy|w1|2kB|1970-01-01 01:01:00 CET\n\
+            "db.before-1970-01-01T000005Z|1970-01-01 01:00:05 CET|kept|w2|1kB|\n\
+             b|1970-01-01 01:00:03 CET|deploy|w1|2kB|1970-01-01 01:01:00 CET\n\
              5c1f0a9e|1970-01-01 01:00:02 CET|backup|target|0B|\n\
              a|1970-01-01 01:00:01 CET|requested|w1|2kB|1970-01-01 01:01:00 CET\n"
         );

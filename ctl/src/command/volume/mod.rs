@@ -37,7 +37,7 @@ pub(crate) enum VolumeCommand {
     Create(create::Args),
     /// Keep tasks with standby copies running during planned manager downtime
     ExtendLeases(extend_leases::Args),
-    /// List the snapshots and backups of a volume
+    /// List the snapshots, backups and kept data of a volume
     History(history::Args),
     /// Show the details of volumes
     Inspect(inspect::Args),

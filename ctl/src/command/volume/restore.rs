@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Latest snapshot or backup taken at or before this time, such as 14:02 (local), 2026-12-23T03:00:00Z or 24h (ago)
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// Snapshot or backup with this ID or ID prefix, or the volume with the data that an earlier restore replaced. Pass it once, or once for each volume
+    /// Snapshot or backup with this ID or ID prefix, or kept data from `volume history`. Pass it once, or once for each volume
     #[arg(long, value_name = "ID", conflicts_with = "at", value_parser = NonEmptyStringValueParser::new())]
     id: Vec<String>,
     /// Newest backup of another cluster that uses the same backup target, by cluster ID prefix

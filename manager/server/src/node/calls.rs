@@ -279,8 +279,8 @@ mod tests {
     #[tokio::test]
     async fn a_response_of_5_mib_is_accepted() {
         let volume = v1::OwnVolume { name: "v".repeat(1 << 10), ..v1::OwnVolume::default() };
-        let message =
-            v1::ListOwnVolumesResponse { volumes: vec![volume; 5 << 10], free_bytes: 0 }.encode_to_vec();
+        let message = v1::ListOwnVolumesResponse { volumes: vec![volume; 5 << 10], ..Default::default() }
+            .encode_to_vec();
         assert!(message.len() > 5 << 20);
         // gRPC: a flag for compression, the length, the message.
         let length = u32::try_from(message.len()).unwrap().to_be_bytes();

@@ -2,6 +2,7 @@
 //!
 //! The steps are in the store, so the next leader continues a move ([`resume`]).
 
+mod destination;
 mod transfer;
 
 use std::sync::Arc;
@@ -19,7 +20,6 @@ use swarm_manager_core::volume::moving::Action;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, VolumeId};
 use swarm_types::time::Timestamp;
-use swarm_types::volume::snapshot::LEVEL;
 use swarm_types::volume::{MoveStep, Volume, VolumeMove};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
@@ -309,6 +309,7 @@ impl Move {
         self.report(Step::Copying, 0);
         let route =
             self.unless_left(Box::pin(Route::open(&self.shared, self.moving.from, self.moving.to))).await?;
+        let overwrites = self.unless_left(Box::pin(self.destination_overwrites())).await?;
         self.unless_left(Box::pin(route.pull_images(&self.shared, &self.name))).await?;
         let began = Instant::now();
         let mut transfer = self.unless_left(Box::pin(self.first_pass(&route))).await?;
@@ -328,26 +329,11 @@ impl Move {
                 Action::Copy | Action::Wait(_) | Action::GoBack(_) | Action::End => {}
             }
             transfer.pass(Pass::default(), |bytes| self.report(Step::CopyingRest, bytes)).await?;
-            Box::pin(self.keep_other_data()).await?;
+            Box::pin(self.keep_other_data(overwrites)).await?;
             transfer.put().await
         };
         self.unless_left(rest).await?;
         self.write(volume::moving::arrive).await
-    }
-
-    /// Renames the data on the destination, if the move would destroy its only copy. Older nodes do not have the call.
-    async fn keep_other_data(&self) -> Result<(), Status> {
-        let (view, to) = (self.shared.state.view(), self.moving.to);
-        let is_other =
-            view.volume(&self.id).is_some_and(|one| volume::moving::replaces_other_data(&view, one, &to));
-        if is_other && view.node(&to).is_some_and(|node| node.description.container_level >= LEVEL) {
-            let request =
-                v1::SetOwnVolumeAsideRequest { name: self.name.clone(), at_ms: self.moving.began_at.0 };
-            let mut node = self.shared.node_api(to).await?;
-            let kept_as = node.set_own_volume_aside(request).await?.into_inner().kept_as;
-            tracing::info!(volume.name = self.name, node.id = %to, kept_as, "older data is kept as another volume");
-        }
-        Ok(())
     }
 
     /// Waits until tasks run with the data. Lets them return if they do not start.

@@ -210,7 +210,9 @@ pub(crate) async fn list(
     let (snapshots, mut warnings) = listed(shared, &volume).await;
     warnings.extend(Box::pin(crate::volume::standby::choice::unrecorded_data(shared, &volume)).await);
     warnings.extend(Box::pin(crate::volume::standby::choice::offers(shared, &volume)).await);
-    Ok(v1::ListVolumeSnapshotsResponse { entries: entries(&shared.state.view(), &snapshots), warnings })
+    let (kept, silent) = Box::pin(super::kept::list(shared, &volume.spec.annotations.name)).await;
+    warnings.extend(silent);
+    Ok(v1::ListVolumeSnapshotsResponse { entries: entries(&shared.state.view(), &snapshots), warnings, kept })
 }
 
 pub(crate) async fn remove(

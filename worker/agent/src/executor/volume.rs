@@ -117,6 +117,10 @@ pub struct VolumeInfo {
     pub path: PathBuf,
     /// Host names of standalone containers that use it; by default the first 12 characters of their ids.
     pub containers: Vec<String>,
+    /// Those of `containers` that cannot write to it.
+    pub read_only_containers: Vec<String>,
+    /// Time at which the node deletes it, because its data was replaced; zero: it stays.
+    pub kept_until: Timestamp,
     /// True if a user of this node created it, and no task has used it since.
     pub is_local: bool,
     /// True if its data can have snapshots.

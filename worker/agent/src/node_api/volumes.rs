@@ -27,7 +27,8 @@ pub(super) async fn list(
     let only = Some(request.name).filter(|name| !name.is_empty());
     let volumes = executor.volumes().list(only, !request.without_sizes).await.map_err(status)?;
     let free_bytes = executor.volumes().free_bytes();
-    Ok(v1::ListOwnVolumesResponse { volumes: volumes.into_iter().map(info_out).collect(), free_bytes })
+    let volumes = volumes.into_iter().map(info_out).collect();
+    Ok(v1::ListOwnVolumesResponse { volumes, free_bytes, keeps_replaced_data: true })
 }
 
 fn info_out(volume: VolumeInfo) -> v1::OwnVolume {
@@ -48,6 +49,8 @@ fn info_out(volume: VolumeInfo) -> v1::OwnVolume {
         options: volume.options,
         path: volume.path.to_string_lossy().into_owned(),
         containers: volume.containers,
+        read_only_containers: volume.read_only_containers,
+        kept_until_ms: volume.kept_until.0,
         local: volume.is_local,
         reflinks: volume.has_reflinks,
         error: volume.error,

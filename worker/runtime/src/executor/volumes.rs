@@ -35,7 +35,7 @@ use tokio::task::JoinSet;
 use super::containers::NodeContainers;
 use super::{fatal, temporary};
 use crate::volume::saved::Saving;
-use crate::volume::{Outdated, Record, VolumeError, Volumes, Watch};
+use crate::volume::{Outdated, Reason, Record, VolumeError, Volumes, Watch};
 use crate::walk::size;
 use copy::{Reader, Writer};
 
@@ -76,7 +76,7 @@ impl NodeVolumes {
             let MountKind::Volume(volume) = &mount.kind else { continue };
             let has_name = plan.mounts.get(i).is_some_and(|given| !given.source.is_empty());
             let owner = if has_name { "" } else { id };
-            self.drop_outdated(&mount.source, volume)?;
+            self.displace_outdated(&mount.source, volume).await?;
             let data = self.store.ready(&mount.source, volume, owner).await.map_err(temporary)?;
             let target = mount.target.trim_end_matches('/').to_owned();
             mounts.insert(target, bind(data, &mount.target, volume, mount.read_only));
@@ -100,30 +100,30 @@ impl NodeVolumes {
         Ok(mounts)
     }
 
-    /// Removes this node's copy of a volume that was removed from the cluster, and has been created again since.
-    fn drop_outdated(&self, name: &str, mount: &VolumeMount) -> Result<(), ExecError> {
+    /// Moves this node's copy of an earlier volume of the same name out of the way.
+    async fn displace_outdated(&self, name: &str, mount: &VolumeMount) -> Result<(), ExecError> {
         if self.store.outdated(name, mount).map_err(temporary)?.is_none() {
             return Ok(());
         }
+        // The leader's order to remove it may arrive at the same time.
+        let _removing = self.store.removing.lock().await;
         let _turn = self.store.hold_for_copy(name).map_err(temporary)?;
-        // Another container may have removed it meanwhile.
+        // Another container may have done it meanwhile.
         let Some(why) = self.store.outdated(name, mount).map_err(temporary)? else { return Ok(()) };
         match (self.running_with(name, false)?.is_empty(), why) {
-            (true, _) => self.store.remove(name).map_err(temporary),
+            (true, _) => self.store.displace(name, mount.generation).map_err(temporary),
             (false, Outdated::Removed) => Err(fatal(VolumeError::Outdated(name.to_owned()))),
             // Running containers continue to use it.
             (false, Outdated::Mounted) => Ok(()),
         }
     }
 
-    /// Removes the volumes that belong to a removed container, except for those that other containers use meanwhile;
-    /// volumes that were removed from the cluster, once no container uses them; and data that was replaced long ago.
+    /// Removes the volumes that belong to a removed container, except for those that other containers use meanwhile,
+    /// and volumes that were removed from the cluster, once no container uses them.
     pub(super) fn remove_of(&self, id: &str) -> Result<(), ExecError> {
         let all = self.store.list_reachable().map_err(temporary)?;
         // Volumes without an owner are kept.
-        let goes = |record: &Record| {
-            record.is_removed || self.store.is_over(record) || (!id.is_empty() && record.owner == id)
-        };
+        let goes = |record: &Record| record.is_removed || (!id.is_empty() && record.owner == id);
         let going: Vec<_> = all.into_iter().filter(|(_, record)| goes(record)).collect();
         if going.is_empty() {
             return Ok(());
@@ -133,7 +133,10 @@ impl NodeVolumes {
             match users.contains_key(&self.store.data(&name)) {
                 true if record.is_removed => {}
                 true => self.store.keep(&name).map_err(temporary)?,
-                false => self.store.remove(&name).map_err(temporary)?,
+                false if record.is_removed => {
+                    self.store.delete(&name, Reason::Requested).map_err(temporary)?
+                }
+                false => self.store.delete(&name, Reason::Temporary).map_err(temporary)?,
             }
         }
         Ok(())
@@ -164,9 +167,17 @@ impl NodeVolumes {
             let owner = Some(TaskId::new(&record.owner)).filter(|owner| !owner.is_empty());
             tasks.extend(owner.filter(|owner| !tasks.contains(owner)));
             let containers = tasks.iter().filter_map(|task| self.standalone_name(task)).collect();
+            let is_reader = |id: &&TaskId| {
+                self.containers.standalone.has(id.as_str())
+                    && !self.of_container(id.as_str()).contains(&(name.clone(), true))
+            };
+            let read_only_containers =
+                tasks.iter().filter(is_reader).filter_map(|task| self.standalone_name(task)).collect();
             Ok(VolumeInfo {
                 tasks,
                 containers,
+                read_only_containers,
+                kept_until: Timestamp(record.kept_until_ms),
                 // Files on a file server are not counted, as it may not answer.
                 size_bytes: if measures && record.options.is_empty() { size(&data) } else { 0 },
                 created: record.created(),
@@ -201,18 +212,18 @@ impl NodeVolumes {
         let found = self.store.list_where(|known| known == name.as_str()).map_err(temporary)?.pop();
         // An error, although the volume is gone, so that the leader repeats the request: a pool that does not mount may have a
         // standby copy.
-        let remove_snapshots = || {
-            self.store.remove_snapshots(name, *generation).map_err(|e| {
+        let delete_remains = || {
+            self.store.delete_remains(name, *generation).map_err(|e| {
                 ExecError::Temporary(format!("only snapshots are left, if there are any: {}", chain(&e)))
             })
         };
         // A standby node has only snapshots.
         let Some((_, record)) = found else {
-            return if volume_name(name).is_ok() { remove_snapshots() } else { Ok(()) };
+            return if volume_name(name).is_ok() { delete_remains() } else { Ok(()) };
         };
         let is_newer = *generation > 0 && record.generation.unwrap_or(0) > *generation;
         if is_newer {
-            return remove_snapshots();
+            return delete_remains();
         }
         let mut users = self.users()?.remove(&self.store.data(name)).unwrap_or_default();
         users.extend(Some(TaskId::new(&record.owner)).filter(|owner| !owner.is_empty()));
@@ -227,13 +238,13 @@ impl NodeVolumes {
         let _turn = self.store.hold_for_copy(name).map_err(temporary)?;
         let is_unused = self.running_with(name, false)?.is_empty();
         match is_unused {
-            true => self.store.remove(name).map_err(temporary)?,
+            true => self.store.delete(name, Reason::Requested).map_err(temporary)?,
             false => self.store.mark_removed(name).map_err(temporary)?,
         }
         // A standby copy goes only with the volume of the cluster.
         match (*generation > 0 && volume_name(name).is_ok(), is_unused) {
-            (true, true) => remove_snapshots(),
-            (true, false) => self.store.remove_snapshots(name, *generation).map_err(temporary),
+            (true, true) => delete_remains(),
+            (true, false) => self.store.delete_remains(name, *generation).map_err(temporary),
             (false, _) => Ok(()),
         }
     }

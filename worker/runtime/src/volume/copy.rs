@@ -1,29 +1,24 @@
 //! Reads volumes for other nodes, and creates copies of volumes from other nodes.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::PathBuf;
 
 use nix::sys::statvfs::statvfs;
 use nix::unistd::syncfs;
-use swarm_sys::file::sync_dir;
-use swarm_types::container::volume::DATA_DIR;
-use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
-use swarm_types::volume;
-use swarm_types::volume::replaced::KEPT_FOR;
+use swarm_types::volume::replaced::is_of;
 use swarm_types::volume::snapshot::VolumeSnapshot;
 use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
 use swarm_worker_shim::fill::is_empty;
 
 use super::entry::invalid;
 use super::pack::{PIECE, pack};
+use super::retire::Temporary;
 use super::sent::Sent;
 use super::snapshot::{Mirror, clone_tree};
 use super::unpack::unpack;
-use super::{Record, VolumeError, Volumes, discard, disk};
-use crate::sys::exchange;
+use super::{Record, VolumeError, Volumes, disk};
 
 const MEGABYTE: u64 = 1_000_000;
 
@@ -80,6 +75,7 @@ impl Volumes {
             base: None,
             mirror: None,
             copy: None,
+            content: None,
             former: None,
         }
     }
@@ -95,70 +91,6 @@ impl Volumes {
         Ok(disk.blocks_available().saturating_mul(disk.fragment_size()))
     }
 
-    /// True if a volume has what a restore has replaced long ago.
-    pub(crate) fn is_over(&self, record: &Record) -> bool {
-        record.kept_until_ms > 0 && record.kept_until_ms <= self.clock.wall().0
-    }
-
-    /// Puts the folder `from` in the place of a volume, whose data stays as another volume for some days. Returns its name.
-    /// Removes nothing if it fails. After an interruption, that other volume has the new data or the former, and does not expire:
-    /// it may be all that is left of either.
-    pub(super) fn replace(&self, name: &str, from: &Path) -> Result<String, VolumeError> {
-        let now = self.clock.wall();
-        let mut seconds =
-            (0..).map(|second| volume::replaced::name(name, now.plus(Duration::from_secs(second))));
-        let former =
-            seconds.find(|former| self.dir.join(former).symlink_metadata().is_err()).unwrap_or_default();
-        let replace = || -> io::Result<()> {
-            // First under the name of the former data, so that a power failure between these steps loses neither.
-            let beside = self.dir.join(&former);
-            fs::rename(from, &beside)?;
-            if let Err(e) = put_in_place(&beside, &self.dir.join(name)) {
-                if let Err(error) = fs::rename(&beside, from) {
-                    tracing::warn!(volume.name = former, %error, "restored data was left in a separate volume");
-                }
-                return Err(e);
-            }
-            sync_dir(&self.dir)
-        };
-        replace().map_err(|source| disk("write", name, source))?;
-        self.commit_change(&former, |record| {
-            (record.is_local, record.kept_until_ms) = (true, now.plus(KEPT_FOR).0);
-        })?;
-        Ok(former)
-    }
-
-    /// Brings back data that was replaced, and keeps what is there now in the same way. Returns the name of the volume that has it.
-    ///
-    /// # Errors
-    /// If the folders cannot be changed; both volumes are as before then.
-    pub(crate) fn put_back(
-        &self,
-        name: &str,
-        former: &str,
-        labels: Labels,
-        generation: u64,
-    ) -> Result<Option<String>, VolumeError> {
-        let (from, written_at_ms) = (self.place(former)?, self.clock.wall().0);
-        let place = self.place(name)?;
-        let before = self.record(former).map_err(|source| disk("read", former, source))?;
-        self.commit_change(former, |record| {
-            (record.labels, record.generation) = (labels, Some(generation));
-            (record.is_local, record.kept_until_ms, record.written_at_ms) = (false, 0, written_at_ms);
-        })?;
-        let put = if place.exists() {
-            self.replace(name, &from).map(Some)
-        } else {
-            let renamed = fs::rename(&from, &place).and_then(|()| sync_dir(&self.dir));
-            renamed.map(|()| None).map_err(|source| disk("write", name, source))
-        };
-        if put.is_err() {
-            // If this fails too, the data only does not expire.
-            let _kept = self.change(former, |record| *record = before);
-        }
-        put
-    }
-
     fn has_room(&self, start: &VolumeStart, needs_reflinks: bool) -> Result<(), VolumeError> {
         let free = self.room(needs_reflinks, start.size_bytes).map_err(|e| disk("write", &start.name, e))?;
         match start.size_bytes <= free {
@@ -168,12 +100,22 @@ impl Volumes {
                 dir: self.dir.clone(),
                 wanted: start.size_bytes.div_ceil(MEGABYTE),
                 free: free / MEGABYTE,
+                kept: self.advice_on_kept(&start.name),
             }),
         }
     }
 
+    /// Names the replaced data of a volume. The node does not delete it for space, as it may be the only copy.
+    fn advice_on_kept(&self, name: &str) -> String {
+        let kept = self.kept().unwrap_or_default().into_iter().map(|(kept, _)| kept);
+        match kept.filter(|kept| is_of(kept, name)).collect::<Vec<_>>().join(" ").as_str() {
+            "" => String::new(),
+            names => format!(". If you no longer need its replaced data, run `swarmctl volume rm {names}`"),
+        }
+    }
+
     /// Returns the directory of a volume. Fails for an invalid name, which could lead elsewhere.
-    fn place(&self, name: &str) -> Result<PathBuf, VolumeError> {
+    pub(super) fn place(&self, name: &str) -> Result<PathBuf, VolumeError> {
         match swarm_types::valid::volume_name(name) {
             Ok(()) => Ok(self.dir.join(name)),
             Err(e) => Err(disk("read", name, io::Error::new(io::ErrorKind::InvalidInput, e))),
@@ -198,13 +140,15 @@ pub(crate) struct Arriving {
     /// Snapshot that the copy becomes, with the generation of its volume; none: it becomes the volume.
     snapshot: Option<(VolumeSnapshot, u64)>,
     /// Clone of the snapshot to which the next archive has the differences.
-    base: Option<Making>,
+    base: Option<Temporary>,
     /// Takes the place of `base` and `copy` for a delta.
     mirror: Option<Mirror>,
     /// None: no pass is complete.
-    copy: Option<Making>,
+    copy: Option<Temporary>,
+    /// Content of `copy`, and the time at which its source was last written.
+    content: Option<(VolumeContent, Timestamp)>,
     /// Rest of the pass before, whose removal may take long.
-    former: Option<Making>,
+    former: Option<Temporary>,
 }
 
 impl Arriving {
@@ -221,9 +165,9 @@ impl Arriving {
             self.mirror = Some(volumes.mirror_of(&snapshot).map_err(|source| disk("write", name, source))?);
             return Ok(true);
         }
-        let clone = || -> io::Result<Making> {
-            let base = Making(volumes.prepare(name, &Record { needs_reflinks: true, ..Record::default() })?);
-            clone_tree(snapshot.data(), &base.0.join(DATA_DIR))?;
+        let clone = || -> io::Result<Temporary> {
+            let base = volumes.prepare(name, &Record { needs_reflinks: true, ..Record::default() })?;
+            clone_tree(snapshot.data(), &base.data())?;
             Ok(base)
         };
         self.base = Some(clone().map_err(|source| disk("write", name, source))?);
@@ -275,10 +219,10 @@ impl Arriving {
             ..Record::default()
         };
         let former = self.base.take().or(self.copy.take());
-        let write = || -> io::Result<Option<(Making, Option<Making>, VolumeContent)>> {
-            let copy = Making(volumes.prepare(name, &record)?);
-            let data = copy.0.join(DATA_DIR);
-            let former_data = former.as_ref().map(|former| former.0.join(DATA_DIR));
+        let write = || -> io::Result<Option<(Temporary, Option<Temporary>, VolumeContent)>> {
+            let copy = volumes.prepare(name, &record)?;
+            let data = copy.data();
+            let former_data = former.as_ref().map(Temporary::data);
             let content = unpack(&mut from, &data, former_data.as_deref())?;
             if !is_whole(from, &content)? {
                 return Ok(None);
@@ -289,6 +233,7 @@ impl Arriving {
         let written = write().map_err(|source| disk("write", name, source))?;
         let (copy, former, content) = written.ok_or_else(|| VolumeError::Differs(name.clone()))?;
         (self.copy, self.former) = (Some(copy), former);
+        self.content = Some((content.clone(), start.written));
         Ok(content)
     }
 
@@ -302,64 +247,35 @@ impl Arriving {
         self.snapshot.is_some()
     }
 
-    /// Creates a volume of the copy, and replaces an existing one of that name. The copy of a snapshot becomes a snapshot.
+    /// Creates a volume of the copy. Returns the volume that has the replaced files, if there were any. The copy of a snapshot
+    /// becomes a snapshot.
     ///
     /// # Errors
     /// If no pass is complete, or the directory cannot be replaced; an existing volume is unchanged then.
-    pub(crate) fn put(&mut self) -> Result<(), VolumeError> {
-        let name = &self.name;
-        let place = self.volumes.place(name)?;
-        if let Some((mirror, (about, generation))) = self.mirror.take().zip(self.snapshot.as_ref()) {
-            return self.volumes.store_mirror(mirror, about, *generation);
-        }
-        let copy = self.copy.as_ref().ok_or_else(|| disk("write", name, invalid("no data has arrived")))?;
-        if let Some((about, generation)) = &self.snapshot {
-            return self.volumes.store_snapshot(about, *generation, &copy.0.join(DATA_DIR));
-        }
-        let put = || -> io::Result<()> {
-            put_in_place(&copy.0, &place)?;
-            sync_dir(&self.volumes.dir)
+    pub(crate) fn put(&mut self) -> Result<Option<String>, VolumeError> {
+        let Some((about, generation)) = &self.snapshot else {
+            return self.volumes.install(&self.name, self.arrived()?);
         };
-        put().map_err(|source| disk("write", name, source))
-    }
-
-    /// Same as [`put`](Self::put), but the data of an existing volume stays as another volume of this node, whose name is returned.
-    ///
-    /// # Errors
-    /// As `put`.
-    pub(crate) fn put_beside(&mut self) -> Result<Option<String>, VolumeError> {
-        let place = self.volumes.place(&self.name)?;
-        if !place.exists() || is_empty(&place.join(DATA_DIR)).unwrap_or(false) {
-            return self.put().map(|()| None);
+        match self.mirror.take() {
+            Some(mirror) => self.volumes.store_mirror(mirror, about, *generation)?,
+            None => self.volumes.store_snapshot(about, *generation, &self.arrived()?.data())?,
         }
-        let copy =
-            self.copy.as_ref().ok_or_else(|| disk("write", &self.name, invalid("no data has arrived")))?;
-        self.volumes.replace(&self.name, &copy.0).map(Some)
+        Ok(None)
     }
-}
 
-/// Moves the directory of a volume to `place`, in one step even if another one exists there. That one is at `from` then.
-fn put_in_place(from: &Path, place: &Path) -> io::Result<()> {
-    match place.exists() {
-        true => exchange(from, place).map_err(|e| {
-            let why = "the file system cannot swap directories atomically: remove the volume first";
-            if e.kind() == io::ErrorKind::InvalidInput { io::Error::other(why) } else { e }
-        }),
-        false => fs::rename(from, place),
+    /// Same as [`put`](Self::put) for a verified copy of the volume itself, which is therefore not kept.
+    pub(super) fn put_duplicate(&self) -> Result<(), VolumeError> {
+        self.volumes.install_duplicate(&self.name, self.arrived()?)
     }
-}
 
-/// Directory of a volume that is unfinished, or was replaced; removed when this is dropped.
-struct Making(PathBuf);
+    /// Returns the content of the copy, if the replaced data `kept` may be the same: both were last written at the same time.
+    pub(crate) fn content_to_compare(&self, kept: &str) -> Option<VolumeContent> {
+        let (content, written) = self.content.clone()?;
+        self.volumes.record(kept).is_ok_and(|record| record.written_at_ms == written.0).then_some(content)
+    }
 
-impl Drop for Making {
-    fn drop(&mut self) {
-        match discard(&self.0) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(path = %self.0.display(), error = %e, "an old copy of a volume cannot be removed yet");
-            }
-            _ => {}
-        }
+    fn arrived(&self) -> Result<&Temporary, VolumeError> {
+        self.copy.as_ref().ok_or_else(|| disk("write", &self.name, invalid("no data has arrived")))
     }
 }
 

@@ -10,7 +10,8 @@ use swarm_sys::{file, lock};
 use swarm_types::container::volume::DATA_DIR;
 use swarm_worker_shim::record::{Durability, write};
 
-use super::{MAKING, Record, Volumes, discard, reserve};
+use super::retire::Temporary;
+use super::{MAKING, Record, Volumes, reserve};
 
 impl Volumes {
     /// Creates a complete volume with one rename. If another task has just created it, that one is used.
@@ -20,10 +21,10 @@ impl Volumes {
         let _one_at_a_time = lock(&self.changes);
         // A rename would replace a link.
         if place.is_symlink() {
-            return discard(&making);
+            return Ok(());
         }
-        match fs::rename(&making, &place) {
-            Err(_) if place.exists() => discard(&making),
+        match fs::rename(making.path(), &place) {
+            Err(_) if place.exists() => Ok(()),
             // What containers sync in the pool does not sync the link.
             Ok(()) if record.needs_reflinks => file::sync_dir(&self.dir),
             other => other,
@@ -46,14 +47,10 @@ impl Volumes {
     }
 
     /// Creates the directory of a volume under a temporary name.
-    pub(super) fn prepare(&self, name: &str, record: &Record) -> io::Result<PathBuf> {
-        let making = if record.needs_reflinks { self.aside_with_reflinks(name)? } else { self.aside(name) };
-        if let Err(e) = fill(&making, record) {
-            // The next daemon removes what is left.
-            let _left = discard(&making);
-            return Err(e);
-        }
-        reserve(&self.reserve_of(&making));
+    pub(super) fn prepare(&self, name: &str, record: &Record) -> io::Result<Temporary> {
+        let making = self.temporary(name, record.needs_reflinks)?;
+        fill(making.path(), record)?;
+        reserve(&self.reserve_of(making.path()));
         Ok(making)
     }
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use swarm_types::container::VolumeMount;
+use swarm_types::volume::replaced::replaced_at;
 
 use super::{Record, VolumeError, Volumes, disk};
 
@@ -20,14 +21,14 @@ pub(super) fn is_outdated(generation: u64, current: u64) -> bool {
 /// Reason why the directory does not belong to the requested volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outdated {
-    /// The volume of this directory was removed.
+    /// The volume of this directory was removed, or has a lower generation.
     Removed,
     /// The options of the mounted file system are not the volume's current ones. The directory has no data of its own.
     Mounted,
 }
 
 impl Volumes {
-    /// Returns the reason why the directory of this name must be removed before a container gets the volume; none if it
+    /// Returns the reason why the directory of this name must make way before a container gets the volume; none if it
     /// is the right one, or does not exist.
     ///
     /// # Errors
@@ -37,7 +38,9 @@ impl Volumes {
             return Ok(None);
         }
         let record = self.record(name).map_err(|source| disk("read", name, source))?;
-        Ok(outdated(&record, mount))
+        // Kept data has the generation of the volume that it came from.
+        let generation = record.generation.filter(|_| replaced_at(name).is_none());
+        Ok(outdated(&Record { generation, ..record }, mount))
     }
 
     /// Clears the generations of all volumes. Those of the next cluster are unrelated, and must not cause a removal.

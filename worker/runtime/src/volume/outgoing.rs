@@ -17,7 +17,7 @@ use super::extent::changed_ranges;
 use super::pack::{PIECE, pack_against};
 use super::sent::Sent;
 use super::snapshot::Pinned;
-use super::{VolumeError, Volumes, disk};
+use super::{Reason, VolumeError, Volumes, disk};
 use crate::walk::{Walk, size};
 
 /// A volume that is being read. Its methods block.
@@ -102,7 +102,8 @@ impl Outgoing {
         }
         let id = volumes.new_snapshot_id();
         let taken = volumes.take_snapshot(name, id, SnapshotKind::Base, volumes.clock.wall());
-        match taken.and_then(|pinned| volumes.remove_snapshot(name, &id).map(|()| pinned)) {
+        match taken.and_then(|pinned| volumes.delete_snapshot(name, &id, Reason::Temporary).map(|()| pinned))
+        {
             Ok(pinned) => Some(pinned),
             Err(e) => {
                 let error = swarm_sys::error::chain(&e);

@@ -28,10 +28,10 @@ use swarm_worker_core::pool::{SMALLEST_BYTES, Space, Usage};
 
 use super::mount::is_mounted;
 pub use image::missing_for_pool;
-pub(super) use link::{discard_link, is_pooled};
+pub(super) use link::is_pooled;
 pub(crate) use watch::Watch;
 
-const DIR: &str = "pool";
+pub(super) const DIR: &str = "pool";
 const IMAGE: &str = "pool.img";
 /// Directory with a directory of snapshots for each volume.
 const SNAPSHOTS: &str = ".snapshots";

@@ -1,6 +1,7 @@
 //! [`Record`]: options and last use of a volume.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use swarm_sys::file::sync_dir;
@@ -32,10 +33,22 @@ pub struct Record {
     pub is_removed: bool,
     /// True if a user of this node created the volume, and no task has used it since.
     pub is_local: bool,
-    /// Time at which the volume is removed, in milliseconds since 1970, because it has what a restore has replaced; 0: it stays.
+    /// Time at which the volume is removed, in milliseconds since 1970, because its data was replaced; 0: it stays.
     pub kept_until_ms: u64,
     /// True if the volume was created on a file system with reflinks on request.
     pub needs_reflinks: bool,
+    /// Present if the data was set aside for a later volume of its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub displaced: Option<Displaced>,
+}
+
+/// Origin of data whose removal the cluster may have recorded, but has not sent yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Displaced {
+    /// Name that the volume had.
+    pub name: String,
+    /// Generations at which a removal of that name means this data, and not the later volume.
+    pub removals: Range<u64>,
 }
 
 /// Use of a volume by a container. Times are in milliseconds since 1970.

@@ -184,23 +184,12 @@ impl Volumes {
         pin().map_err(|source| disk("read a snapshot of", name, source))
     }
 
-    /// Removes a snapshot, if it exists. The files of a pinned one go with its last pin.
-    pub(crate) fn remove_snapshot(&self, name: &str, id: &SnapshotId) -> Result<(), VolumeError> {
-        let remove = || match self.existing_reflink_root()? {
+    /// Does the work of [`delete_snapshot`](Self::delete_snapshot).
+    pub(super) fn remove_snapshot(&self, name: &str, id: &SnapshotId) -> io::Result<()> {
+        match self.existing_reflink_root()? {
             Some(root) => self.remove_snapshot_at(snapshot_dir(&root, name, id)?),
             None => Ok(()),
-        };
-        remove().map_err(|source| disk("remove a snapshot of", name, source))
-    }
-
-    /// Removes the snapshots of a volume that the cluster has removed, up to a generation. 0: only this node's data goes, so a
-    /// standby copy stays, on which the managers rely.
-    pub(crate) fn remove_snapshots(&self, name: &str, up_to: u64) -> Result<(), VolumeError> {
-        let removed = self.remove_snapshots_if(name, |kind, generation| match up_to {
-            0 => kind != SnapshotKind::Standby,
-            _ => generation <= up_to,
-        });
-        removed.map_err(|source| disk("remove the snapshots of", name, source))
+        }
     }
 
     /// Removes the files of snapshots whose creation or removal was interrupted.
@@ -224,7 +213,6 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         let name = &about.volume;
         let store = || -> io::Result<()> {
-            self.remove_snapshots_if(name, |_, known| is_outdated(known, generation))?;
             let Some(pin) = self.create_snapshot_dir(name, &about.id)? else { return Ok(()) };
             fs::rename(data, pin.dir.join(DATA_DIR))?;
             self.commit_snapshot(pin, about.clone(), generation, Duration::ZERO).map(drop)
@@ -254,7 +242,11 @@ impl Volumes {
     }
 
     /// Removes the snapshots of a volume for whose kind and generation `goes` is true.
-    fn remove_snapshots_if(&self, name: &str, goes: impl Fn(SnapshotKind, u64) -> bool) -> io::Result<()> {
+    pub(super) fn remove_snapshots_if(
+        &self,
+        name: &str,
+        goes: impl Fn(SnapshotKind, u64) -> bool,
+    ) -> io::Result<()> {
         for dir in self.snapshot_dirs(name)? {
             if read_record(&dir)?.is_some_and(|(about, generation)| goes(about.kind, generation)) {
                 self.remove_snapshot_at(dir)?;

@@ -19,10 +19,10 @@ use swarm_worker_agent::executor::{ExecError, Executor};
 use crate::support::{Place, within};
 
 /// XFS in a sparse file, as the directory of the volumes.
-struct Mounted(PathBuf);
+pub(crate) struct Mounted(PathBuf);
 
 impl Mounted {
-    fn new(place: &Place) -> Mounted {
+    pub(crate) fn new(place: &Place) -> Mounted {
         let (image, dir) = (place.path("disk"), place.path("volumes"));
         File::create(&image).and_then(|image| image.set_len(320 << 20)).expect("make a disk");
         fs::create_dir_all(&dir).expect("mkdir");

@@ -22,7 +22,7 @@ use swarm_worker_runtime::executor::RuntimeExecutor;
 use crate::support::{Place, within};
 
 /// Opens an executor with the image `test:1`.
-async fn daemon(place: &Place) -> RuntimeExecutor {
+pub(crate) async fn daemon(place: &Place) -> RuntimeExecutor {
     let executor = place.executor();
     let archive = crate::support::archive(&place.path("image"), "test:1");
     let archive = futures::stream::once(async { Ok(archive.into()) }).boxed();
@@ -30,7 +30,7 @@ async fn daemon(place: &Place) -> RuntimeExecutor {
     executor
 }
 
-fn task(id: &str, script: &str, change: impl FnOnce(&mut TaskSpec)) -> Task {
+pub(crate) fn task(id: &str, script: &str, change: impl FnOnce(&mut TaskSpec)) -> Task {
     let mut spec = TaskSpec::default();
     spec.container.image = "test:1".into();
     spec.container.args = ["sh", "-c", script].map(str::to_owned).to_vec();
@@ -49,7 +49,7 @@ async fn output(executor: &RuntimeExecutor, task: &Task) -> String {
     lines.into_iter().map(text).collect::<Vec<_>>().join("\n")
 }
 
-async fn run(executor: &RuntimeExecutor, task: &Task) -> (i32, String) {
+pub(crate) async fn run(executor: &RuntimeExecutor, task: &Task) -> (i32, String) {
     within(executor.start(task)).await.expect("start");
     let exit = within(executor.wait(task.id)).await.expect("wait");
     (exit.code, output(executor, task).await)

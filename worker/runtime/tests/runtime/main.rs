@@ -24,3 +24,4 @@ mod image_build_misled;
 mod image_build_projects;
 mod shutdown;
 mod support;
+mod volume_orders;

@@ -313,8 +313,8 @@ fn with_generations(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc
     for at in 0..task.spec.container.mounts.len() {
         let mount = &task.spec.container.mounts[at];
         let MountKind::Volume(volume) = &mount.kind else { continue };
-        let generation = generation_for(view, &task.node, level, &mount.source);
         let name = template::name(&mount.source, &task.service, &task.service_annotations, task.slot);
+        let generation = name.as_ref().map_or(0, |name| generation_for(view, &task.node, level, name));
         let known = name.and_then(|name| view.volume_by_name(&name));
         let by_default = has_pool && !mount.source.is_empty() && volume.options.is_empty();
         let needs_reflinks = known.map_or(by_default, |known| known.spec.needs_reflinks(has_pool));
@@ -468,7 +468,8 @@ mod tests {
             source: name.into(),
             ..Mount::default()
         };
-        Arc::make_mut(&mut task.spec).container.mounts = vec![mount("data"), mount("other")];
+        Arc::make_mut(&mut task.spec).container.mounts =
+            vec![mount("data"), mount("other"), mount("data{{.Service.Name}}")];
         draft.put_task(task.clone());
         let mut assignments = Assignments::default();
         let (all, _) = assignments.register(&draft, "n".into(), "s".into(), |_| false);
@@ -482,7 +483,7 @@ mod tests {
                 other => panic!("{other:?}"),
             };
             let sent: Vec<u64> = sent.spec.container.mounts.iter().map(generation).collect();
-            assert_eq!(sent, [7, 0]);
+            assert_eq!(sent, [7, 0, 7]);
         }
     }
 }

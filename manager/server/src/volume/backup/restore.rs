@@ -114,7 +114,7 @@ pub(super) async fn check(
     Ok(CheckedRestore { name, node, is_new, source: Source::Backup(copy), warnings })
 }
 
-/// Returns the node that has the data which a failover or a restore has set aside. `wanted`: the one that the user has named.
+/// Returns the node that has the data which was replaced or set aside. `wanted`: the one that the user has named.
 async fn node_with_replaced(
     shared: &Shared,
     request: &v1::RestoreVolumeRequest,
@@ -128,7 +128,14 @@ async fn node_with_replaced(
             .find(|(_, failover)| failover.kept_as.as_ref() == Some(kept))
             .map(|(node, _)| *node)
     });
-    let node = volume::backup::place(&view, name, wanted.or(lost)).map_err(|e| denied(&e))?;
+    let mut holder = wanted.or(lost);
+    if holder.is_none() {
+        let (found, _) = crate::volume::kept::find(shared, name).await;
+        let newest = view.volume_by_name(name).and_then(|volume| Some(volume.newest()?.0));
+        let nodes = found.into_iter().filter(|(_, own)| own.name == *kept).map(|(node, _)| node);
+        holder = nodes.max_by_key(|node| Some(*node) == newest);
+    }
+    let node = volume::backup::place(&view, name, holder).map_err(|e| denied(&e))?;
     // If the node does not answer, the restore reports that.
     if matches!(find_volume_on(shared, node, kept).await, Ok(None)) {
         return Err(Status::not_found(format!(

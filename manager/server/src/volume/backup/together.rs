@@ -151,7 +151,7 @@ fn replaced_with(all: &[v1::OwnVolume], first: &str, name: &str) -> Option<Strin
     }
     let task = &first.last_use.as_ref()?.task_id;
     let is_with_it = |own: &&v1::OwnVolume| {
-        replaced_at(&own.name).is_some_and(|at| volume::replaced::name(name, at) == own.name)
+        volume::replaced::is_of(&own.name, name)
             && own.last_use.as_ref().is_some_and(|last| last.task_id == *task)
     };
     all.iter().find(is_with_it).map(|own| own.name.clone())

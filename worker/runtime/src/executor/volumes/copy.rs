@@ -156,11 +156,17 @@ impl Writer {
         let volumes = self.volumes.clone();
         self.work(move |arriving| {
             if arriving.is_snapshot() {
-                return arriving.put().map_err(refused);
+                return arriving.put().map(drop).map_err(refused);
             }
             let _turn = volumes.store.hold_for_copy(arriving.name()).map_err(refused)?;
             volumes.refuse_used(arriving.name(), Users::All, false)?;
-            arriving.put().map_err(refused)
+            if let Some(kept) = arriving.put().map_err(refused)?
+                && let Some(content) = arriving.content_to_compare(&kept)
+            {
+                // The stopped tasks do not wait for this. After a failure, the data stays for its usual time.
+                drop(tokio::task::spawn_blocking(move || volumes.store.delete_if_duplicate(&kept, &content)));
+            }
+            Ok(())
         })
         .await
     }

@@ -175,7 +175,6 @@ impl NodeVolumes {
 
     fn save_files(self, mut save: SaveVolumes, is_prepared: bool) -> Events {
         Box::pin(try_stream! {
-            self.clone().remove_replaced().await?;
             let (mut volumes, turns) = self.sources(&save)?;
             let mut dump = None;
             if let (Some(mut output), Some((name, path))) = (save.dump.take(), volumes.first_mut()) {

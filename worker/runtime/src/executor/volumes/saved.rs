@@ -48,7 +48,6 @@ impl NodeVolumes {
     fn restore_one(self, restore: RestoreVolume) -> BoxStream<'static, Result<SaveProgress, ExecError>> {
         Box::pin(try_stream! {
             let name = restore.name;
-            self.clone().remove_replaced().await?;
             let exists = self.store.start_of_copy(&name).map_err(refused)?.is_some();
             self.refuse_used(&name, Users::All, false)?;
             let failed = |e: std::io::Error| ExecError::Temporary(format!("restore volume {name}: {e}"));
@@ -101,15 +100,10 @@ impl NodeVolumes {
             let put = move || {
                 let _turn = volumes.store.hold_for_copy(arrived.name()).map_err(refused)?;
                 volumes.refuse_used(arrived.name(), Users::All, false)?;
-                arrived.put_beside().map_err(refused)
+                arrived.put().map_err(refused)
             };
             yield replaced(blocking(put).await?);
         })
-    }
-
-    /// Removes data that restores have replaced long ago.
-    pub(super) async fn remove_replaced(self) -> Result<(), ExecError> {
-        blocking(move || self.remove_of("")).await
     }
 
     /// Brings back the data that a restore has replaced. What is there now stays in the same way.

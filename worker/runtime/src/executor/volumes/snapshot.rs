@@ -22,8 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::super::{blocking, fatal, temporary};
 use super::NodeVolumes;
 use super::frozen::Writers;
-use crate::volume::VolumeError;
 use crate::volume::snapshot::{Pinned, Taking};
+use crate::volume::{Reason, VolumeError};
 
 /// Longest time for which containers are frozen.
 const FROZEN_MAX: Duration = Duration::from_secs(5);
@@ -377,7 +377,9 @@ impl SnapshotService for NodeVolumes {
     fn remove_by_id(&self, volume: String, ids: Vec<SnapshotId>) -> BoxFuture<'_, Result<(), ExecError>> {
         let store = self.store.clone();
         Box::pin(blocking(move || {
-            ids.iter().try_for_each(|id| store.remove_snapshot(&volume, id)).map_err(temporary)
+            ids.iter()
+                .try_for_each(|id| store.delete_snapshot(&volume, id, Reason::Requested))
+                .map_err(temporary)
         }))
     }
 

@@ -1,8 +1,10 @@
 //! Tests of copies within one directory of volumes, without reflinks.
 
 use std::ffi::OsStr;
+use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::path::Path;
 use std::sync::Arc;
 
 use nix::fcntl::AT_FDCWD;
@@ -11,6 +13,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, UtimensatFlags, utimensat};
 use nix::sys::time::TimeSpec;
 use swarm_types::container::VolumeMount;
+use swarm_types::meta::Labels;
 
 use super::super::ContainerKind;
 use super::super::entry::{Entry, Kind};
@@ -60,7 +63,7 @@ fn start(name: &str) -> VolumeStart {
 fn write(volumes: &Volumes, start: &VolumeStart, archive: &[u8]) -> Result<VolumeContent, String> {
     let mut arriving = volumes.arriving();
     let written = arriving.pass(start, archive, |_, _| Ok(true));
-    let put = written.and_then(|content| arriving.put().map(|()| content));
+    let put = written.and_then(|content| arriving.put().map(|_| content));
     put.map_err(|e| swarm_sys::error::chain(&e))
 }
 
@@ -156,14 +159,15 @@ async fn replaced_data_stays_for_a_week_and_can_return() {
     let (saved, _) = archive(&volumes, "saved");
     let mut arriving = volumes.arriving();
     arriving.pass(&start("db"), &saved[..], |_, _| Ok(true)).unwrap();
-    let former = arriving.put_beside().unwrap().unwrap();
+    let former = arriving.put().unwrap().unwrap();
     drop(arriving);
     let row = |name: &str| fs::read_to_string(volumes.data(name).join("row")).unwrap();
     assert_eq!([row("db"), row(&former)], ["saved", "db"]);
     assert!(former.starts_with("db.before-2026-11-"), "{former}");
     let record = volumes.record(&former).unwrap();
     assert_eq!((record.is_local, record.kept_until_ms), (true, NOW + 7 * 24 * 3_600_000));
-    assert!(!volumes.is_over(&record) && volumes.is_over(&Record { kept_until_ms: NOW, ..record }));
+    let huge = VolumeStart { size_bytes: u64::MAX, ..start("db") };
+    assert!(write(&volumes, &huge, &saved).unwrap_err().ends_with(&format!("`swarmctl volume rm {former}`")));
 
     let other = volumes.put_back("db", &former, Labels::new(), 5).unwrap().unwrap();
     assert_eq!([row("db"), row(&other)], ["db", "saved"]);
@@ -172,6 +176,48 @@ async fn replaced_data_stays_for_a_week_and_can_return() {
     assert_eq!(volumes.list().unwrap().len(), 3);
     volumes.note_start(&other, "c1", false, ContainerKind::Standalone).unwrap();
     assert_eq!(volumes.record(&other).unwrap().kept_until_ms, 0, "a container uses it");
+}
+
+#[tokio::test]
+async fn replaced_data_is_deleted_when_it_expires_or_is_a_duplicate() {
+    const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+    let (_dir, volumes) = volumes_at(1000);
+    fs::write(volume(&volumes, "db").await.join("row"), "1").unwrap();
+    let (bytes, content) = archive(&volumes, "db");
+    let replace = || {
+        let mut arriving = volumes.arriving();
+        arriving.pass(&start("db"), &bytes[..], |_, _| Ok(true)).unwrap();
+        let kept = arriving.put().unwrap().unwrap();
+        assert_eq!(arriving.content_to_compare(&kept).as_ref(), Some(&content));
+        volumes.delete_if_duplicate(&kept, &content).unwrap();
+        kept
+    };
+    assert!(!volumes.data(&replace()).exists());
+    let [expiring, mounted] = ["2", "3"].map(|row| {
+        fs::write(volumes.data("db").join("row"), row).unwrap();
+        replace()
+    });
+    volume(&volumes, &mounted).await;
+    for (now_ms, is_kept) in [(999 + WEEK_MS, true), (1000 + WEEK_MS, false)] {
+        Volumes::open(volumes.dir.clone(), "/none".into(), Arc::new(At(now_ms))).unwrap();
+        assert_eq!([&expiring, &mounted].map(|name| volumes.data(name).exists()), [is_kept, true]);
+    }
+}
+
+#[tokio::test]
+async fn displaced_data_goes_only_with_the_removal_of_its_own_volume() {
+    let (_dir, volumes) = volumes();
+    let mount = VolumeMount { generation: 5, ..VolumeMount::default() };
+    fs::write(volumes.ready("db", &mount, "").await.unwrap().join("row"), "1").unwrap();
+    volumes.displace("db", 9).unwrap();
+    for (name, up_to, left) in [("db", 0, 1), ("db", 4, 1), ("db", 9, 1), ("other", 7, 1), ("db", 7, 0)] {
+        volumes.delete_remains(name, up_to).unwrap();
+        assert_eq!(
+            (volumes.kept().unwrap().len(), volumes.data("db").exists()),
+            (left, false),
+            "{name} {up_to}"
+        );
+    }
 }
 
 #[tokio::test]
@@ -193,7 +239,7 @@ async fn a_failed_exchange_keeps_the_data_that_was_to_return() {
     volumes.put_back("db", FORMER, Labels::new(), 5).unwrap_err();
     let mut arriving = volumes.arriving();
     arriving.pass(&start("db"), &bytes[..], |_, _| Ok(true)).unwrap();
-    arriving.put_beside().unwrap_err();
+    arriving.put().unwrap_err();
     drop(arriving);
     umount(&place).unwrap();
     assert_eq!(volumes.list().unwrap(), before);
@@ -282,7 +328,11 @@ async fn what_comes_broken_changes_nothing() {
     let left = fs::read_dir(dir.path().join("volumes")).unwrap().map(|entry| entry.unwrap().file_name());
     let mut left: Vec<_> = left.collect();
     left.sort();
-    assert_eq!(left, [swarm_sys::file::RESERVE, "new", "old"], "nothing is left over");
+    assert_eq!(
+        left,
+        [swarm_sys::file::RESERVE, "new", "old", "old.before-1970-01-01T000000Z"],
+        "nothing else is left"
+    );
 }
 
 #[test]

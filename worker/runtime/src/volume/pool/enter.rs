@@ -27,6 +27,6 @@ impl Volumes {
                 Ok(read.map_err(io::Error::other)? == *content)
             })
         })?;
-        arriving.put()
+        arriving.put_duplicate()
     }
 }

@@ -11,12 +11,11 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use nix::sys::statfs::statfs;
-use swarm_sys::{file, tree};
+use swarm_sys::file;
 
 use super::{DIR, space};
 use crate::sys::reflink;
 use crate::volume::Volumes;
-use crate::volume::mount::{is_mounted, unmount};
 
 impl Volumes {
     /// True if the data of a volume can have snapshots.
@@ -136,23 +135,4 @@ fn try_reflink(dir: &Path) -> io::Result<bool> {
 pub(in crate::volume) fn is_pooled(place: &Path) -> bool {
     let pool = Path::new("..").join(DIR);
     fs::read_link(place).is_ok_and(|target| target.file_name().is_some() && target.parent() == Some(&*pool))
-}
-
-/// Removes a link into the pool with its directory. The link stays if the pool is not mounted.
-pub(in crate::volume) fn discard_link(link: &Path) -> io::Result<()> {
-    let volumes = link.parent().unwrap_or(link);
-    let root = volumes.with_file_name(DIR);
-    if !is_mounted(&root).unwrap_or(false) {
-        return Err(io::Error::other("the pool is not mounted"));
-    }
-    // Otherwise a power loss could bring back the link under its former name, with a part of the data.
-    file::sync_dir(volumes)?;
-    let dir = volumes.join(fs::read_link(link)?);
-    let data = dir.join("_data");
-    if data.exists() {
-        unmount(&data)?;
-    }
-    tree::remove_if_exists(&dir)?;
-    file::sync_dir(&root)?;
-    fs::remove_file(link)
 }

@@ -20,6 +20,7 @@ use swarm_types::time::{Clock, Timestamp};
 use swarm_types::volume::snapshot::SnapshotKind;
 
 use super::*;
+use crate::volume::Reason;
 use crate::volume::{Record, Volumes};
 
 const MIB: u64 = 1 << 20;
@@ -96,7 +97,7 @@ async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
     assert_eq!(["db", "plain", "none"].map(|name| volumes.has_reflinks(name)), [true, false, false]);
 
     // A daemon has ended in the middle of a copy. A directory without a link is not known to be useless.
-    volumes.prepare("half", &Record { needs_reflinks: true, ..Record::default() }).unwrap();
+    std::mem::forget(volumes.prepare("half", &Record { needs_reflinks: true, ..Record::default() }).unwrap());
     symlink("../pool/never-created", disk.path("volumes/.making-9-early")).unwrap();
     fs::create_dir(disk.path("pool/unknown")).unwrap();
     assert_eq!(disk.directories(), 3);
@@ -110,7 +111,7 @@ async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
     drop(held);
 
     volumes.take_snapshot("db", SnapshotId::new("one"), SnapshotKind::Requested, Timestamp(1)).unwrap();
-    volumes.remove("db").unwrap();
+    volumes.delete("db", Reason::Requested).unwrap();
     assert!(volumes.snapshots("db").unwrap().is_empty());
     volumes.pool.remove_if_empty(Duration::ZERO).unwrap();
     fs::remove_dir(disk.path("pool/unknown")).unwrap();
@@ -217,13 +218,13 @@ async fn a_pool_that_does_not_mount_gives_no_empty_volume() {
         chain(&volumes.ready("db", &pooled(), "").await.unwrap_err()),
         chain(&volumes.ready("other", &pooled(), "").await.unwrap_err()),
         chain(&volumes.outdated("db", &pooled()).unwrap_err()),
-        chain(&volumes.remove("db").unwrap_err()),
+        chain(&volumes.delete("db", Reason::Requested).unwrap_err()),
         chain(&volumes.list().unwrap_err()),
         volumes.pool_state().unwrap().error,
     ];
     assert!(errors.iter().all(|error| error.contains("xfs_repair")), "{errors:?}");
     assert_eq!(volumes.of("task").unwrap(), ["plain"], "other containers can be removed");
-    volumes.remove("plain").unwrap();
+    volumes.delete("plain", Reason::Requested).unwrap();
 
     fs::rename(disk.path(IMAGE), disk.path("away")).unwrap();
     let missing = chain(&volumes.ready("db", &pooled(), "").await.unwrap_err());

@@ -1,4 +1,4 @@
-//! [`Watch`]: a thread that lets the pool grow, and has snapshots removed when their time is over or space is short.
+//! [`Watch`]: a thread that lets the pool grow, and deletes snapshots and replaced data when their retention ends.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -10,7 +10,7 @@ use swarm_worker_agent::executor::volume::PoolState;
 use swarm_worker_core::pool::to_remove;
 
 use super::{RETRY, SNAPSHOTS, space};
-use crate::volume::Volumes;
+use crate::volume::{Reason, Volumes};
 
 /// Time between two measurements of a mounted pool. Programs cannot fill its free GiB within it.
 const MEASURE_EVERY: Duration = Duration::from_millis(250);
@@ -77,11 +77,12 @@ impl Volumes {
 
     /// Cleans in a thread of its own: the removal of many files must not delay the growth.
     fn start_cleaner(&self, is_short: bool) -> Option<JoinHandle<()>> {
-        if !self.pool.exists() && !self.dir.join(SNAPSHOTS).exists() {
-            return None;
-        }
         let volumes = self.clone();
         let clean = move || {
+            volumes.delete_expired();
+            if !volumes.pool.exists() && !volumes.dir.join(SNAPSHOTS).exists() {
+                return;
+            }
             let cleaned = volumes.clean(is_short).and_then(|()| volumes.pool.remove_if_empty(CLEAN_EVERY));
             if let Err(error) = cleaned {
                 tracing::warn!(%error, "old snapshots or an empty pool cannot be removed yet");
@@ -99,7 +100,7 @@ impl Volumes {
         let all = self.unpinned_snapshots()?;
         for snapshot in to_remove(&all, self.clock.wall(), is_short) {
             let (name, id) = (snapshot.volume.as_str(), snapshot.id.as_str());
-            match self.remove_snapshot(name, &snapshot.id) {
+            match self.delete_snapshot(name, &snapshot.id, Reason::Expired) {
                 Ok(()) => tracing::info!(volume.name = name, snapshot.id = id, is_short, "snapshot removed"),
                 Err(e) => {
                     tracing::warn!(

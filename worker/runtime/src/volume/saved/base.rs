@@ -15,7 +15,7 @@ use super::super::extent::changed_ranges;
 use super::super::pack::{look, open};
 use super::super::snapshot::Pinned;
 use super::super::unpack::parent_of;
-use super::super::{VolumeError, Volumes};
+use super::super::{Reason, VolumeError, Volumes};
 use super::snapshot::Origin;
 use crate::walk::Walk;
 
@@ -89,7 +89,7 @@ impl Bases {
     /// Removes the record of a snapshot. Its files go with the pin, in a thread.
     fn remove(&self, pinned: &Pinned) {
         let name = pinned.about().volume.as_str();
-        if let Err(e) = self.volumes.remove_snapshot(name, &pinned.about().id) {
+        if let Err(e) = self.volumes.delete_snapshot(name, &pinned.about().id, Reason::Temporary) {
             tracing::warn!(
                 volume.name = name,
                 error = chain(&e),

@@ -2,28 +2,23 @@
 //! turn for a change, and no container runs with it.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::Duration;
 
 use nix::unistd::syncfs;
-use swarm_sys::file::sync_dir;
-use swarm_types::container::volume::DATA_DIR;
-use swarm_types::time::Timestamp;
-use swarm_types::volume;
 use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
 
 use super::super::extent::changed_ranges;
 use super::super::generation::is_outdated;
 use super::super::pack::{look, open};
-use super::super::{Record, VolumeError, Volumes, discard, disk};
+use super::super::retire::Temporary;
+use super::super::{Record, VolumeError, Volumes, disk};
 use super::inode::parent_of;
 use super::{Pinned, check_name, clone_tree};
-use crate::sys::exchange;
 use crate::walk::{Walk, is_gone, open_plain};
 
 impl Volumes {
@@ -61,39 +56,33 @@ impl Volumes {
             labels: restore.labels.clone(),
             created_at_ms: if known.created_at_ms > 0 { known.created_at_ms } else { now_ms },
             written_at_ms: now_ms,
-            generation: Some(restore.generation),
+            generation: Some(restore.generation.max(if *name == restore.volume {
+                snapshot.generation
+            } else {
+                0
+            })),
             needs_reflinks: true,
             ..Record::default()
         };
         let making = self.prepare(name, &record).map_err(failed)?;
-        let data = making.join(DATA_DIR);
+        let data = making.data();
         let fill = || -> io::Result<()> {
             clone_tree(snapshot.data(), &data)?;
             Ok(syncfs(File::open(&data)?)?)
         };
-        let replaced = fill().map_err(failed).and_then(|()| self.put_restored(restore, &making));
-        // It has the former data now, or the unfinished copy.
-        if making.symlink_metadata().is_ok()
-            && let Err(error) = discard(&making)
-        {
-            tracing::warn!(path = %making.display(), %error, "an old copy of a volume cannot be removed yet");
-        }
-        replaced.map(Some)
+        fill().map_err(failed)?;
+        self.put_restored(restore, &making).map(Some)
     }
 
     /// Puts the directory `making` in the place of the volume, whose data is kept.
-    fn put_restored(&self, restore: &RestoreSnapshot, making: &Path) -> Result<Replaced, VolumeError> {
-        let (name, place) = (&restore.name, self.dir.join(&restore.name));
+    fn put_restored(&self, restore: &RestoreSnapshot, making: &Temporary) -> Result<Replaced, VolumeError> {
+        let name = &restore.name;
         let failed = |source| disk("restore", name, source);
-        if !self.exists(name).map_err(failed)? {
-            fs::rename(making, &place).and_then(|()| sync_dir(&self.dir)).map_err(failed)?;
-            return Ok(Replaced::Nothing);
-        }
         // Snapshots of a removed volume would not be listed.
         let record = self.record(name).map_err(failed)?;
         let generation = record.generation.unwrap_or(0);
         if !self.has_reflinks(name) || is_outdated(generation, restore.generation) {
-            return self.replace(name, making).map(Replaced::Volume);
+            return Ok(self.install(name, making)?.map_or(Replaced::Nothing, Replaced::Volume));
         }
         let earlier = match restore.replaced_id.is_empty() {
             true => None,
@@ -104,36 +93,10 @@ impl Volumes {
         let id = if is_free { restore.replaced_id } else { self.new_snapshot_id() };
         let at = if restore.replaced_at.is_zero() { self.clock.wall() } else { restore.replaced_at };
         let replaced = self.take_snapshot(name, id, SnapshotKind::Replaced, at)?;
-        exchange(making, &place).and_then(|()| sync_dir(&self.dir)).map_err(failed)?;
+        self.install_after(&replaced, making)?;
         // Without a container since the earlier call, its snapshot is the one with the data that users look for.
         let replaced = earlier.filter(|_| record.last_use.is_none()).unwrap_or(replaced);
         Ok(Replaced::Snapshot(replaced.about().clone()))
-    }
-
-    /// Renames a volume to one that stays until a user removes it, and returns that name; none if there is no such volume. A second
-    /// call with the same time returns the same.
-    pub(crate) fn set_aside(&self, name: &str, mut at: Timestamp) -> Result<Option<String>, VolumeError> {
-        let mut rename = || -> io::Result<Option<String>> {
-            check_name(name)?;
-            // The data that a restore has replaced in the same second has such a name too.
-            while self.record(&volume::replaced::name(name, at))?.kept_until_ms > 0 {
-                at = at.plus(Duration::from_secs(1));
-            }
-            let kept_as = volume::replaced::name(name, at);
-            if !self.exists(&kept_as)? {
-                if !self.exists(name)? {
-                    return Ok(None);
-                }
-                fs::rename(self.dir.join(name), self.dir.join(&kept_as))?;
-            }
-            sync_dir(&self.dir).map(|()| Some(kept_as))
-        };
-        let Some(kept_as) = rename().map_err(|source| disk("rename", name, source))? else { return Ok(None) };
-        self.commit_change(&kept_as, |record| {
-            (record.is_local, record.is_removed, record.kept_until_ms) = (true, false, 0);
-            record.owner.clear();
-        })?;
-        Ok(Some(kept_as))
     }
 }
 

@@ -11,7 +11,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
 use swarm_worker_core::pool::standby_bases_to_remove;
 
-use super::super::{VolumeError, Volumes, disk, pool};
+use super::super::{Reason, VolumeError, Volumes, disk, pool};
 use super::inode::Work;
 use super::pin::Pin;
 use super::tree::Tree;
@@ -97,8 +97,9 @@ impl Volumes {
         }
         let mut snapshots = self.unpinned_snapshots()?;
         snapshots.retain(|snapshot| snapshot.volume == name);
-        standby_bases_to_remove(&snapshots, now)
-            .try_for_each(|base| self.remove_snapshot(name, &base.id).map_err(io::Error::other))?;
+        standby_bases_to_remove(&snapshots, now).try_for_each(|base| {
+            self.delete_snapshot(name, &base.id, Reason::Temporary).map_err(io::Error::other)
+        })?;
         self.remove_spares().map(drop)
     }
 

@@ -19,6 +19,7 @@ use swarm_worker_agent::executor::volume::VolumeContent;
 use super::super::extent::{ExtentMap, changed_ranges};
 use super::super::pack::pack;
 use super::*;
+use crate::volume::Reason;
 
 /// By this clock, no change of a file is settled.
 const EARLY: u64 = 12;
@@ -298,7 +299,7 @@ fn snapshots_go_with_their_last_pin_and_their_volume() {
     fs::write(data.join("row"), "1").unwrap();
     let read = take(&volumes, "read", SnapshotKind::Base, 1);
     assert!(volumes.unpinned_snapshots().unwrap().is_empty());
-    volumes.remove_snapshot("db", &read.about().id).unwrap();
+    volumes.delete_snapshot("db", &read.about().id, Reason::Requested).unwrap();
     let killed = volumes.dir.join(".snapshots/db/killed");
     fs::create_dir_all(killed.join(DATA_DIR)).unwrap();
     assert!(ids(&volumes, "db").is_empty());
@@ -307,7 +308,7 @@ fn snapshots_go_with_their_last_pin_and_their_volume() {
     assert!(row.exists() && !killed.exists());
     drop(read);
     assert!(!row.exists());
-    volumes.remove_snapshot("db", &SnapshotId::new("..")).unwrap_err();
+    volumes.delete_snapshot("db", &SnapshotId::new(".."), Reason::Requested).unwrap_err();
 
     let store = |id: &str, generation: u64| {
         let (id, kind) = (SnapshotId::new(id), SnapshotKind::Standby);
@@ -319,36 +320,38 @@ fn snapshots_go_with_their_last_pin_and_their_volume() {
     store("old", 5);
     store("copy", 9);
     drop(take(&volumes, "kept", SnapshotKind::Deploy, 2));
-    assert_eq!(ids(&volumes, "db"), ["kept", "copy"]);
+    assert_eq!(ids(&volumes, "db"), ["kept", "old", "copy"], "a higher generation proves no removal");
+    volumes.delete_snapshot("db", &SnapshotId::new("old"), Reason::Requested).unwrap();
     let copies = volumes.standby_snapshots().unwrap();
     assert_eq!(
         copies.iter().map(|one| (one.volume.as_str(), one.id.as_str())).collect::<Vec<_>>(),
         [("db", "copy")]
     );
-    volumes.remove("db").unwrap();
-    volumes.remove_snapshots("db", 8).unwrap();
+    volumes.delete("db", Reason::Requested).unwrap();
+    volumes.delete_remains("db", 8).unwrap();
     assert_eq!(ids(&volumes, "db"), ["copy"], "the managers rely on it");
     let (volume, name, id) = ("db".to_owned(), "db".to_owned(), SnapshotId::new("copy"));
     let later = RestoreSnapshot { volume, id, name, generation: 10, ..RestoreSnapshot::default() };
     assert_eq!(volumes.restore_snapshot(&later).unwrap(), None, "it is of a removed volume");
-    volumes.remove_snapshots("db", 9).unwrap();
+    volumes.delete_remains("db", 9).unwrap();
     assert!(!volumes.dir.join(DIR).exists());
 }
 
 #[test]
-fn a_volume_is_set_aside_once() {
+fn a_volume_is_set_aside_even_if_the_name_is_taken() {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let volumes = Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(At(EARLY))).unwrap();
     let at = Timestamp(1_795_232_523_007);
     assert_eq!(volumes.set_aside("db", at).unwrap(), None);
-    for row in ["newer", "later"] {
+    for (row, time) in [("newer", "034203"), ("later", "034204")] {
         volumes.create("db", &BTreeMap::new(), &Labels::new()).unwrap();
         fs::write(volumes.data("db").join("row"), row).unwrap();
         let kept_as = volumes.set_aside("db", at).unwrap().unwrap();
-        assert_eq!(kept_as, "db.before-2026-11-21T034203Z");
-        assert_eq!(fs::read_to_string(volumes.data(&kept_as).join("row")).unwrap(), "newer");
-        assert_eq!(volumes.data("db").exists(), row == "later");
+        assert_eq!(kept_as, format!("db.before-2026-11-21T{time}Z"));
+        assert_eq!(fs::read_to_string(volumes.data(&kept_as).join("row")).unwrap(), row);
+        assert_eq!(volumes.set_aside("db", at).unwrap(), Some(kept_as), "a repeated order");
     }
+    volumes.create("db", &BTreeMap::new(), &Labels::new()).unwrap();
     let refused =
         volumes.take_snapshot("db", SnapshotId::new("one"), SnapshotKind::Requested, at).unwrap_err();
     assert!(chain(&refused).contains("volume update --snapshots db"), "{refused:?}");

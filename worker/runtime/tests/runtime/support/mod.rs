@@ -78,6 +78,10 @@ impl Place {
 
     /// Opens the executor of a daemon with these containers.
     pub fn executor(&self) -> RuntimeExecutor {
+        self.executor_with(Arc::new(SystemClock))
+    }
+
+    pub fn executor_with(&self, clock: Arc<dyn Clock>) -> RuntimeExecutor {
         let settings = executor::Settings {
             dir: self.dir.path().to_owned(),
             cgroup_parent: self.parent.clone(),
@@ -93,7 +97,7 @@ impl Place {
             generic_resources: Default::default(),
             image_rules: Rules { disk_percent: 100, max_age: None },
         };
-        RuntimeExecutor::open(settings, Arc::new(SystemClock)).expect("open")
+        RuntimeExecutor::open(settings, clock).expect("open")
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

@@ -17,6 +17,7 @@ use swarm_worker_agent::executor::volume::VolumeContent;
 
 use super::MIB;
 use super::machine::{BTRFS, COMPRESSED_BTRFS, FileSystem, Machine, has_btrfs, run, send_standby_copy};
+use crate::volume::Reason;
 use crate::volume::pack::pack;
 
 fn content(root: &Path) -> VolumeContent {
@@ -101,8 +102,8 @@ fn use_snapshots(file_system: FileSystem) -> usize {
     };
     assert_eq!((content(&data), stored("db", replaced.id)), (first, second));
     assert_eq!(volumes.pool_state(), None);
-    volumes.remove("db").unwrap();
-    volumes.remove_snapshots("copy", 1).unwrap();
+    volumes.delete("db", Reason::Requested).unwrap();
+    volumes.delete_remains("copy", 1).unwrap();
     let left = fs::read_dir(&volumes.dir).unwrap().map(|entry| entry.unwrap().file_name());
     assert_eq!(left.collect::<Vec<_>>(), [swarm_sys::file::RESERVE]);
     differences

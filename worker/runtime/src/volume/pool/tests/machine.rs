@@ -168,5 +168,5 @@ pub(super) fn send_standby_copy(
         return Err(VolumeError::Differs("copy".into()));
     }
     arriving.pass(&start, &archive[..], |_, copy| Ok(*copy == content))?;
-    arriving.put().map(|()| archive.len())
+    arriving.put().map(|_| archive.len())
 }

@@ -20,6 +20,7 @@ use swarm_worker_agent::executor::volume::VolumeStart;
 
 use super::MIB;
 use super::machine::{BTRFS, EXT4, FileSystem, Machine, XFS, has_btrfs, run, send_standby_copy};
+use crate::volume::Reason;
 use crate::volume::pack::pack;
 use crate::volume::pool::{is_pooled, space};
 use crate::volume::{Record, Volumes};
@@ -44,7 +45,7 @@ type State = BTreeMap<String, Data>;
 enum Step {
     /// Creates the volume `empty`, with reflinks.
     Create,
-    /// Receives the volume as in a move, with this byte in all pages. True: it needs reflinks.
+    /// Receives the volume as in a move, with this byte in all pages, and removes the replaced data. True: it needs reflinks.
     Receive(u8, bool),
     EnterPool,
     GrowPool,
@@ -91,7 +92,11 @@ impl Step {
     fn run(self, volumes: &Volumes) -> Result<(), Box<dyn Error>> {
         match self {
             Step::Create => volumes.make("empty", &Record { needs_reflinks: true, ..Record::default() })?,
-            Step::Receive(byte, needs_reflinks) => receive(volumes, byte, needs_reflinks)?.put()?,
+            Step::Receive(byte, needs_reflinks) => {
+                if let Some(kept) = receive(volumes, byte, needs_reflinks)?.put()? {
+                    volumes.delete(&kept, Reason::Requested)?;
+                }
+            }
             Step::EnterPool => volumes.give_reflinks("db")?,
             Step::GrowPool => {
                 // A pool keeps 1 GiB free.
@@ -111,8 +116,8 @@ impl Step {
             Step::Standby(id, base) => {
                 send_standby_copy(volumes, id, base)?;
             }
-            Step::RemoveSnapshot(name, id) => volumes.remove_snapshot(name, &id)?,
-            Step::Remove(name) => volumes.remove(name)?,
+            Step::RemoveSnapshot(name, id) => volumes.delete_snapshot(name, &id, Reason::Requested)?,
+            Step::Remove(name) => volumes.delete(name, Reason::Requested)?,
         }
         Ok(())
     }
@@ -309,7 +314,13 @@ fn cut_during(file_system: FileSystem, is_pool_needed: bool) {
             });
             eprintln!("seed {seed}: power cut in {step:?}");
             volumes = machine.boot();
-            let (found, after) = (recover(&machine, &volumes), step.apply(&state, is_pool_needed));
+            let (mut found, after) = (recover(&machine, &volumes), step.apply(&state, is_pool_needed));
+            for (kept, _) in volumes.kept().unwrap() {
+                let data = found.remove(&kept);
+                let is_either = [state.get("db"), after.get("db")].contains(&data.as_ref());
+                assert!(matches!(step, Step::Receive(..)) && is_either, "{kept} is {data:?}");
+                volumes.delete(&kept, Reason::Requested).unwrap();
+            }
             for name in state.keys().chain(after.keys()).chain(found.keys()) {
                 let (now, allowed) = (found.get(name), [state.get(name), after.get(name)]);
                 assert!(allowed.contains(&now), "{name} is {now:?}, and none of {allowed:?}");
@@ -394,13 +405,13 @@ fn renamed_volumes_keep_their_records() {
     let volumes = machine.open();
     Step::Receive(1, true).run(&volumes).unwrap();
     let mut arriving = receive(&volumes, 2, true).unwrap();
-    let former = arriving.put_beside().unwrap().unwrap();
+    let former = arriving.put().unwrap().unwrap();
     drop(arriving);
     let volumes = reboot();
     assert!(volumes.record(&former).unwrap().kept_until_ms > 0);
 
     // Without a volume to replace, no later sync of the pool covers the record.
-    volumes.remove("db").unwrap();
+    volumes.delete("db", Reason::Requested).unwrap();
     volumes.put_back("db", &former, Labels::new(), 7).unwrap();
     let volumes = reboot();
     let record = volumes.record("db").unwrap();

@@ -20,6 +20,7 @@ use swarm_types::volume::snapshot::SnapshotKind;
 use super::MIB;
 use super::machine::{BTRFS, EXT4, FileSystem, Machine, XFS, has_btrfs, run, send_standby_copy};
 use super::power_loss::setting;
+use crate::volume::Reason;
 use crate::volume::{Record, VolumeError, Volumes};
 use crate::walk::Walk;
 
@@ -110,7 +111,7 @@ impl Pair {
         self.base = Some(id);
         for name in ["db", "copy"] {
             for old in self.volumes.snapshots(name)?.iter().filter(|one| one.id != id) {
-                self.volumes.remove_snapshot(name, &old.id)?;
+                self.volumes.delete_snapshot(name, &old.id, Reason::Requested)?;
             }
         }
         Ok(())
@@ -328,7 +329,7 @@ fn unchanged_files_are_neither_cloned_nor_sent_and_nothing_is_left() {
     assert_eq!(trees(), [1, 2], "spares go when space is short");
     pair.cycle();
     for name in ["db", "copy"] {
-        pair.volumes.remove_snapshot(name, &pair.base.unwrap()).unwrap();
+        pair.volumes.delete_snapshot(name, &pair.base.unwrap(), Reason::Requested).unwrap();
     }
     assert!(!snapshots.exists());
 }
