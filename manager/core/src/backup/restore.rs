@@ -1,7 +1,7 @@
 //! Restore: the changes that turn the state in a backup into that of a new cluster with one manager, on another machine.
 //!
 //! Reads:   the cluster, nodes, volumes.
-//! Writes:  Node: the new manager, roles and states of all others; `Cluster.restored_at`; Volume.standby.
+//! Writes:  Node: the new manager, roles and states of all others; `Cluster.restored_at`; Volume: `standby`, open operations.
 //! Never:   changes services, networks, secrets or tasks: nodes that still run go on with theirs.
 //! Start:   [`restore`], [`continue_alone`].
 
@@ -21,6 +21,7 @@ use crate::control::Denied;
 use crate::control::cluster::{self, new_node};
 use crate::node;
 use crate::store::{Draft, View};
+use crate::volume::survey::stop_open_operations;
 
 /// Distance between the last term of a backup and the first one of the restored cluster. The lost managers had more terms
 /// since, and `swarmctl init --force-new-cluster` skips 2^32 each time. Nodes ignore leaders of earlier terms.
@@ -67,6 +68,7 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
     draft.put_cluster(cluster);
     node::promotion::keep_only(draft, &restoring.node);
     crate::volume::standby::restored::mark(draft);
+    stop_open_operations(draft);
     let away: Vec<Node> = draft.nodes().map(|node| Node::clone(node)).collect();
     let own = restoring.membership.addr.parse::<SocketAddr>().map(|addr| addr.ip());
     for node in away.into_iter().filter(|node| node.status.reason != NodeReason::Left) {
@@ -100,6 +102,8 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
 /// The others may have moved volumes without this one, so its records of them count as those of a backup.
 pub fn continue_alone(draft: &mut Draft, id: &NodeId) -> bool {
     let had_others = node::promotion::keep_only(draft, id);
+    // Also without others: the state directory may be a copy from an earlier time.
+    stop_open_operations(draft);
     let has_data = draft.volumes().any(|volume| volume.newest().is_some());
     if had_others
         && has_data

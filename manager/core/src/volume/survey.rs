@@ -3,7 +3,7 @@
 //! Reads:   Cluster: `restored_at`; volumes, the services that use them, nodes; the data that nodes have listed.
 //! Writes:  Volume: older copies that had no record; `moving` and `restore_error`, which stop the tasks until a user decides.
 //! Never:   chooses another copy; lets tasks wait for a node that has not reported.
-//! Start:   [`Survey`], [`record`].
+//! Start:   [`Survey`], [`record`], [`stop_open_operations`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove};
 
 use crate::store::{Draft, View};
+use crate::volume::stack_data::failed::keeps_stopped;
 
 /// Time after a restore in which nodes are checked. Later, the copy in use has probably more writes than it lacks.
 const LASTS: Duration = Duration::from_secs(24 * 3600);
@@ -153,6 +154,29 @@ pub fn record(draft: &mut Draft, finding: &Finding) {
     draft.put_volume(volume);
 }
 
+/// Ends the moves, restores and rollbacks in a state that may be outdated, and stops their tasks until a user chooses the data. They
+/// may have finished since, and would then replace newer data if they ran again.
+pub fn stop_open_operations(draft: &mut Draft) {
+    let open: Vec<Arc<Volume>> = draft.volumes().filter(|volume| !keeps_stopped(volume)).cloned().collect();
+    for volume in open {
+        let Some(moving) = volume.moving.filter(|moving| moving.purpose != Purpose::Save) else { continue };
+        let mut volume = Volume { moving: None, ..Arc::unwrap_or_clone(volume) };
+        if let Some(snapshot) = &mut volume.deploy_snapshot {
+            snapshot.restoring = None;
+        }
+        if is_followed(draft, &volume.spec.annotations.name) {
+            let (step, purpose) = (MoveStep::Stopped, Purpose::Save);
+            volume.moving = Some(VolumeMove { step, step_at: draft.now(), purpose, ..moving });
+            volume.restore_error = format!(
+                "it was being {} to node {} in the recovered state of the cluster, and that may have finished",
+                moving.purpose.as_str(),
+                draft.node_name(&moving.to)
+            );
+        }
+        draft.put_volume(volume);
+    }
+}
+
 /// False if the volume is only a cache, or each node has its own copy.
 fn is_followed(view: &View, name: &str) -> bool {
     let waits = |service: &&Arc<Service>| {
@@ -165,7 +189,7 @@ fn is_followed(view: &View, name: &str) -> bool {
     users.is_empty() || users.iter().any(waits)
 }
 
-/// True if [`record`] has stopped the tasks of the volume. A backup that stops them never leaves an error.
+/// True if [`record`] or [`stop_open_operations`] has stopped the tasks of the volume. A backup that stops them never leaves an error.
 pub(crate) fn awaits_choice(volume: &Volume) -> bool {
     !volume.restore_error.is_empty() && volume.moving.is_some_and(|moving| moving.purpose == Purpose::Save)
 }

@@ -101,6 +101,47 @@ fn tasks_run_until_the_rest_is_copied_and_start_with_the_data() {
 }
 
 #[test]
+fn a_recovered_cluster_repeats_no_operation_and_waits_for_a_choice() {
+    use crate::backup::restore::{Restoring, continue_alone, restore};
+    use crate::volume::control::{Choice, use_copy};
+    use swarm_types::volume::snapshot::DeploySnapshot;
+
+    for (is_restore, is_rollback) in [(true, false), (false, false), (true, true), (false, true)] {
+        let mut m = Moving::begin();
+        let (id, from) = (m.id, m.moving.from);
+        m.world.change(|draft| {
+            if is_rollback {
+                let snapshot = DeploySnapshot { restoring: Some("new".into()), ..DeploySnapshot::default() };
+                let moving = VolumeMove { step: MoveStep::Stopped, purpose: Purpose::Restore, ..m.moving };
+                let volume = Volume { moving: Some(moving), ..Volume::clone(draft.volume(&id).unwrap()) };
+                draft.put_volume(Volume { deploy_snapshot: Some(Box::new(snapshot)), ..volume });
+                assert_eq!(crate::volume::stack_data::rollback::open(draft).len(), 1);
+            }
+            draft.put_cluster(Default::default());
+            match is_restore {
+                true => restore(draft, Restoring { node: "new".into(), ..Restoring::default() }).unwrap(),
+                false => assert!(!continue_alone(draft, &from)),
+            }
+        });
+        m.world.set_state(from.as_str(), NodeState::Ready);
+        m.world.change(|draft| assert_eq!(resume(draft, draft.now()), []));
+        m.world.settle(HOUR);
+        assert_eq!(crate::volume::stack_data::rollback::open(&m.world.view()), []);
+        assert_eq!(m.places(), []);
+        let view = m.world.view();
+        let waiting = view.tasks_of_service(&m.db).find(|task| task.is_wanted()).unwrap();
+        assert!(
+            waiting.status.err.ends_with("`swarmctl volume use --node NODE data`"),
+            "{}",
+            waiting.status.err
+        );
+        m.world.change(|draft| use_copy(draft, &id, Choice::Of(from)).unwrap());
+        m.world.settle(HOUR);
+        assert_eq!(m.places(), [from]);
+    }
+}
+
+#[test]
 fn the_new_node_may_fetch_the_image_before_the_tasks_come() {
     let m = Moving::begin();
     let may_have = |image| crate::image::source::may_have(&m.world.view(), &m.moving.to, image);
