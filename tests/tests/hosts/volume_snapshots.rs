@@ -162,9 +162,24 @@ fn a_drain_and_a_shutdown_switch_over_to_the_standby_copy_with_every_write() {
     assert_eq!(written.code, 0, "{written}");
     until("the leader relays a write from the host", || relays(&h) > 0);
 
+    // Both containers have exited. Only the one that can write prevents a switchover, and no task is stopped for it.
+    h.ok(first, "run --name reader --network none -v db:/data:ro demo:1 sh -c :");
+    h.ok(first, "run --name writer --network none -v db:/data demo:1 sh -c :");
+    let held = h.ctl("m1", &format!("node update --availability drain {first}")).err;
+    assert!(
+        held.contains(&format!("keeps running on {first}")) && held.contains("standalone container"),
+        "{held}"
+    );
+    let before = taken_at();
+    until("the next copy is made", || taken_at() != before);
+    h.ok("m1", &format!("node update --availability active {first}"));
+    h.ok(first, "rm writer");
+    until_ready(first, second, 0);
+
     let drained = h.ctl("m1", &format!("node update --availability drain {first}"));
     assert!(drained.err.contains(&format!("switches over to {second}")), "{drained}");
     until("the task has moved", || h.running("m1", "db").iter().any(|task| task.node == second));
+    h.ok(first, "rm reader");
     h.ok("m1", &format!("node update --availability active {first}"));
     until_ready(second, first, 1);
 

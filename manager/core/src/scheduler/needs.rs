@@ -23,7 +23,7 @@ use super::filter::FilterReason;
 use super::volume::{Company, Home, home};
 use crate::control::encryption::encrypts;
 use crate::store::View;
-use crate::volume::standby::failover;
+use crate::volume::standby::{failover, switchover};
 
 /// Requirements of a task for its node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -54,6 +54,8 @@ pub(super) struct VolumeNeed {
     nodes: BTreeSet<NodeId>,
     home: Home,
     moving: Option<VolumeMove>,
+    /// Node that takes the task even if it is drained, because the volume cannot switch over from it.
+    held_on: Option<NodeId>,
     tie: Tie,
 }
 
@@ -140,6 +142,11 @@ impl Needs {
         self.volumes.iter().find_map(|volume| volume.missing(&node.id))
     }
 
+    /// Returns the name of a volume that cannot switch over from the node.
+    pub(super) fn held_on(&self, node: &NodeId) -> Option<&str> {
+        self.volumes.iter().find(|volume| volume.held_on == Some(*node)).map(|volume| volume.name.as_str())
+    }
+
     /// True if the node of the first task determines where the other tasks of its template may run: with a new volume, or
     /// when it takes the place beside the newest data of a cache.
     pub(crate) fn decides_for_others(&self) -> bool {
@@ -202,8 +209,12 @@ impl Needs {
     }
 
     /// Returns a notice for the user if a volume of a task on this node has its newest data elsewhere, with the copy that
-    /// the task uses, or if it lacks the last seconds after a failover; otherwise empty.
+    /// the task uses, if it lacks the last seconds after a failover, or if it keeps the task on a drained node; otherwise empty.
     pub(super) fn notice(&self, view: &View, node: &NodeId) -> String {
+        let held = self.held_on(node).and_then(|name| view.volume_by_name(name));
+        if let Some(volume) = held.filter(|_| switchover::is_drained(view, node)) {
+            return format!("started on a drained node, because {}", switchover::hold_reason(volume));
+        }
         let elsewhere = self.volumes.iter().find_map(|volume| match &volume.home {
             Home::On(nodes) if !nodes.contains(node) => Some((volume, nodes)),
             Home::Unknown(nodes) if !nodes.contains(node) => Some((volume, nodes)),
@@ -290,6 +301,9 @@ fn volume_needs(view: &View, spec: &TaskSpec, owner: Owner<'_>, is_global: bool)
         let need = VolumeNeed {
             nodes: known.map(|volume| volume.nodes.clone()).unwrap_or_default(),
             moving: known.and_then(|volume| volume.moving),
+            held_on: known
+                .and_then(|volume| switchover::held_on(volume))
+                .filter(|holder| matches!(&home, Home::On(nodes) if nodes.contains(holder))),
             tie: match wanted.mount.follow.waits()
                 || known.is_some_and(|volume| volume.standby.is_some())
                 || cache::is_data_of_others(view, owner.service, &wanted.name)

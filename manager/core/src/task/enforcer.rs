@@ -36,7 +36,7 @@ use crate::store::View;
 use crate::store::{Event, Object};
 use crate::task::rules::{Unfit, has_closed_port, unfit};
 use crate::task::succession::takes_place;
-use crate::volume::standby::switchover::awaits_copy;
+use crate::volume::standby::switchover::held_on;
 use handover::Step;
 
 /// The control loop. Keeps only the nodes and tasks to check next, and timers for nodes whose tasks are given up after
@@ -84,9 +84,9 @@ impl ControlLoop for Enforcer {
                 self.dirty_nodes.insert(new.id);
             }
             Event::Updated { old: Object::Volume(old), new: Object::Volume(new) }
-                if old.moving != new.moving || awaits_copy(old) != awaits_copy(new) =>
+                if old.moving != new.moving || held_on(old) != held_on(new) =>
             {
-                self.dirty_nodes.extend(awaits_copy(old).into_iter().chain(awaits_copy(new)));
+                self.dirty_nodes.extend(held_on(old).into_iter().chain(held_on(new)));
                 self.dirty_nodes.extend(old.moving.iter().chain(&new.moving).map(|moving| moving.from));
             }
             Event::Created(Object::Task(task)) if !task.node.is_empty() => {
@@ -221,7 +221,7 @@ impl Enforcer {
     }
 }
 
-/// True if the task stays on a drained node while its volume is being moved, or copied to its standby node.
+/// True if the task stays on a drained node while its volume is being moved, or cannot switch over to its standby node.
 fn stays_for_data(view: &View, task: &Task, why: Unfit) -> bool {
     why == Unfit::Drained && is_copied(view, task)
 }
@@ -231,9 +231,8 @@ fn is_copied(view: &View, task: &Task) -> bool {
     let is_leaving = |moving: VolumeMove| moving.step == MoveStep::Copying && moving.from == task.node;
     let mut volumes = volumes(&task.spec, Owner::of(task));
     volumes.any(|volume| {
-        view.volume_by_name(&volume.name).is_some_and(|known| {
-            known.moving.is_some_and(is_leaving) || awaits_copy(known) == Some(task.node)
-        })
+        view.volume_by_name(&volume.name)
+            .is_some_and(|known| known.moving.is_some_and(is_leaving) || held_on(known) == Some(task.node))
     })
 }
 

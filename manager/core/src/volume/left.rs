@@ -98,7 +98,7 @@ pub fn take_along(draft: &mut Draft, node: &NodeId) -> Vec<(VolumeId, VolumeMove
         let mut services = services.iter().filter_map(|service| view.service_by_name(service));
         let Some(service) = services.find(|service| !service.spec.mode.is_per_node()) else { continue };
         let place = places.entry(service.id).or_insert_with(|| outlook.next(service, name));
-        if let Some(place) = place.as_ref().filter(|place| !place.notice.is_empty())
+        if let Some(place) = place.as_ref().filter(|place| place.node != *node && !place.notice.is_empty())
             && let Ok(moving) = begin(draft, &volume.id, place.node)
         {
             moves.push((volume.id, moving));
@@ -171,7 +171,10 @@ pub fn suggested_moves(
         let name = &volume.spec.annotations.name;
         takeover(&draft, volume, services).is_none()
             && draft.volume(&volume.id).is_some_and(|volume| volume.moving.is_none())
-            && users.any(|user| !user.spec.mode.is_per_node() && outlook.next(user, name).is_none())
+            && users.any(|user| {
+                !user.spec.mode.is_per_node()
+                    && outlook.next(user, name).is_none_or(|place| place.node == *node)
+            })
     });
     // A standby node has most of the data already, so it decides for the other volumes.
     left.sort_by_key(|(volume, _)| volume.standby.is_none());
@@ -248,9 +251,16 @@ fn takeover(after: &View, volume: &Volume, services: &[String]) -> Option<String
     match after.node(&standby.holder) {
         Some(node) if node.status.state == NodeState::Ready => {
             let text = format!("service {services} switches over to {to} with all data of volume {name}");
-            Some(match switchover::awaits_copy(volume) {
-                Some(_) => format!("{text} once a standby copy has succeeded, and keeps running until then"),
-                None => format!("{text}, unless a standalone container has that volume"),
+            Some(match (switchover::held_on(volume), standby.error.as_str()) {
+                (None, _) => format!("{text}, unless a standalone container can write to that volume"),
+                (Some(_), "") => {
+                    format!("{text} once a standby copy has succeeded, and keeps running until then")
+                }
+                (Some(_), _) => format!(
+                    "service {services} keeps running on {}, because {}",
+                    node.display_name(),
+                    switchover::hold_reason(volume)
+                ),
             })
         }
         Some(_) | None => standby.copy.map(|copy| {
@@ -276,6 +286,10 @@ fn effect(after: &View, outlook: &mut Outlook<'_>, id: &VolumeId, services: &[St
     let (mut effects, mut waiting) = (Vec::new(), Vec::new());
     let services = services.iter().filter_map(|name| after.service_by_name(name));
     for service in services.filter(|service| !service.spec.mode.is_per_node()) {
+        if let Some(effect) = stay(after, volume, service) {
+            effects.push(effect);
+            continue;
+        }
         match outlook.next(service, name) {
             Some(Place { node, notice }) if !notice.is_empty() => {
                 let (service, node) = (&service.spec.annotations.name, after.node_name(&node));
@@ -288,6 +302,24 @@ fn effect(after: &View, outlook: &mut Outlook<'_>, id: &VolumeId, services: &[St
     }
     effects.extend(wait(after, volume, &waiting));
     effects
+}
+
+/// Returns the effect for a service that one of its volumes keeps on the drained node with the data of `volume`.
+fn stay(after: &View, volume: &Volume, service: &Service) -> Option<String> {
+    let node = volume.newest().map(|(node, _)| node).filter(|node| switchover::is_leaving(after, node))?;
+    let held = after.volumes().find(|one| {
+        switchover::held_on(one) == Some(node)
+            && service.spec.uses_volume(&service.id, &one.spec.annotations.name)
+    })?;
+    let to = destination(after, &held.spec.annotations.name, &node);
+    Some(format!(
+        "service {} keeps running on {}, because {}; you can move the data with `swarmctl volume move {} {}`",
+        service.spec.annotations.name,
+        after.node_name(&node),
+        switchover::hold_reason(held),
+        volume.spec.annotations.name,
+        to.map_or_else(|| "NODE".into(), |to| after.node_name(&to))
+    ))
 }
 
 /// Returns the effect for services that wait for a volume, with the commands that help.

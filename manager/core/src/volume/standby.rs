@@ -143,9 +143,12 @@ pub fn copied(
             )));
         };
         let is_current = job.is_final && !is_used_since(draft, volume, &job.from, taken_at);
+        let keeps_error = switchover::is_backing_off(draft, volume, draft.now());
         changed.push(edited(volume, |standby| {
             (standby.copy, standby.previous) = (Some(StandbyCopy { snapshot, taken_at, is_current }), None);
-            standby.error.clone_from(&standby.obstacle);
+            if !keeps_error {
+                standby.error.clone_from(&standby.obstacle);
+            }
         }));
     }
     for volume in changed {
@@ -163,7 +166,10 @@ fn is_used_since(view: &View, volume: &Volume, node: &NodeId, time: Timestamp) -
 
 /// Records why a copy has failed.
 pub fn copy_failed(draft: &mut Draft, job: &CopyJob, why: &str) {
-    set_error(draft, &job.volumes, job.to, why);
+    // An ordinary copy can fail because its tasks are stopping. Only the final copy decides on the switchover.
+    if job.is_final || !job.volumes.iter().any(|name| switchover::has_begun(draft, name)) {
+        set_error(draft, &job.volumes, job.to, why);
+    }
 }
 
 /// Sets the error of those volumes whose standby node is still `node`.

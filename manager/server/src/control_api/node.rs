@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control;
-use swarm_manager_core::store::View;
+use swarm_manager_core::store::{Draft, View};
 use swarm_manager_core::volume::left::{Change, effects, left_behind, suggested_moves, take_along};
+use swarm_manager_core::volume::standby::switchover;
 use swarm_manager_raft::MemberRole;
 use swarm_manager_raft::node::MemberStatus;
 use swarm_proto::v1;
@@ -15,6 +16,7 @@ use tonic::Status;
 use crate::call::status::{denied, malformed};
 use crate::monitoring::alert::outage::is_in_election;
 use crate::shared::Shared;
+use crate::volume::standby::copy::usage::blocked_on;
 use crate::{node, volume};
 
 fn entry(shared: &Shared, view: &View, node: &Node) -> v1::NodeEntry {
@@ -101,10 +103,17 @@ pub(super) async fn update(
     }
     let is_drained = |view: &View| view.node(&id).is_some_and(|n| n.spec.availability == Availability::Drain);
     let is_drain = !is_drained(&before) && spec.availability == Availability::Drain;
-    let warnings = if is_drain { effects(&before, &id, Change::Drain, shared.now()) } else { Vec::new() };
+    // In the same transaction as the drain, so that no task is stopped for a switchover that cannot succeed.
+    let blocked = if is_drain { Box::pin(blocked_on(shared, id)).await } else { Vec::new() };
+    let hold =
+        move |draft: &mut Draft| blocked.iter().for_each(|(name, why)| switchover::hold(draft, name, why));
+    let mut held = Draft::new(before.clone(), shared.now());
+    hold(&mut held);
+    let warnings = if is_drain { effects(&held, &id, Change::Drain, shared.now()) } else { Vec::new() };
     let wanted = spec.clone();
     volume::moving::begin_with(shared, move |draft| {
         control::node::update(draft, &id, version, wanted.clone(), &members)?;
+        hold(draft);
         Ok(if is_drain { take_along(draft, &id) } else { Vec::new() })
     })
     .await?;

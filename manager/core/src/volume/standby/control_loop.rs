@@ -185,13 +185,22 @@ fn fail_back(plan: &mut Plan, ctx: &mut Context<'_>, group: &Group, node: NodeId
 /// Sets the standby node of a group, and the reason why it gets no copy or no failover.
 fn place(plan: &mut Plan, group: &Group) {
     let node = group.choose_node(plan);
-    let with_node =
-        |volume: &Arc<Volume>| Arc::new(edited(volume, |standby| previous::change_node(standby, node)));
+    let is_drained = is_ready(plan, &group.holder) && switchover::is_drained(plan, &group.holder);
+    let change_node = |standby: &mut Standby| {
+        let is_other = standby.node != node;
+        previous::change_node(standby, node);
+        if is_other && is_drained && standby.copy.is_some() {
+            standby.error = "the earlier copy on the new standby node has not caught up yet".into();
+        }
+    };
+    let with_node = |volume: &Arc<Volume>| Arc::new(edited(volume, change_node));
     let group = Group { holder: group.holder, volumes: group.volumes.iter().map(with_node).collect() };
     let obstacle = obstacle::of(plan, &group).unwrap_or_default();
     let is_lost = !is_ready(plan, &group.holder);
     // While a switchover is held up, a standalone container can write on the drained node.
     let is_held_up = !is_lost && !switchover::needs_final_copy(plan, &group);
+    // The copy has aged during the obstacle, so the tasks of a drained holder run until the next one.
+    let awaits_copy = is_drained && obstacle.is_empty();
     for volume in &group.volumes {
         let with_obstacle = |standby: &mut Standby| {
             if let Some(copy) = standby.copy.as_mut().filter(|_| is_held_up) {
@@ -199,7 +208,7 @@ fn place(plan: &mut Plan, group: &Group) {
             }
             // The error of a copy stays until the next one succeeds.
             if standby.error.is_empty()
-                || standby.error == standby.obstacle
+                || (standby.error == standby.obstacle && !awaits_copy)
                 || (is_lost && !obstacle.is_empty())
             {
                 standby.error.clone_from(&obstacle);

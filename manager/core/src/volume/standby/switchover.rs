@@ -1,21 +1,33 @@
 //! Switchover: a holder that is drained or shutting down passes its volumes to the standby node, and loses no write.
 //!
 //! Reads:   volumes, the services and tasks that use them, nodes.
-//! Writes:  nothing: [`failover`] carries it out.
+//! Writes:  Volume.standby: `error`. [`failover`] carries it out.
 //! Never:   stops tasks: the enforcer does, as on every such node.
-//! Start:   [`is_pending`].
+//! Start:   [`held_on`], [`is_pending`].
 //!
 //! ```text
 //! the tasks stop ──▶ final copy (`is_current`) ──▶ the standby node restores it ──▶ the nodes change roles
 //! ```
+//!
+//! While that cannot succeed, or after a step has failed, the tasks run on a drained holder ([`held_on`]).
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeState};
+use swarm_types::task::Task;
+use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
 use super::group::{self, Group};
-use super::{can_be_copied, failover};
-use crate::store::View;
+use super::{can_be_copied, failover, name_of, set_error};
+use crate::store::{Draft, View};
+use crate::volume::control::users;
+
+/// Shortest and longest time for which tasks run again after a failed switchover.
+const RETRY_MIN: Duration = Duration::from_secs(15);
+const RETRY_MAX: Duration = Duration::from_secs(300);
 
 /// True if the node is ready, and its tasks have to leave it.
 pub fn is_leaving(view: &View, node: &NodeId) -> bool {
@@ -25,11 +37,48 @@ pub fn is_leaving(view: &View, node: &NodeId) -> bool {
     })
 }
 
-/// Returns the holder, if the standby node could take the tasks but has no copy yet, or the last one failed. A drain leaves
-/// the tasks running then: they would be down for as long as the copy takes.
-pub(crate) fn awaits_copy(volume: &Volume) -> Option<NodeId> {
-    let standby = volume.standby.as_deref().filter(|one| !one.node.is_empty() && one.obstacle.is_empty())?;
-    (standby.copy.is_none() || !standby.error.is_empty()).then_some(standby.holder)
+pub(crate) fn is_drained(view: &View, node: &NodeId) -> bool {
+    view.node(node).is_some_and(|node| node.spec.availability == Availability::Drain)
+}
+
+/// Returns the holder, if there is no standby copy, the last attempt has failed, or the standby node cannot take the tasks. They
+/// run and start on the holder then, even if it is drained: they could run nowhere else.
+pub(crate) fn held_on(volume: &Volume) -> Option<NodeId> {
+    let standby = volume.standby.as_deref().filter(|one| !one.holder.is_empty())?;
+    (standby.copy.is_none() || !standby.error.is_empty() || !standby.obstacle.is_empty())
+        .then_some(standby.holder)
+}
+
+/// Returns why a volume is [held](held_on), for users.
+pub(crate) fn hold_reason(volume: &Volume) -> String {
+    let reasons = volume.standby.iter().flat_map(|standby| [standby.obstacle.as_str(), &standby.error]);
+    let why = reasons.into_iter().find(|why| !why.is_empty()).unwrap_or("its standby copy is not complete");
+    format!("volume {} cannot switch over: {why}", name_of(volume))
+}
+
+/// Keeps the tasks of a volume on its holder, for a reason that the next standby copy checks again.
+pub fn hold(draft: &mut Draft, name: &str, why: &str) {
+    if let Some(node) = draft.volume_by_name(name).and_then(|volume| Some(volume.standby.as_ref()?.node)) {
+        set_error(draft, &[name.to_owned()], node, why);
+    }
+}
+
+/// True if tasks have started on the drained holder too recently for another attempt. They run for as long as the drain had lasted
+/// before, so the pause doubles with each failure.
+pub(super) fn is_backing_off(view: &View, volume: &Volume, now: Timestamp) -> bool {
+    let Some(holder) = held_on(volume).filter(|holder| is_drained(view, holder)) else { return false };
+    let is_recent = |task: &Arc<Task>| {
+        let at = task.meta.updated_at;
+        at > volume.left_at && now < at.plus(at.since(volume.left_at).clamp(RETRY_MIN, RETRY_MAX))
+    };
+    users(view, name_of(volume)).iter().filter(|task| task.node == holder && task.is_wanted()).any(is_recent)
+}
+
+/// True if the tasks of a volume have been told to stop for a switchover, and their successors wait for it.
+pub(super) fn has_begun(view: &View, name: &str) -> bool {
+    let group = view.volume_by_name(name).and_then(|volume| group::of(view, volume));
+    group.is_some_and(|group| is_drained(view, &group.holder) && is_wanted(view, &group))
+        && users(view, name).iter().all(|task| !task.is_wanted())
 }
 
 /// True if tasks wait to start on the standby node, and only need a final copy for that.

@@ -3,7 +3,7 @@
 
 pub(crate) mod removal;
 mod transport;
-mod usage;
+pub(crate) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -172,16 +172,13 @@ async fn copy(shared: &Shared, job: &CopyJob, transport: &mut Transport) -> Resu
         Ok(Ok(None) | Err(_)) | Err(_) => Box::pin(take_and_send(shared, job, transport)).await?,
     };
     let after = Box::pin(Usage::of(shared, job)).await?;
-    let is_final =
+    let is_unchanged =
         after.as_ref().zip(before.as_ref()).is_some_and(|(after, before)| after.is_unchanged_since(before));
-    let (job, containers) =
-        (CopyJob { is_final, ..job.clone() }, after.unwrap_or_default().containers.join(", "));
+    let done = CopyJob { is_final: job.is_final && is_unchanged, ..job.clone() };
+    let blocked = usage::reason(&after.unwrap_or_default().containers);
     let written = shared.write(|draft, _| {
-        standby::copied(draft, &job, snapshot, taken_at)?;
-        if !containers.is_empty() {
-            let why = format!("standalone container {containers} can still write to the volume: remove it");
-            standby::copy_failed(draft, &job, &why);
-        }
+        standby::copied(draft, &done, snapshot, taken_at)?;
+        blocked.iter().for_each(|why| standby::copy_failed(draft, job, why));
         Ok(())
     });
     written.await

@@ -24,6 +24,7 @@ pub(super) enum Episode {
     DrainThenReboot,
     DrainWithLeaderChange,
     DrainWithStandaloneWrite,
+    DrainWithFullPool,
     Reboot,
     RebootInTurn,
     RebootWithFullPool,
@@ -47,13 +48,14 @@ pub(super) enum Episode {
 }
 
 /// Episodes that lose no confirmed write, except those that a restore discards.
-pub(super) const PLANNED: [Episode; 11] = [
+pub(super) const PLANNED: [Episode; 12] = [
     Episode::Drain,
     Episode::DrainBoth,
     Episode::CancelledDrain,
     Episode::DrainThenReboot,
     Episode::DrainWithLeaderChange,
     Episode::DrainWithStandaloneWrite,
+    Episode::DrainWithFullPool,
     Episode::Reboot,
     Episode::RebootInTurn,
     Episode::RebootWithFullPool,
@@ -171,7 +173,8 @@ impl World {
                 self.set_availability(first, Drain)?;
                 self.pass_up_to(SWITCHOVER_MS)?;
                 self.set_availability(second, Drain)?;
-                self.pass_up_to(8000)
+                self.pass_up_to(8000)?;
+                self.until("the task runs despite both drains", |world| world.writer().is_some())
             }
             _ => self.drain(episode, holder, standby),
         }
@@ -186,6 +189,12 @@ impl World {
         match (episode, self.leader()) {
             (Episode::CancelledDrain, _) => return self.set_availability(holder, Active),
             (Episode::DrainThenReboot, _) => return self.shut_down(holder),
+            (Episode::DrainWithFullPool, _) => {
+                self.fill_pools(true);
+                self.pass(5000)?;
+                self.until("the task runs although no copy succeeds", |world| world.writer().is_some())?;
+                self.fill_pools(false);
+            }
             (Episode::DrainWithLeaderChange, Some(leader)) => {
                 self.sim.kill(leader, false);
                 self.pass_up_to(2000)?;

@@ -31,6 +31,9 @@ impl World {
         self.bed.settle(SECOND);
     }
     pub(super) fn set_availability(&mut self, node: &str, availability: Availability) {
+        if availability == Availability::Drain {
+            self.bed.change(|draft| crate::volume::left::leave_behind(draft, &node.into()));
+        }
         self.bed.edit_node(node, |node| node.spec.availability = availability);
         self.bed.settle(SECOND);
     }
@@ -295,7 +298,7 @@ fn a_drain_and_a_removal_name_their_effect_on_the_standby_copy() {
         |node: &str, change| effects(&world.bed.view(), &node.into(), change, world.bed.now).concat();
     assert_eq!(
         effect("w1", Change::Drain),
-        "service db switches over to w2 with all data of volume data, unless a standalone container has that volume"
+        "service db switches over to w2 with all data of volume data, unless a standalone container can write to that volume"
     );
     assert_eq!(
         effect("w2", Change::Drain),
@@ -342,12 +345,63 @@ fn a_drain_stops_no_task_until_a_copy_has_succeeded() {
     world.copy();
     world.bed.settle(SECOND);
     assert_eq!(world.bed.spread(&world.db), "w1:0 w2:0 w3:0");
-    let job = standby::due(&world.bed.view()).remove(0);
-    world.bed.change(|draft| standby::copy_failed(draft, &job, "full"));
-    world.bed.settle(SECOND);
-    assert!(world.wait_reason().contains("full; `swarmctl node update --availability active w1`"));
     world.copy();
     assert!(world.drive());
+}
+
+#[test]
+fn a_failed_switchover_restarts_the_task_and_is_retried_with_growing_pauses() {
+    let mut world = World::new(&[("data", 1)]);
+    world.copy();
+    let ordinary = standby::due(&world.bed.view()).remove(0);
+    world.set_availability("w1", Availability::Drain);
+    world.bed.change(|draft| standby::copy_failed(draft, &ordinary, "its task has ended"));
+    let mut pauses = Vec::new();
+    for _ in 0..3 {
+        world.bed.settle(SECOND);
+        let job = standby::due(&world.bed.view()).remove(0);
+        assert!(job.is_final);
+        world.bed.change(|draft| standby::copy_failed(draft, &job, "full"));
+        world.bed.settle(SECOND);
+        let task = world.task("w1");
+        assert_eq!(task.notice, "started on a drained node, because volume data cannot switch over: full");
+        assert_eq!(world.renew(&task), GRANTED);
+        pauses.push((1..100).find(|_| {
+            world.copy();
+            world.bed.settle(SECOND);
+            world.bed.spread(&world.db) == "w1:0 w2:0 w3:0"
+        }));
+    }
+    assert!(matches!(pauses[..], [Some(15..=17), Some(18..=24), Some(36..=50)]), "{pauses:?}");
+    world.copy();
+    assert!(world.drive());
+    assert_eq!(world.bed.spread(&world.db), "w1:0 w2:1 w3:0");
+}
+
+#[test]
+fn a_drain_without_a_usable_standby_node_stops_no_task() {
+    for is_container in [false, true] {
+        let mut world = World::new(&[("data", 1)]);
+        world.set_availability("w3", Availability::Pause);
+        world.copy();
+        match is_container {
+            true => world.bed.change(|draft| switchover::hold(draft, "data", "a container")),
+            false => world.lose("w2"),
+        }
+        let (task, why) = (world.task("w1").id, if is_container { "a container" } else { "node w2 with" });
+        let effect = effects(&world.bed.view(), &"w1".into(), Change::Drain, world.bed.now).concat();
+        let expected =
+            format!("service db keeps running on w1, because volume data cannot switch over: {why}");
+        assert!(effect.starts_with(&expected), "{effect}");
+        world.set_availability("w1", Availability::Drain);
+        world.bed.set_state("w2", NodeState::Ready);
+        world.bed.settle(60 * SECOND);
+        assert_eq!(world.task("w1").id, task, "until the copy has caught up");
+        world.copy();
+        world.bed.settle(SECOND);
+        world.copy();
+        assert!(world.drive());
+    }
 }
 
 #[test]
@@ -359,7 +413,12 @@ fn a_switchover_that_was_held_up_needs_a_new_final_copy() {
     for state in [NodeState::Unknown, NodeState::Ready] {
         world.bed.set_state("w2", state);
         world.bed.settle(SECOND);
+        assert_eq!(world.bed.spread(&world.db), "w1:1 w2:0 w3:0");
     }
+    assert!(!world.drive());
+    world.bed.settle(20 * SECOND);
+    world.copy();
+    world.bed.settle(SECOND);
     assert!(!world.drive());
     world.copy();
     assert!(world.drive());
