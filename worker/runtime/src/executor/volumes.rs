@@ -238,7 +238,7 @@ impl NodeVolumes {
         let _turn = self.store.hold_for_copy(name).map_err(temporary)?;
         let is_unused = self.running_with(name, false)?.is_empty();
         match is_unused {
-            true => self.store.delete(name, Reason::Requested).map_err(temporary)?,
+            true => self.store.delete_up_to(name, *generation, Reason::Requested).map_err(temporary)?,
             false => self.store.mark_removed(name).map_err(temporary)?,
         }
         // A standby copy goes only with the volume of the cluster.

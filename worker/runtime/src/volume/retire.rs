@@ -41,9 +41,13 @@ impl Volumes {
     /// # Errors
     /// If its files cannot be removed.
     pub fn delete(&self, name: &str, reason: Reason) -> Result<(), VolumeError> {
-        let own = self.record(name).ok().and_then(|record| record.generation).filter(|own| *own > 0);
-        let is_its =
-            |kind, generation| kind != SnapshotKind::Standby && own.is_none_or(|own| generation <= own);
+        let own = self.record(name).ok().and_then(|record| record.generation);
+        self.delete_up_to(name, own.unwrap_or(0), reason)
+    }
+
+    /// Same as [`delete`](Self::delete), but the snapshots of later generations than `up_to` stay. 0: there are none.
+    pub(crate) fn delete_up_to(&self, name: &str, up_to: u64, reason: Reason) -> Result<(), VolumeError> {
+        let is_its = |kind, generation| kind != SnapshotKind::Standby && (up_to == 0 || generation <= up_to);
         match self.remove_snapshots_if(name, is_its) {
             Err(e) if self.has_reflinks(name) => return Err(disk("remove the snapshots of", name, e)),
             // A pool that does not mount must not keep the volumes outside of it.

@@ -30,7 +30,7 @@ const SOURCE: &str = "source";
 /// An order for the volume under test. Numbers are generations.
 #[derive(Debug, Clone)]
 enum Order {
-    /// `docker volume create`, in a release that marks the volume as new.
+    /// `docker volume create`, in a release that marks the volume as new, and a write to its Mountpoint.
     Create,
     /// A task runs, with or without `volume-nocopy`.
     Run(u64, bool),
@@ -46,12 +46,12 @@ enum Order {
     Remove(u64),
 }
 
-/// The time of the machine, this many milliseconds later.
-struct Ahead(u64);
+/// A clock that stands still, so that a seed always gives kept data the same order of names.
+struct At(Timestamp);
 
-impl Clock for Ahead {
+impl Clock for At {
     fn now(&self) -> Timestamp {
-        Timestamp(SystemClock.now().0 + self.0)
+        self.0
     }
 }
 
@@ -60,7 +60,7 @@ struct World<'a> {
     executor: RuntimeExecutor,
     name: String,
     random: IdSource,
-    ahead_ms: u64,
+    now: Timestamp,
     /// Generation that the managers have now.
     generation: u64,
     /// All orders so far, and removals that are under way.
@@ -121,15 +121,15 @@ impl World<'_> {
         let (generation, id) = (self.generation, SnapshotId::new(self.random.next_id()));
         let (kept, any) = (self.kept().await, self.below(1000));
         let order = match self.below(13) {
+            0..9 if !self.dir().exists() => Order::Create,
             0..4 if !self.orders.is_empty() => return self.orders[any % self.orders.len()].clone(),
-            4 => Order::Create,
-            5 => Order::Move(generation),
+            4 | 5 => Order::Move(generation),
             6 => Order::StandbyCopy(generation, id),
             7 => Order::Snapshot(id),
             8 if !self.snapshots.is_empty() => {
                 Order::Restore(generation, self.snapshots[any % self.snapshots.len()], id)
             }
-            9 => Order::SetAside(Ahead(self.ahead_ms).now()),
+            9 => Order::SetAside(self.now),
             10 if !kept.is_empty() => Order::PutBack(generation, kept[any % kept.len()].name.clone()),
             _ => Order::Run(generation, any.is_multiple_of(3)),
         };
@@ -137,7 +137,9 @@ impl World<'_> {
         order
     }
 
-    async fn receive(&self, generation: u64, snapshot: Option<VolumeSnapshot>) {
+    async fn receive(&mut self, generation: u64, snapshot: Option<VolumeSnapshot>) {
+        // Always other data: the node deletes a duplicate at a time of its own.
+        fs::write(self.place.path("volumes/source/_data/moved"), self.random.next_id()).unwrap();
         let volumes = self.executor.volumes();
         let reading = volumes.reader(SOURCE.into()).pass(false).await.unwrap().unwrap();
         let mut writer = volumes.writer();
@@ -165,6 +167,7 @@ impl World<'_> {
             Order::Create => {
                 create(&self.executor, &name);
                 fs::write(self.dir().join("new"), "").unwrap();
+                self.write();
             }
             Order::Run(generation, no_copy) => self.run_task(generation, no_copy).await,
             Order::Move(generation) => self.receive(generation, None).await,
@@ -183,7 +186,9 @@ impl World<'_> {
                 let volume = name.clone();
                 let restore =
                     RestoreSnapshot { volume, id, name, generation, replaced_id, ..Default::default() };
-                snapshots.restore_from(restore).await.unwrap();
+                let restored = snapshots.restore_from(restore).await;
+                // A repeated order is refused if its snapshot of the replaced data is of an earlier generation.
+                assert!(restored.is_ok() || self.snapshots.contains(&replaced_id), "{restored:?}");
                 self.snapshots.push(replaced_id);
             }
             Order::SetAside(at) => {
@@ -218,11 +223,11 @@ impl World<'_> {
 
     /// Restarts the daemon after half of the retention.
     async fn wait_for_days(mut self) -> Self {
-        self.ahead_ms += u64::try_from(KEPT_FOR.as_millis()).unwrap() / 2 + 600_000;
-        let staying = self.recoverable(Ahead(self.ahead_ms).now()).await;
+        self.now = self.now.plus(KEPT_FOR / 2);
+        let staying = self.recoverable(self.now).await;
         self.writes.retain(|file, _| staying.contains(file));
         drop(self.executor);
-        World { executor: self.place.executor_with(Arc::new(Ahead(self.ahead_ms))), ..self }
+        World { executor: self.place.executor_with(Arc::new(At(self.now))), ..self }
     }
 }
 
@@ -237,22 +242,15 @@ async fn play(seed: u64) {
     let _mounted = Mounted::new(&place);
     fs::create_dir(place.path("image/data")).unwrap();
     fs::write(place.path("image/data/seed"), "").unwrap();
-    let executor = daemon(&place).await;
+    drop(daemon(&place).await);
+    let now = SystemClock.now();
+    let executor = place.executor_with(Arc::new(At(now)));
     create(&executor, SOURCE);
-    fs::write(place.path("volumes/source/_data/moved"), "").unwrap();
     let (orders, snapshots, writes) = Default::default();
     let (name, random) = ("db".to_owned(), IdSource::new(Seed(seed)));
-    let mut world = World {
-        place: &place,
-        executor,
-        name,
-        random,
-        ahead_ms: 0,
-        generation: 2,
-        orders,
-        snapshots,
-        writes,
-    };
+    let mut world =
+        World { place: &place, executor, name, random, now, generation: 2, orders, snapshots, writes };
+    let mut checked = 0;
     for _ in 0..STEPS {
         match world.below(20) {
             0 | 1 => world.recreate(),
@@ -266,8 +264,9 @@ async fn play(seed: u64) {
         let found = world.recoverable(Timestamp::ZERO).await;
         let lost: Vec<_> = world.writes.keys().filter(|file| !found.contains(*file)).collect();
         assert!(lost.is_empty(), "seed {seed}: writes are lost: {lost:?}");
+        checked += world.writes.len();
     }
-    assert!(!world.writes.is_empty(), "seed {seed} has checked nothing");
+    assert!(checked > STEPS, "seed {seed} has checked too few writes");
 }
 
 #[tokio::test]

@@ -338,6 +338,19 @@ fn snapshots_go_with_their_last_pin_and_their_volume() {
 }
 
 #[test]
+fn a_stale_removal_leaves_the_snapshots_of_a_later_volume() {
+    let disk = Disk::new();
+    let (volumes, _) = disk.open(EARLY);
+    for (id, generation) in [("earlier", 4), ("later", 6)] {
+        volumes.change("db", |record| record.generation = Some(generation)).unwrap();
+        drop(take(&volumes, id, SnapshotKind::Replaced, 1));
+    }
+    volumes.clear_generations().unwrap();
+    volumes.delete_up_to("db", 5, Reason::Requested).unwrap();
+    assert_eq!(ids(&volumes, "db"), ["later"]);
+}
+
+#[test]
 fn a_volume_is_set_aside_even_if_the_name_is_taken() {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let volumes = Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(At(EARLY))).unwrap();
