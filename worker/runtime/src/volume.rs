@@ -52,6 +52,7 @@ use pool::Pool;
 pub(crate) use pool::Watch;
 pub use pool::missing_for_pool;
 pub use record::{ContainerKind, Record, Use};
+pub(crate) use retire::ChangeTime;
 pub use retire::Reason;
 use snapshot::Reusable;
 pub use turn::Turn;

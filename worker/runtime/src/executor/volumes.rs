@@ -37,7 +37,7 @@ use super::{fatal, temporary};
 use crate::volume::saved::Saving;
 use crate::volume::{Outdated, Reason, Record, VolumeError, Volumes, Watch};
 use crate::walk::size;
-use copy::{Reader, Writer};
+use copy::{FinalPasses, Reader, Writer};
 
 /// Mounts of volumes by target path.
 pub(super) type VolumeMounts = BTreeMap<String, Mount>;
@@ -54,6 +54,7 @@ pub(super) struct NodeVolumes {
     still: watch::Sender<BTreeSet<String>>,
     /// Commands after backups, which go on without the call of the backup.
     endings: Arc<std::sync::Mutex<JoinSet<()>>>,
+    final_passes: FinalPasses,
     /// Lets the pool grow, and removes snapshots.
     _watch: Watch,
 }
@@ -61,7 +62,8 @@ pub(super) struct NodeVolumes {
 impl NodeVolumes {
     pub(super) fn new(store: Volumes, containers: NodeContainers, saving: Saving, watch: Watch) -> Self {
         let (freezing, still, endings) = (Arc::default(), watch::Sender::default(), Arc::default());
-        NodeVolumes { store, containers, saving, freezing, still, endings, _watch: watch }
+        let final_passes = FinalPasses::default();
+        NodeVolumes { store, containers, saving, freezing, still, endings, final_passes, _watch: watch }
     }
 
     /// Prepares the volumes of a container. `wanted`: paths at which its image declares a volume.

@@ -75,7 +75,6 @@ impl Volumes {
             base: None,
             mirror: None,
             copy: None,
-            content: None,
             former: None,
         }
     }
@@ -145,8 +144,6 @@ pub(crate) struct Arriving {
     mirror: Option<Mirror>,
     /// None: no pass is complete.
     copy: Option<Temporary>,
-    /// Content of `copy`, and the time at which its source was last written.
-    content: Option<(VolumeContent, Timestamp)>,
     /// Rest of the pass before, whose removal may take long.
     former: Option<Temporary>,
 }
@@ -233,7 +230,6 @@ impl Arriving {
         let written = write().map_err(|source| disk("write", name, source))?;
         let (copy, former, content) = written.ok_or_else(|| VolumeError::Differs(name.clone()))?;
         (self.copy, self.former) = (Some(copy), former);
-        self.content = Some((content.clone(), start.written));
         Ok(content)
     }
 
@@ -266,12 +262,6 @@ impl Arriving {
     /// Same as [`put`](Self::put) for a verified copy of the volume itself, which is therefore not kept.
     pub(super) fn put_duplicate(&self) -> Result<(), VolumeError> {
         self.volumes.install_duplicate(&self.name, self.arrived()?)
-    }
-
-    /// Returns the content of the copy, if the replaced data `kept` may be the same: both were last written at the same time.
-    pub(crate) fn content_to_compare(&self, kept: &str) -> Option<VolumeContent> {
-        let (content, written) = self.content.clone()?;
-        self.volumes.record(kept).is_ok_and(|record| record.written_at_ms == written.0).then_some(content)
     }
 
     fn arrived(&self) -> Result<&Temporary, VolumeError> {

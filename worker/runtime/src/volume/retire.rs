@@ -7,6 +7,7 @@ mod replace;
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use swarm_sys::error::chain;
@@ -15,11 +16,11 @@ use swarm_types::container::volume::DATA_DIR;
 use swarm_types::id::SnapshotId;
 use swarm_types::volume::replaced::replaced_at;
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::volume::VolumeContent;
 
 use super::mount::{is_mounted, unmount};
 use super::pool::{DIR, is_pooled};
 use super::{MAKING, Record, VolumeError, Volumes, disk};
+use crate::walk::Walk;
 
 /// Reason why data may be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,8 +31,15 @@ pub enum Reason {
     Expired,
     /// It was only needed for a container or a transfer, or has no files.
     Temporary,
-    /// It was compared with a copy that stays.
+    /// A verified copy of it stays.
     Duplicate,
+}
+
+/// The ctime of a file, in seconds and nanoseconds.
+pub(crate) type ChangeTime = (i64, i64);
+
+fn changed_at(about: &fs::Metadata) -> ChangeTime {
+    (about.ctime(), about.ctime_nsec())
 }
 
 impl Volumes {
@@ -105,9 +113,19 @@ impl Volumes {
         }
     }
 
-    /// Deletes the replaced data `kept` if it has the `content` that took its place, as after a move into the pool. Reads all of it.
-    pub(crate) fn delete_if_duplicate(&self, kept: &str, content: &VolumeContent) -> Result<(), VolumeError> {
-        if self.read_all(kept, io::sink(), None, 1)? != *content {
+    /// Returns the change time that a file would get now. The file system's clock lags behind the wall clock.
+    pub(crate) fn change_time(&self) -> io::Result<ChangeTime> {
+        Ok(changed_at(&tempfile::tempfile_in(&self.dir)?.metadata()?))
+    }
+
+    /// Deletes the replaced data `kept`, of which a verified copy began at `copied_at`, unless it has changed since.
+    pub(crate) fn delete_if_unchanged(&self, kept: &str, copied_at: ChangeTime) -> Result<(), VolumeError> {
+        let data = self.data(kept);
+        let last_change = || {
+            let root = changed_at(&fs::metadata(&data)?);
+            Walk::new(&data)?.try_fold(root, |last, entry| Ok(last.max(changed_at(&entry?.about))))
+        };
+        if last_change().map_err(|source| disk("read", kept, source))? >= copied_at {
             return Ok(());
         }
         self.delete_if(kept, |record| record.kept_until_ms > 0, Reason::Duplicate)

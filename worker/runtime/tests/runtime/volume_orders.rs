@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
@@ -21,7 +22,7 @@ use swarm_worker_runtime::executor::RuntimeExecutor;
 
 use crate::container_snapshot::Mounted;
 use crate::container_task::{daemon, run, task};
-use crate::support::{Place, SystemClock};
+use crate::support::{Place, SystemClock, within};
 
 const STEPS: usize = 80;
 /// Volume whose data arrives in moves and standby copies.
@@ -137,9 +138,7 @@ impl World<'_> {
         order
     }
 
-    async fn receive(&mut self, generation: u64, snapshot: Option<VolumeSnapshot>) {
-        // Always other data: the node deletes a duplicate at a time of its own.
-        fs::write(self.place.path("volumes/source/_data/moved"), self.random.next_id()).unwrap();
+    async fn receive(&self, generation: u64, snapshot: Option<VolumeSnapshot>) {
         let volumes = self.executor.volumes();
         let reading = volumes.reader(SOURCE.into()).pass(false).await.unwrap().unwrap();
         let mut writer = volumes.writer();
@@ -246,6 +245,7 @@ async fn play(seed: u64) {
     let now = SystemClock.now();
     let executor = place.executor_with(Arc::new(At(now)));
     create(&executor, SOURCE);
+    fs::write(place.path("volumes/source/_data/moved"), "").unwrap();
     let (orders, snapshots, writes) = Default::default();
     let (name, random) = ("db".to_owned(), IdSource::new(Seed(seed)));
     let mut world =
@@ -277,4 +277,31 @@ async fn every_write_stays_recoverable_whatever_the_orders() {
     for seed in first..first + setting("SWARM_TEST_ORDER_SEEDS", 5) {
         play(seed).await;
     }
+}
+
+#[tokio::test]
+async fn a_move_within_the_node_keeps_no_duplicate() {
+    let place = Place::default();
+    let executor = place.executor();
+    create(&executor, "db");
+    fs::write(place.path("volumes/db/_data/row"), "1").unwrap();
+    // A change in the same tick of the file system's clock as the final pass would count as a later one.
+    let modified =
+        || tempfile::tempfile_in(place.dir.path()).unwrap().metadata().unwrap().modified().unwrap();
+    let written_at = modified();
+    while modified() <= written_at {}
+    let volumes = executor.volumes();
+    let (mut reader, mut writer) = (volumes.reader("db".into()), volumes.writer());
+    for in_use in [true, false] {
+        let reading = reader.pass(in_use).await.unwrap().unwrap();
+        writer.pass(reading.start, reading.data).await.unwrap();
+    }
+    writer.put().await.unwrap();
+    within(async {
+        while volumes.list(None, false).await.unwrap().len() > 1 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await;
+    assert!(place.path("volumes/db/_data/row").exists());
 }

@@ -1,5 +1,6 @@
 //! Copies volumes to and from other nodes. A separate thread reads and writes the files, a few pieces at a time.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::num::NonZero;
 use std::sync::{Arc, Mutex};
@@ -21,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::super::{fatal, temporary};
 use super::NodeVolumes;
 use crate::volume::outgoing::Outgoing;
-use crate::volume::{Arriving, VolumeError, Volumes};
+use crate::volume::{Arriving, ChangeTime, VolumeError, Volumes};
 
 /// Limit of pieces that wait for the other node.
 const WINDOW: usize = 32;
@@ -29,6 +30,10 @@ const WINDOW: usize = 32;
 const MAX_THREADS: usize = 8;
 
 type Piece = Result<VolumePiece, ExecError>;
+
+/// The final pass that an open reader has sent of each volume, with its start. A copy that ends with the same pass is of this very
+/// directory, as in a move into the pool.
+pub(super) type FinalPasses = Arc<Mutex<BTreeMap<String, (VolumeContent, ChangeTime)>>>;
 
 /// Containers that must not use a volume while it is copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,6 +84,8 @@ impl Reader {
             }
             self.volumes.refuse_used(&name, if in_use { Users::Standalone } else { Users::All }, true)?;
         }
+        let began_at = turn.as_ref().and_then(|_| store.change_time().ok());
+        let final_passes = Arc::clone(&self.volumes.final_passes);
         let outgoing = Arc::clone(&self.outgoing);
         let begun = blocking(move || lock(&outgoing).begin(start, wanted, in_use).map_err(refused));
         let Some(start) = begun.await? else { return Ok(None) };
@@ -88,6 +95,10 @@ impl Reader {
         let threads = if in_use { 1 } else { all() };
         let work = move || {
             let content = lock(&outgoing).read(Sender(pieces.clone()), threads);
+            // The reader is gone if this is the last reference.
+            if let (Ok(content), Some(at), 2..) = (&content, began_at, Arc::strong_count(&outgoing)) {
+                lock(&final_passes).insert(name, (content.clone(), at));
+            }
             // Before the end is sent: a move within this node replaces the volume next.
             drop(turn);
             // Fails if the receiver is gone, which does not matter.
@@ -95,6 +106,12 @@ impl Reader {
         };
         drop(tokio::task::spawn_blocking(work));
         Ok(Some(VolumeReading { start, data: ReceiverStream::new(receiver).boxed() }))
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        lock(&self.volumes.final_passes).remove(&self.name);
     }
 }
 
@@ -112,12 +129,13 @@ pub(super) struct Writer {
     volumes: NodeVolumes,
     /// None while a thread writes, and after an error.
     arriving: Option<Arriving>,
+    last_pass: Option<VolumeContent>,
 }
 
 impl Writer {
     pub(super) fn new(volumes: NodeVolumes) -> Self {
         let arriving = Some(volumes.store.arriving());
-        Writer { volumes, arriving }
+        Writer { volumes, arriving, last_pass: None }
     }
 
     /// Lets a thread work on the copy, which is removed after an error.
@@ -142,29 +160,32 @@ impl Writer {
             self.volumes.refuse_used(&start.name, Users::Standalone, false)?;
         }
         let received = Received { data, rest: Bytes::new(), content: None, runtime: Handle::current() };
-        self.work(move |arriving| {
+        let pass = self.work(move |arriving| {
             let is_whole = |mut received: Received, copy: &VolumeContent| {
                 io::copy(&mut received, &mut io::sink())?;
                 Ok(received.content.is_some_and(|content| content == *copy))
             };
             arriving.pass(&start, received, is_whole).map_err(refused)
-        })
-        .await
+        });
+        let content = pass.await?;
+        self.last_pass = Some(content.clone());
+        Ok(content)
     }
 
     async fn replace(&mut self) -> Result<(), ExecError> {
-        let volumes = self.volumes.clone();
+        let (volumes, last_pass) = (self.volumes.clone(), self.last_pass.take());
         self.work(move |arriving| {
             if arriving.is_snapshot() {
                 return arriving.put().map(drop).map_err(refused);
             }
             let _turn = volumes.store.hold_for_copy(arriving.name()).map_err(refused)?;
             volumes.refuse_used(arriving.name(), Users::All, false)?;
+            let own_pass = lock(&volumes.final_passes).remove(arriving.name());
             if let Some(kept) = arriving.put().map_err(refused)?
-                && let Some(content) = arriving.content_to_compare(&kept)
+                && let Some((_, at)) = own_pass.filter(|(content, _)| Some(content) == last_pass.as_ref())
             {
                 // The stopped tasks do not wait for this. After a failure, the data stays for its usual time.
-                drop(tokio::task::spawn_blocking(move || volumes.store.delete_if_duplicate(&kept, &content)));
+                drop(tokio::task::spawn_blocking(move || volumes.store.delete_if_unchanged(&kept, at)));
             }
             Ok(())
         })

@@ -183,20 +183,21 @@ async fn replaced_data_is_deleted_when_it_expires_or_is_a_duplicate() {
     const WEEK_MS: u64 = 7 * 24 * 3_600_000;
     let (_dir, volumes) = volumes_at(1000);
     fs::write(volume(&volumes, "db").await.join("row"), "1").unwrap();
-    let (bytes, content) = archive(&volumes, "db");
-    let replace = || {
+    let (bytes, _) = archive(&volumes, "db");
+    let replace = |is_written: bool| {
+        let before = volumes.change_time().unwrap();
+        let at = std::iter::repeat_with(|| volumes.change_time().unwrap()).find(|at| *at > before).unwrap();
         let mut arriving = volumes.arriving();
         arriving.pass(&start("db"), &bytes[..], |_, _| Ok(true)).unwrap();
+        if is_written {
+            fs::write(volumes.data("db").join("row"), "2").unwrap();
+        }
         let kept = arriving.put().unwrap().unwrap();
-        assert_eq!(arriving.content_to_compare(&kept).as_ref(), Some(&content));
-        volumes.delete_if_duplicate(&kept, &content).unwrap();
+        volumes.delete_if_unchanged(&kept, at).unwrap();
         kept
     };
-    assert!(!volumes.data(&replace()).exists());
-    let [expiring, mounted] = ["2", "3"].map(|row| {
-        fs::write(volumes.data("db").join("row"), row).unwrap();
-        replace()
-    });
+    assert!(!volumes.data(&replace(false)).exists());
+    let [expiring, mounted] = [true, true].map(replace);
     volume(&volumes, &mounted).await;
     for (now_ms, is_kept) in [(999 + WEEK_MS, true), (1000 + WEEK_MS, false)] {
         Volumes::open(volumes.dir.clone(), "/none".into(), Arc::new(At(now_ms))).unwrap();
