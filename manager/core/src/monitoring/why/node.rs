@@ -22,6 +22,7 @@ use crate::orchestrator::slot::{Slot, key_of};
 use crate::scheduler::advice::minute;
 use crate::scheduler::filter::{bytes, cpus};
 use crate::store::View;
+use crate::volume::standby::switchover;
 
 pub(super) fn findings(query: &Query<'_>, node: &Node) -> Vec<Finding> {
     let view = query.view;
@@ -74,6 +75,7 @@ fn state(view: &View, node: &Node) -> Finding {
     if has_left(node) {
         steps = vec![format!("on {name}: join the cluster again: swarmctl join-token worker")];
     }
+    finding.details.extend(switchover::holds(view, &node.id));
     finding.remedies.push(Remedy { steps, effect: "it accepts new tasks".to_owned() });
     finding
 }

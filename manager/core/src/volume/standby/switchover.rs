@@ -56,6 +56,14 @@ pub(crate) fn hold_reason(volume: &Volume) -> String {
     format!("volume {} cannot switch over: {why}", name_of(volume))
 }
 
+/// Returns why tasks still run on a drained node: a sentence for each volume that keeps some there.
+pub(crate) fn holds(view: &View, node: &NodeId) -> Vec<String> {
+    let is_used = |volume: &Volume| users(view, name_of(volume)).iter().any(|task| task.is_wanted());
+    let held =
+        view.volumes().filter(|one| held_on(one) == Some(*node) && is_drained(view, node) && is_used(one));
+    held.map(|volume| format!("tasks stay here, because {}", hold_reason(volume))).collect()
+}
+
 /// Keeps the tasks of a volume on its holder, for a reason that the next standby copy checks again.
 pub fn hold(draft: &mut Draft, name: &str, why: &str) {
     if let Some(node) = draft.volume_by_name(name).and_then(|volume| Some(volume.standby.as_ref()?.node)) {

@@ -394,6 +394,7 @@ fn a_drain_without_a_usable_standby_node_stops_no_task() {
             format!("service db keeps running on w1, because volume data cannot switch over: {why}");
         assert!(effect.starts_with(&expected), "{effect}");
         world.set_availability("w1", Availability::Drain);
+        assert!(switchover::holds(&world.bed.view(), &"w1".into()).concat().contains(why));
         world.bed.set_state("w2", NodeState::Ready);
         world.bed.settle(60 * SECOND);
         assert_eq!(world.task("w1").id, task, "until the copy has caught up");
