@@ -120,10 +120,14 @@ fill_domains() {
     at m1 volume update --backup daily --keep 7d,4w data
     at m1 alert send-to --name ops --as json "https://${addr[m1]}/alerts"
     await running site=1/1
+    # The answers and the output are recorded one after the other, so nothing may change in between.
+    await settled site
 }
 
 # Prints something when so many tasks of a service run: `running NAME=RUNNING/WANTED`.
 running() { at m1 service ls --format '{{.Name}}={{.Replicas}}' | grep -x "$1" || true; }
+
+settled() { at m1 service inspect --format '{{.Rollout.State}}' "$1" | grep -v in_progress || true; }
 
 updated() { at m1 service inspect --format '{{.UpdateStatus.State}}' "$1" | grep completed || true; }
 

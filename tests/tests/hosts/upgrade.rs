@@ -126,10 +126,20 @@ impl Programs {
         self.folder.path().join("old")
     }
 
+    /// Returns the version of the release, such as `0.2.0`.
+    fn version(&self) -> String {
+        let output = Command::new(self.old().join("swarmd")).arg("--version").output().unwrap();
+        String::from_utf8(output.stdout).unwrap().split_whitespace().nth(1).unwrap().to_owned()
+    }
+
     /// True for the releases before 0.2.0, which all have this version.
     fn is_0_1(&self) -> bool {
-        let version = Command::new(self.old().join("swarmd")).arg("--version").output().unwrap();
-        version.stdout.starts_with(b"swarmd 0.1.")
+        self.version().starts_with("0.1.")
+    }
+
+    /// True for 0.3.0 and later releases, which send their feature level in requests.
+    fn reports_level(&self) -> bool {
+        !self.is_0_1() && self.version() != "0.2.0"
     }
 
     /// True for ff0f340 and later releases.

@@ -19,18 +19,12 @@ use swarm_types::service::{Mode, ServiceSpec};
 use super::{Programs, install, with_each_release};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hosts/upgrade/every_setting");
-/// Set by `cargo xtask prove releases`. Without it, only the two newest releases take part.
-const ALL_RELEASES: &str = "SWARM_TEST_ALL_RELEASES";
 const UNREADABLE: &str = "is it of another version?";
 
 #[test]
 fn no_release_undoes_a_setting() {
     with_each_release(|release| {
         let programs = Programs::unpack(release);
-        if !programs.has_domains() && std::env::var_os(ALL_RELEASES).is_none() {
-            println!("left out without {ALL_RELEASES}: {}", release.display());
-            return;
-        }
         install(&programs.new, &programs.of("m1"));
         install(&programs.old(), &programs.of("w1"));
         let mut hosts = programs.hosts(1, programs.new.join("swarmctl"));
@@ -63,7 +57,7 @@ fn no_release_undoes_a_setting() {
             assert!(result.code == 0 || is_refused, "{file}\n{result}");
         }
         hosts.use_swarmctl(programs.new.join("swarmctl"));
-        try_to_become_a_manager(&hosts);
+        try_to_become_a_manager(&hosts, old_level);
         // A client may translate a file in its own way where it knows the settings.
         let lost = before.settings_above(old_level);
         let lost: Vec<_> = lost.difference(&State::read(&hosts).settings_above(old_level)).cloned().collect();
@@ -198,9 +192,15 @@ fn update_and_scale(h: &Hosts, state: &State, level: u32) {
     h.ok("m1", "update --task-history-limit 4");
 }
 
-fn try_to_become_a_manager(h: &Hosts) {
+fn try_to_become_a_manager(h: &Hosts, old_level: u32) {
     let join = |role: &str| format!("join --token {} {}", h.token("m1", role), h.address("m1"));
-    let needs = level::release(level::CURRENT);
+    let needed = TABLE.iter().filter(|row| row.kind != Kind::Harmless).map(|row| row.level).max().unwrap();
+    if old_level >= needed {
+        h.ok("w1", &join("manager"));
+        h.until_node("m1", "w1", "ManagerStatus", "Reachable");
+        return;
+    }
+    let needs = level::release(needed);
     h.refused("w1", &join("manager"), &needs);
     h.ok("w1", &join("worker"));
     h.until_node("m1", "w1", "Status", "Ready");

@@ -1,4 +1,4 @@
-//! The binaries of the two newest releases in a cluster that uses the settings of the current one.
+//! The binaries of ff0f340 and later releases in a cluster that uses the settings of the current one.
 
 use serde_json::Value;
 use swarm_tests::hosts::{Hosts, until};
@@ -16,7 +16,7 @@ fn a_release_cannot_undo_newer_settings() {
     with_each_release(|release| {
         let programs = Programs::unpack(release);
         if !programs.has_domains() {
-            println!("left out: {} is older than the two newest releases", release.display());
+            println!("left out: {} is older than ff0f340", release.display());
             return;
         }
         install(&programs.new, &programs.of("m1"));
@@ -32,7 +32,7 @@ fn a_release_cannot_undo_newer_settings() {
         change_everything(&hosts, programs.is_0_1());
         hosts.use_swarmctl(programs.new.join("swarmctl"));
         assert_eq!(settings(&hosts), before);
-        only_a_new_client_restores_the_job(&mut hosts, &programs);
+        only_a_client_with_levels_restores_the_job(&mut hosts, &programs);
         only_a_node_at_the_level_becomes_a_manager(&mut hosts, &programs);
         assert_eq!(settings(&hosts), before);
         hosts.end();
@@ -41,6 +41,7 @@ fn a_release_cannot_undo_newer_settings() {
 
 /// A manager that was down when the level rose still opens its state after a downgrade.
 #[test]
+#[ignore = "only for the releases before 0.2.0: `cargo xtask prove releases`"]
 fn a_downgraded_manager_refuses_a_certificate_with_a_role() {
     with_each_release(|release| {
         let programs = Programs::unpack(release);
@@ -147,15 +148,18 @@ fn change_everything(h: &Hosts, is_0_1: bool) {
     h.ok("m1", "update --task-history-limit 4");
 }
 
-fn only_a_new_client_restores_the_job(h: &mut Hosts, programs: &Programs) {
+fn only_a_client_with_levels_restores_the_job(h: &mut Hosts, programs: &Programs) {
     let backup = h.scratch().join("cluster.swb").display().to_string();
     h.ok("m1", &format!("backup create {backup}"));
     h.ok("m1", "service rm purge");
     let restore = format!("restore service purge -d --from {backup}");
     h.use_swarmctl(programs.old().join("swarmctl"));
-    h.refused("m1", &restore, "purge (needs swarmctl 0.3.0)");
-    h.use_swarmctl(programs.new.join("swarmctl"));
+    if !programs.reports_level() {
+        h.refused("m1", &restore, "purge (needs swarmctl 0.3.0)");
+        h.use_swarmctl(programs.new.join("swarmctl"));
+    }
     h.ok("m1", &restore);
+    h.use_swarmctl(programs.new.join("swarmctl"));
 }
 
 fn only_a_node_at_the_level_becomes_a_manager(h: &mut Hosts, programs: &Programs) {
@@ -163,14 +167,16 @@ fn only_a_node_at_the_level_becomes_a_manager(h: &mut Hosts, programs: &Programs
         let token = h.ok("m1", &format!("join-token -q {role}"));
         format!("join --token {} {}", token.trim(), h.address("m1"))
     };
-    h.refused("w1", &join("manager"), "need 0.2.0 (feature level 3)");
+    if !programs.reports_level() {
+        h.refused("w1", &join("manager"), "need 0.2.0 (feature level 3)");
+    }
     h.ok("w1", &join("worker"));
     h.until_node("m1", "w1", "Status", "Ready");
     if !programs.is_0_1() {
         h.ok("m1", "node promote w1");
         h.until_node("m1", "w1", "ManagerStatus", "Reachable");
-        assert!(h.ok("m1", "info").contains("Held Back By: w1 at 0.2.0"));
-        // 0.2.0 has this level, so a manager can go back to it.
+        assert!(h.ok("m1", "info").contains(&format!("Held Back By: w1 at {}", programs.version())));
+        // The release has this level, so a manager can go back to it.
         replace(h, programs, &programs.old());
         h.until_node("w1", "m1", "Status", "Ready");
         until("both managers answer", || h.ctl("m1", "update --task-history-limit 5").code == 0);
