@@ -62,6 +62,9 @@ pub(crate) struct UpArgs {
     /// Additional argument for every swarmd, e.g. --daemon-arg=--allow-host-access; may be repeated
     #[arg(long = "daemon-arg", value_name = "ARGUMENT", allow_hyphen_values = true)]
     daemon_args: Vec<String>,
+    /// Start the daemons without forming a cluster, to run `init` and `join` yourself
+    #[arg(long)]
+    no_init: bool,
     /// Keep an incomplete cluster after a failure
     #[arg(long)]
     keep_failed: bool,
@@ -284,7 +287,8 @@ async fn up(args: UpArgs, places: Places, out: &mut (dyn Write + Send)) -> Resul
     let (said, mut steps) = tokio::sync::mpsc::unbounded_channel::<Step>();
     let made = tokio::task::spawn_blocking(move || {
         // fails if the receiver is gone, which does not stop the creation
-        Cluster::up(&settings, &mut |step| drop(said.send(step.clone())))
+        let start = if args.no_init { Cluster::hosts_up } else { Cluster::up };
+        start(&settings, &mut |step| drop(said.send(step.clone())))
     });
     let stop = interrupted(cancel);
     tokio::pin!(stop);
@@ -302,13 +306,18 @@ async fn up(args: UpArgs, places: Places, out: &mut (dyn Write + Send)) -> Resul
     let contexts = Contexts::open()?;
     contexts.write(context.clone(), None)?;
     contexts.choose(Some(&context.name))?;
+    let next = if args.no_init { "init" } else { "node ls" };
     match Globals::variable() {
-        None => writeln!(out, "context {} is selected: try `swarmctl node ls`", context.name)?,
+        None => writeln!(out, "context {} is selected: try `swarmctl {next}`", context.name)?,
         Some(name) => writeln!(
             out,
             "context {} is selected, but {name} is set and overrides it: `unset {name}`, or use --context {}",
             context.name, context.name
         )?,
+    }
+    if args.no_init {
+        writeln!(out, "it is the host m1; use --context {}@HOST for another one", context.name)?;
+        return Ok(());
     }
     writeln!(
         out,
