@@ -263,16 +263,14 @@ async fn pause(error: &io::Error) {
 mod tests {
     use std::os::unix::fs::MetadataExt;
 
-    use nix::unistd::{Group, geteuid};
+    use nix::unistd::Group;
 
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn the_local_socket_is_for_root_and_its_group() {
         // Only root can give a file to a group of which it is not a member.
-        if !geteuid().is_root() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("socket");
         let daemon = Group::from_name("daemon").unwrap().expect("every Linux has it").gid.as_raw();

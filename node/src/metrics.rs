@@ -208,6 +208,7 @@ mod tests {
     ];
 
     #[test]
+    #[ignore = "needs promtool"]
     fn prometheus_accepts_the_page() {
         let mut command = Command::new("promtool");
         command
@@ -215,8 +216,7 @@ mod tests {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        // Only machines with the package `prometheus` have the program.
-        let Ok(mut child) = command.spawn() else { return };
+        let mut child = command.spawn().unwrap();
         child.stdin.take().unwrap().write_all(full_page().as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap() + &String::from_utf8(output.stderr).unwrap();

@@ -203,6 +203,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_full_disk_takes_what_there_is_a_reserve_for() {
         let small = Small::mount();
         let disk = small.0.path();

@@ -1,10 +1,23 @@
-//! Lets a test report that it cannot run on this machine. Rust's test harness knows only passed and failed.
+//! Helpers for tests that depend on the machine.
 
 use std::fs::OpenOptions;
 use std::io::Write;
+use std::path::PathBuf;
+
+/// Returns the path of a program whose directory differs between distributions.
+///
+/// # Panics
+/// If it is not installed.
+pub fn program(name: &str) -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let others = ["/usr/sbin", "/sbin", "/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh"];
+    let mut files = std::env::split_paths(&path).chain(others.map(PathBuf::from)).map(|dir| dir.join(name));
+    files.find(|file| file.exists()).unwrap_or_else(|| panic!("{name} is not installed"))
+}
 
 /// Reports that the calling test, or a part of it, does not run. `cargo xtask test` and `prove` list it with the reason,
-/// and do not count it as passed. Call it on the test's own thread, which has the name of the test.
+/// and do not count it as passed. Rust's own harness would, so plain `cargo test` must not select the test. Call
+/// it on the test's own thread, which has the name of the test.
 ///
 /// # Panics
 /// If the file in `SWARM_TEST_SKIPPED` cannot be written.

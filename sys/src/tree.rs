@@ -104,10 +104,8 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn what_is_mounted_in_a_tree_is_kept() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let (server, tree) = (dir.path().join("server"), dir.path().join("tree"));
         let mounted = tree.join("volume/_data");

@@ -99,8 +99,8 @@ impl Hosts {
     /// Writes the demo image to a file and returns its path.
     pub fn image_file(&self, name: &str) -> PathBuf {
         let file = self.scratch().join(format!("{}.tar", name.replace([':', '/'], "-")));
-        let busybox = std::env::var("SWARM_BUSYBOX").unwrap_or_else(|_| "/bin/busybox".into());
-        demo_image(Path::new(&busybox), &file, name).unwrap_or_else(|e| panic!("demo image: {e}"));
+        let busybox = swarm_sys::testing::program("busybox");
+        demo_image(&busybox, &file, name).unwrap_or_else(|e| panic!("demo image: {e}"));
         file
     }
 

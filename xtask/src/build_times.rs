@@ -29,9 +29,11 @@ pub fn run() -> Result<()> {
     }
     let mut rows = Vec::new();
     let mut units: Vec<(f64, String)> = Vec::new();
-    for (name, mut build) in
-        [("demo", workspace::build_swarm()), ("tests after it", workspace::build_tests())]
-    {
+    for (name, mut build) in [
+        ("demo", workspace::build_swarm()),
+        ("tests after it", workspace::build_tests()),
+        ("privileged tests", workspace::build_privileged_tests()),
+    ] {
         rows.push(measure(name, build.arg("--timings").env("CARGO_TARGET_DIR", &target))?);
         let report = fs::read_to_string(target.join("cargo-timings/cargo-timing.html"));
         units.extend(units_of(&report.context("read the timing report of cargo")?)?);

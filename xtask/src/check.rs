@@ -13,11 +13,21 @@ use crate::workspace;
 /// Time limit of a command that answers immediately.
 const ANSWER: Duration = Duration::from_secs(60);
 
+/// `--all-targets` leaves out the tests with `test = false`.
+const TARGETS: [&[&str]; 2] = [&["--all-targets"], &["--bin", "xtask", "--test", "*"]];
+
+/// Returns the packages that [`check`] needs besides those of every build.
+pub fn packages() -> &'static [package::Need] {
+    if std::env::var_os("SWARM_ARM64_RUST").is_some_and(|dir| !dir.is_empty()) { package::ARM64 } else { &[] }
+}
+
 pub fn check() -> Result<()> {
     package::install(package::BUILD)?;
     cargo(&["fmt", "--all", "--check"])?;
     let dependencies = check_dependencies()?;
-    show(workspace::cargo("clippy").args(["--all-targets", "--quiet", "--", "-D", "warnings"]))?;
+    for targets in TARGETS {
+        show(workspace::cargo("clippy").args(targets).args(["--quiet", "--", "-D", "warnings"]))?;
+    }
     let mut doc = workspace::cargo("doc");
     // Private items have pages too, because only developers of this project read them.
     doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links");
@@ -46,7 +56,7 @@ fn check_toolchains() -> Result<String> {
     }
     match directory("SWARM_ARM64_RUST") {
         Some(toolchain) => {
-            package::install(package::ARM64)?;
+            package::install(packages())?;
             check_with(Path::new(&toolchain), "arm64", &["--target", "aarch64-unknown-linux-gnu"])?;
         }
         None => note += "; arm64 was not checked (SWARM_ARM64_RUST)",
@@ -97,8 +107,14 @@ fn check_dependencies() -> Result<&'static str> {
 
 pub fn fix() -> Result<()> {
     package::install(package::BUILD)?;
-    let flags = ["--all-targets", "--fix", "--allow-dirty", "--allow-staged", "--quiet"];
-    show(workspace::cargo("clippy").args(flags))?;
+    for targets in TARGETS {
+        show(workspace::cargo("clippy").args(targets).args([
+            "--fix",
+            "--allow-dirty",
+            "--allow-staged",
+            "--quiet",
+        ]))?;
+    }
     cargo(&["fmt", "--all"])
 }
 

@@ -11,6 +11,7 @@ mod guest;
 mod machine;
 mod package;
 mod page;
+mod privileges;
 mod program;
 mod prove;
 mod rings;
@@ -24,9 +25,8 @@ use anyhow::{Result, bail};
 const HELP: &str = "\
 cargo xtask WORD
 
-  demo [--keep]          a cluster of five hosts runs, scales and heals a service; --keep leaves it up
-  test [RING...]         runs the tests: units, kernel, machines, sim, cluster, hosts (default: all), installs what they need
-  test --lints           runs all tests, and `check` beside the last ones
+  demo [--keep]          five hosts on this machine run, update and heal services; --keep leaves them up
+  test [--all] [RING...] runs the quick tests, or all; `cargo xtask test --help` lists the rings
   prove [NAME...]        runs the long forms of tests; `cargo xtask prove --help` lists them
   check                  format, lints, documentation, licences of dependencies; writes nothing
   fix                    formats, and applies what the lints suggest
@@ -52,12 +52,9 @@ fn run() -> Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words.as_slice() {
-        ["demo"] => demo::run(false),
-        ["demo", "--keep"] => demo::run(true),
-        ["demo-show", keep] => demo::show(*keep == "keep"),
-        ["demo-end", code, keep] => demo::end(code.parse()?, *keep == "keep"),
-        ["test", "--lints"] => rings::run(&[], true),
-        ["test", rings @ ..] => rings::run(rings, false),
+        ["demo", rest @ ..] => demo::run(rest),
+        ["demo-step", rest @ ..] => demo::run_step(rest),
+        ["test", rest @ ..] => rings::run(rest),
         ["check"] => check::check(),
         ["fix"] => check::fix(),
         ["sim", rest @ ..] => simulate(rest),

@@ -1,13 +1,17 @@
-//! Debian packages that builds and tests need, with the reason for each. Installs missing ones with apt-get.
+//! Programs that builds and tests need, with the Debian package and the reason for each.
 
-use std::path::{Path, PathBuf};
+mod apt;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
-use crate::program;
+use crate::{privileges, program};
 
+#[derive(Clone, Copy)]
 pub struct Need {
     package: &'static str,
     /// A program of the package, searched in PATH and the system directories, or the absolute path of a file.
@@ -17,6 +21,12 @@ pub struct Need {
 
 const fn need(package: &'static str, program: &'static str, why: &'static str) -> Need {
     Need { package, program, why }
+}
+
+impl Need {
+    pub fn program(&self) -> &'static str {
+        self.program
+    }
 }
 
 pub const BUILD: &[Need] = &[
@@ -44,7 +54,8 @@ pub const ARM64: &[Need] = &[
 
 pub const BENCH: &[Need] = &[need("nftables", "nft", "flushes and lists firewall rules")];
 
-pub const TEST: &[Need] = &[
+/// Small command-line tools, which the quick tests may install.
+pub const TEST_TOOLS: &[Need] = &[
     need("iproute2", "ip", "creates the network namespaces of test hosts"),
     need("util-linux", "nsenter", "runs programs in namespaces"),
     need("procps", "ps", "lists processes"),
@@ -53,40 +64,61 @@ pub const TEST: &[Need] = &[
     need("iputils-ping", "ping", "sends packets of a given size"),
     need("curl", "curl", "calls published ports"),
     need("python3", "python3", "clients, servers and packet captures of network tests"),
-    need("openssh-client", "ssh", "adds test hosts to a cluster"),
-    need("openssh-server", "sshd", "ssh servers of test hosts"),
     need("openssl", "openssl", "reads certificates independently of our code"),
     need("busybox-static", "busybox", "content of test containers"),
     need("xz-utils", "xz", "unpacks the programs of a release"),
+    need("libcap2-bin", "setcap", "gives capabilities to files in images"),
+    need("xfsprogs", "mkfs.xfs", "formats pools, and shuts down file systems as a power loss does"),
+    need("e2fsprogs", "mkfs.ext4", "formats the disks of tests"),
+    need("btrfs-progs", "mkfs.btrfs", "formats the disks of tests"),
+];
+
+/// Servers and large programs of the rings `units` and `hosts`.
+pub const TEST_SERVERS: &[Need] = &[
+    need("openssh-sftp-server", "sftp-server", "stores backups"),
+    need("git", "git", "serves the contexts of builds"),
+    need("python3-pip", "pip3", "installs packages in a Dockerfile of the tests"),
+    need("nginx-light", "nginx", "web server in an image that a test builds"),
+    need("docker-registry", "docker-registry", "registry on loopback"),
+    need("restic", "restic", "reads and writes the same repositories as our backups"),
+    need("prometheus", "/usr/bin/prometheus", "client of Docker's API"),
+    need("prometheus", "promtool", "checks the format of metrics"),
+];
+
+/// Servers and large programs of the ring `hosts` alone.
+pub const HOSTS_SERVERS: &[Need] = &[
+    need("openssh-client", "ssh", "adds test hosts to a cluster"),
+    need("openssh-server", "sshd", "ssh servers of test hosts"),
     need("docker.io", "docker", "client of Docker's API"),
     need("docker-compose", "/usr/bin/docker-compose", "client of Docker's API"),
     need("python3-docker", "/usr/lib/python3/dist-packages/docker/__init__.py", "client of Docker's API"),
     need("ansible", "/usr/bin/ansible-playbook", "client of Docker's API"),
-    need("prometheus", "/usr/bin/prometheus", "client of Docker's API"),
-    need("python3-pip", "pip3", "installs packages in a Dockerfile of the tests"),
     need("mmdebstrap", "mmdebstrap", "fresh Debian on which the package is installed"),
-    need("nginx-light", "nginx", "web server in an image that a test builds"),
-    need("docker-registry", "docker-registry", "registry on loopback"),
-    need(
-        "xfsprogs",
-        "xfs_io",
-        "formats pools, and shuts down the file systems of tests as a power loss does",
-    ),
-    need("e2fsprogs", "mkfs.ext4", "formats the disks of tests"),
-    need("btrfs-progs", "mkfs.btrfs", "formats the disks of tests"),
-    need("restic", "restic", "reads and writes the same repositories as our backups"),
+    DEBIAN_KEYS,
 ];
+
+/// Ubuntu does not have them by default.
+const DEBIAN_KEYS: Need = need(
+    "debian-archive-keyring",
+    "/usr/share/keyrings/debian-archive-keyring.gpg",
+    "verifies the packages of test systems",
+);
 
 pub const GUEST: &[Need] = &[
     need("qemu-system-x86", "qemu-system-x86_64", "emulates a machine with a Debian kernel"),
     need("dpkg", "dpkg-deb", "unpacks that kernel"),
     need("apparmor", "apparmor_parser", "loads the profile of containers into that kernel"),
     need("libc-bin", "ldd", "lists the libraries of a program"),
+    need("binutils", "strip", "removes symbols from programs"),
+    need("busybox-static", "busybox", "commands of the emulated machine"),
+    need("iproute2", "ip", "creates networks in it"),
+    need("iputils-ping", "ping", "sends packets in it"),
 ];
 
 pub const MACHINES: &[Need] = &[
     need("qemu-system-x86", "qemu-system-x86_64", "emulates test machines, and the network between them"),
     need("mmdebstrap", "mmdebstrap", "installs Debian for test machines"),
+    DEBIAN_KEYS,
     need("kmod", "depmod", "indexes the modules of their kernel"),
     need("busybox-static", "busybox", "packs their initrd"),
     need("xz-utils", "xz", "unpacks kernel modules"),
@@ -122,38 +154,46 @@ pub const AMD64: &[Need] = &[
 
 /// Installs the missing packages and prints their names and reasons.
 pub fn install(needs: &[Need]) -> Result<()> {
-    let missing: Vec<&Need> = needs.iter().filter(|need| !is_there(need)).collect();
+    let missing = list_missing(needs);
     if missing.is_empty() {
         return Ok(());
     }
-    println!("missing on this machine:");
-    for need in &missing {
-        println!("  {:<16} {}", need.package, need.why);
-    }
-    let packages: Vec<&str> = missing.iter().map(|need| need.package).collect();
-    if find("apt-get").is_none() {
-        bail!("install these and try again: {} (there is no apt-get here)", packages.join(" "));
-    }
-    println!("installing: apt-get install {}", packages.join(" "));
-    let install = || {
-        let mut command = Command::new("apt-get");
-        command.env("DEBIAN_FRONTEND", "noninteractive");
-        command.args(["install", "-qq", "-y", "--no-install-recommends"]).args(&packages);
-        program::show(&mut command)
-    };
-    if install().is_err() {
-        program::show(Command::new("apt-get").args(["update", "-qq"])).context("install packages as root")?;
-        install().context("install packages as root")?;
-    }
-    if Path::new("/run/systemd/system").exists() {
-        // Only the programs are needed, so the services that the packages start are stopped. Packages without a service
-        // make this command fail, which is harmless.
-        for package in &packages {
-            let _has_none =
-                program::output(Command::new("systemctl").args(["disable", "--now", package]), STOP);
+    let names = missing.join(" ");
+    ensure!(has_apt(), "there is no apt-get here: install your distribution's packages for {names}");
+    ensure!(privileges::is_root(), "only root can install packages: run `sudo apt-get install {names}`");
+    apt::install(&missing)
+}
+
+/// Prints what is missing, and returns the names of the packages.
+fn list_missing(needs: &[Need]) -> Vec<&'static str> {
+    let mut missing = Vec::new();
+    for need in needs.iter().filter(|need| !has_program(need.program)) {
+        if missing.is_empty() {
+            println!("missing on this machine:");
+        }
+        if !missing.contains(&need.package) {
+            println!("  {:<20} {}: {}", need.package, need.program, need.why);
+            missing.push(need.package);
         }
     }
-    Ok(())
+    missing
+}
+
+pub fn has_apt() -> bool {
+    find("apt-get").is_some()
+}
+
+pub fn is_debian() -> bool {
+    std::fs::read_to_string("/etc/os-release").is_ok_and(|text| text.lines().any(|line| line == "ID=debian"))
+}
+
+/// Returns the name of a program that tests need, with its package.
+pub fn describe(program: &str) -> String {
+    let all = [TEST_TOOLS, TEST_SERVERS, HOSTS_SERVERS, DIST, GUEST, MACHINES].concat();
+    match all.iter().find(|need| need.program == program) {
+        Some(need) => format!("{program} (Debian package {})", need.package),
+        None => program.to_owned(),
+    }
 }
 
 /// Installs the Debian on which a test installs our package, unless it is there. Takes a minute, which a test has not.
@@ -164,23 +204,26 @@ pub fn install_debian() -> Result<()> {
     program::show(Command::new("sh").arg(script).env("CARGO_TARGET_DIR", target))
 }
 
-/// Time limit for stopping a service. One that does not stop is left running.
-const STOP: Duration = Duration::from_secs(20);
-const ANSWER: Duration = Duration::from_secs(20);
-
 /// True if the program exists. A busybox that needs libraries does not count: Debian's usual busybox has the same name
 /// as the static one, but images do not contain its libraries.
-fn is_there(need: &Need) -> bool {
-    let Some(found) = find(need.program) else { return false };
+pub fn has_program(name: &str) -> bool {
+    let Some(found) = find(name) else { return false };
     // `ldd` fails for a program that needs no libraries.
-    need.package != "busybox-static" || program::output(Command::new("ldd").arg(found), ANSWER).is_err()
+    name != "busybox" || program::output(Command::new("ldd").arg(found), Duration::from_secs(20)).is_err()
 }
 
+/// Searches a program like `swarm_sys::testing::program`.
 pub fn find(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let system = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map(PathBuf::from);
-    std::env::split_paths(&path)
-        .chain(system)
-        .map(|dir| dir.join(Path::new(program)))
-        .find(|file| file.exists())
+    let ssh = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh"].map(PathBuf::from);
+    directories().chain(ssh).map(|dir| dir.join(program)).find(|file| file.exists())
+}
+
+/// Returns `PATH` with the system directories, which it may lack after `su` or `sudo`.
+pub fn search_path() -> Result<OsString> {
+    Ok(std::env::join_paths(directories())?)
+}
+
+fn directories() -> impl Iterator<Item = PathBuf> {
+    let path: Vec<_> = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
+    path.into_iter().chain(["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map(PathBuf::from))
 }

@@ -70,8 +70,8 @@ const PROOFS: &[Proof] = &[
     Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
     Proof {
         name: "releases",
-        about: "no release in SWARM_OLD_RELEASE can undo a setting",
-        run: |_, _| long_form("hosts", &["upgrade::every_setting"], &[("SWARM_TEST_ALL_RELEASES", "1")]),
+        about: "upgrades from every release, none of which can undo a setting; needs them in SWARM_OLD_RELEASE",
+        run: |_, _| releases(),
     },
     Proof {
         name: "properties",
@@ -135,7 +135,7 @@ const PROOFS: &[Proof] = &[
     Proof {
         name: "hosts/ssh-upgrade",
         about: "machines are upgraded over SSH",
-        run: |_, _| long_form("hosts", &["ssh::machines_are_upgraded", "--ignored"], &[]),
+        run: |_, _| long_form("hosts", &["ssh::machines_are_upgraded"], &[]),
     },
     Proof {
         name: "volumes/power-cuts",
@@ -167,7 +167,7 @@ const PROOFS: &[Proof] = &[
     Proof {
         name: "tunnel/rekey",
         about: "no packet is lost while the tunnel renews its sessions",
-        run: |_, _| long_form("wireguard", &["tunnel::sessions_are_renewed", "--ignored"], &[]),
+        run: |_, _| long_form("wireguard", &["tunnel::sessions_are_renewed"], &[]),
     },
 ];
 
@@ -283,6 +283,18 @@ fn table(rows: &[Row]) -> String {
 fn long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<Verdict> {
     let skipped = rings::run_long_form(binary, args, variables)?;
     Ok(if skipped.is_empty() { Verdict::Passed } else { Verdict::Skipped(skipped.join("; ")) })
+}
+
+fn releases() -> Result<Verdict> {
+    let verdict = long_form("hosts", &["upgrade::"], &[])?;
+    let recorded =
+        std::fs::read_dir("tests/releases")?.flatten().filter(|entry| entry.path().is_dir()).count();
+    let variable = std::env::var_os(upgrade::RELEASES).unwrap_or_default();
+    let given = std::env::split_paths(&variable).filter(|dir| dir.is_dir()).count();
+    if given < recorded {
+        return Ok(Verdict::Skipped(format!("{} names {given} of {recorded} releases", upgrade::RELEASES)));
+    }
+    Ok(verdict)
 }
 
 fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {

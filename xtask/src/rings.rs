@@ -4,20 +4,43 @@
 //! [`RINGS`] assigns the test binaries to the rings. The ring `kernel` is `guest.rs`, and the ring `machines` is
 //! `prove/quick_start.rs`.
 
-use std::process::{Command, Stdio};
+mod progress;
+mod runner;
+mod select;
+mod table;
+
+use std::collections::BTreeMap;
 use std::sync::mpsc::{Sender, channel};
-use std::thread::JoinHandle;
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
-use crate::check;
-use crate::guest;
-use crate::package;
-use crate::program;
-use crate::prove;
-use crate::test_output::{Count, counted, pass_on};
+use crate::package::{self, Need};
+use crate::test_output::{Count, counted};
 use crate::workspace::{self, TestBinary};
+use crate::{check, guest, privileges, prove};
+use runner::Selection;
+pub use runner::run_long_form;
+
+use select::{Decision, Machine, Test};
+
+const HELP: &str = "\
+cargo xtask test [--all] [--lints] [RING...]
+
+Without arguments, runs the quick tests. Skips those that this machine cannot run, and installs at most small tools.
+
+  RING       runs every test of a ring, except those that this machine cannot run
+  --all      runs every test, of all rings unless some are named; needs root, and installs servers without starting them
+  --lints    also runs `cargo xtask check`
+
+Rings:
+  units      unit tests; as root also real containers and networks
+  sim        the simulator, and the rules for the source tree
+  cluster    managers and agents in one process
+  hosts      daemons on hosts that are network namespaces; needs root
+  kernel     kernel features, in an emulated machine; needs Debian and installs qemu
+  machines   the package on a booted Debian; needs root and installs qemu";
 
 struct Ring {
     name: &'static str,
@@ -25,15 +48,37 @@ struct Ring {
     limit_s: u32,
     /// Names of its test binaries. `units` has all that no other ring names.
     binaries: &'static [&'static str],
+    /// Installed whenever the ring runs with privileges.
+    tools: &'static [&'static [Need]],
+    /// Servers and large packages, which only `--all` installs.
+    servers: &'static [&'static [Need]],
 }
 
 const RINGS: &[Ring] = &[
-    Ring { name: "units", limit_s: 1200, binaries: &[] },
-    Ring { name: "kernel", limit_s: 0, binaries: &[] },
-    Ring { name: "machines", limit_s: 0, binaries: &[] },
-    Ring { name: "sim", limit_s: 900, binaries: &["sim", "tidy"] },
-    Ring { name: "cluster", limit_s: 900, binaries: &["cluster"] },
-    Ring { name: "hosts", limit_s: 2400, binaries: &["hosts"] },
+    Ring {
+        name: "units",
+        limit_s: 1200,
+        binaries: &[],
+        tools: &[package::TEST_TOOLS],
+        servers: &[package::TEST_SERVERS, package::DIST],
+    },
+    Ring { name: "kernel", limit_s: 0, binaries: &[], tools: &[package::GUEST], servers: &[] },
+    Ring {
+        name: "machines",
+        limit_s: 0,
+        binaries: &[],
+        tools: &[package::MACHINES, package::DIST],
+        servers: &[],
+    },
+    Ring { name: "sim", limit_s: 900, binaries: &["sim", "tidy"], tools: &[], servers: &[] },
+    Ring { name: "cluster", limit_s: 900, binaries: &["cluster"], tools: &[], servers: &[] },
+    Ring {
+        name: "hosts",
+        limit_s: 2400,
+        binaries: &["hosts"],
+        tools: &[package::TEST_TOOLS],
+        servers: &[package::TEST_SERVERS, package::HOSTS_SERVERS, package::DIST],
+    },
 ];
 
 impl Ring {
@@ -45,19 +90,67 @@ impl Ring {
         }
     }
 
-    /// Returns the filter of nextest that selects the same binaries as [`Ring::has`].
-    fn filter(&self) -> String {
-        let is_units = self.name == "units";
-        let rings = RINGS.iter().filter(|ring| is_units || ring.name == self.name);
-        let names = rings.flat_map(|ring| ring.binaries).map(|name| format!("binary(={name})"));
-        let any = names.collect::<Vec<_>>().join(" or ");
-        if is_units { format!("not ({any})") } else { any }
+    fn is_emulated(&self) -> bool {
+        self.limit_s == 0
+    }
+
+    /// Returns why this kind of machine can never run the ring.
+    fn unsupported(&self) -> Option<&'static str> {
+        match self.name {
+            "kernel" if !cfg!(target_arch = "x86_64") => Some("needs an x86-64 machine"),
+            "kernel" if !package::is_debian() => Some("needs Debian, whose kernel it boots"),
+            _ => None,
+        }
+    }
+
+    /// Returns why an emulated ring cannot run here. The other rings decide for each test.
+    fn lack(&self, machine: &Machine) -> Option<String> {
+        let root = (self.name == "machines").then_some("root");
+        let programs = self.tools.iter().copied().flatten().map(Need::program);
+        self.unsupported().map(str::to_owned).or_else(|| machine.lack(root.into_iter().chain(programs)))
     }
 }
 
-/// Tests of `hosts` that run at the same time, more than there are processors because they mostly wait.
-/// `.config/nextest.toml` lists those that run alone.
-const HOSTS_AT_ONCE: &str = "3";
+#[derive(Default)]
+struct Options<'a> {
+    is_all: bool,
+    with_lints: bool,
+    names: Vec<&'a str>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(words: &[&'a str]) -> Result<Options<'a>> {
+        let mut options = Options::default();
+        for &word in words {
+            match word {
+                "--all" => options.is_all = true,
+                "--lints" => options.with_lints = true,
+                _ if RINGS.iter().any(|ring| ring.name == word) => options.names.push(word),
+                _ => bail!("unknown argument {word}\n\n{HELP}"),
+            }
+        }
+        Ok(options)
+    }
+
+    fn is_quick(&self) -> bool {
+        !self.is_all && self.names.is_empty()
+    }
+
+    fn rings(&self) -> impl Iterator<Item = &'static Ring> {
+        RINGS.iter().filter(|ring| match self.names.as_slice() {
+            [] => self.is_all || !ring.is_emulated(),
+            names => names.contains(&ring.name),
+        })
+    }
+
+    /// Returns the packages that the run may install.
+    fn packages(&self) -> Vec<Need> {
+        let of_ring =
+            |ring: &Ring| [ring.tools, if self.is_all { ring.servers } else { &[] }].concat().concat();
+        let rings = self.rings().filter(|ring| ring.unsupported().is_none());
+        rings.flat_map(of_ring).chain(check::packages().iter().copied().filter(|_| self.with_lints)).collect()
+    }
+}
 
 /// Result and duration of a ring, or of the compilation.
 struct Outcome {
@@ -67,81 +160,170 @@ struct Outcome {
     result: Result<()>,
 }
 
-/// Runs these rings, or all if none is named. `with_lints`: adds `cargo xtask check`.
-pub fn run(names: &[&str], with_lints: bool) -> Result<()> {
-    if let Some(name) = names.iter().find(|name| !RINGS.iter().any(|ring| ring.name == **name)) {
-        bail!(
-            "no ring `{name}`: there are {}",
-            RINGS.iter().map(|ring| ring.name).collect::<Vec<_>>().join(", ")
-        );
+struct Run<'a> {
+    options: Options<'a>,
+    machine: Machine,
+    tests: Vec<(TestBinary, Vec<Test>)>,
+}
+
+pub fn run(words: &[&str]) -> Result<()> {
+    if words.iter().any(|word| ["--help", "-h"].contains(word)) {
+        println!("{HELP}");
+        return Ok(());
     }
-    package::install(package::BUILD)?;
-    package::install(package::TEST)?;
-    package::install(package::DIST)?;
-    let [with_hosts, with_machines, with_kernel] =
-        ["hosts", "machines", "kernel"].map(|ring| names.is_empty() || names.contains(&ring));
-    let systems = std::thread::spawn(move || {
-        with_hosts.then(package::install_debian).transpose()?;
-        with_machines.then(prove::prepare_ring).transpose()
-    });
-    let mut outcomes = vec![timed("compile", |_| compile(with_kernel))];
-    let installed = systems.join().expect("the installation returns its errors");
-    installed.context("install the systems on which packages are tested")?;
+    let options = Options::parse(words)?;
+    let machine = Machine::new(privileges::obstacle());
+    install(&options, &machine)?;
+    progress::start_printing();
+    let mut run = Run { options, machine, tests: Vec::new() };
+    let mut outcomes = vec![timed("compile", |_| run.compile())];
     if outcomes[0].result.is_ok() {
-        let rings = RINGS.iter().filter(|ring| names.is_empty() || names.contains(&ring.name));
-        outcomes.extend(run_rings(rings.collect(), with_lints));
+        outcomes.extend(run.run_rings());
     }
     summary(&outcomes)
 }
 
-/// Runs `kernel` and then `machines` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits. One
-/// after the other, because beside a second emulator the nodes of `kernel` miss their heartbeats. Beside `hosts`, some of whose
-/// tests measure times, run only the lints, with a priority that takes no time from them.
-fn run_rings(rings: Vec<&'static Ring>, with_lints: bool) -> Vec<Outcome> {
-    let mut outcomes = Vec::new();
-    let mut beside: Option<JoinHandle<Vec<Outcome>>> = None;
-    let (started, start) = channel();
-    let lints = with_lints.then(|| {
-        std::thread::spawn(move || {
-            // Fails when the rings are over, if none of them was `hosts`.
-            start.recv().ok();
-            timed("lints", |_| check::in_background())
-        })
-    });
-    for ring in rings {
-        if ["kernel", "machines"].contains(&ring.name) {
-            println!("== {}: runs beside the next ones", ring.name);
-            let run = if ring.name == "kernel" { run_kernel } else { run_machines };
-            let before = beside.take();
-            beside = Some(std::thread::spawn(move || {
-                let mut outcomes = before.map(joined).unwrap_or_default();
-                outcomes.push(timed(ring.name, run));
-                outcomes
-            }));
-        } else {
-            if ring.name == "hosts" {
-                outcomes.extend(beside.take().into_iter().flat_map(joined));
-            }
-            println!("== {}", ring.name);
-            outcomes.push(timed(ring.name, |count| run_ring(ring, count, &started)));
-        }
+/// Checks privileges and installs packages before the compilation, while the user is still there to answer.
+fn install(options: &Options, machine: &Machine) -> Result<()> {
+    if let Some(obstacle) = &machine.obstacle {
+        ensure!(
+            !options.is_all,
+            "--all runs containers, but {obstacle}: run it as root on a host, or leave out --all to skip those tests"
+        );
+        println!("Tests that need privileges are skipped: {obstacle}.");
+        return package::install(package::BUILD);
     }
-    drop(started);
-    outcomes.extend(beside.into_iter().flat_map(joined));
-    outcomes.extend(lints.map(joined));
-    outcomes
+    package::install(package::BUILD)?;
+    match package::install(&options.packages()) {
+        Err(error) if options.is_all && package::has_apt() => return Err(error),
+        Err(error) => println!("Tests that need them are skipped: {error:#}"),
+        Ok(()) => {}
+    }
+    Ok(())
 }
 
-fn joined<T>(ring: JoinHandle<T>) -> T {
+impl Run<'_> {
+    fn is_runnable(&self, name: &str) -> bool {
+        self.options.rings().any(|ring| ring.name == name && ring.lack(&self.machine).is_none())
+    }
+
+    /// Compiles all that the rings run: a ring that compiled would lock the target directory for the rings beside it.
+    /// Meanwhile installs the systems on which packages are tested, which takes longer than a test may.
+    fn compile(&mut self) -> Result<()> {
+        let needs_debian = !self.options.is_quick()
+            && self.is_runnable("hosts")
+            && self.machine.lack(["root", "mmdebstrap"]).is_none();
+        let [with_machines, with_kernel] = ["machines", "kernel"].map(|ring| self.is_runnable(ring));
+        let systems = std::thread::spawn(move || {
+            needs_debian.then(package::install_debian).transpose()?;
+            with_machines.then(prove::prepare_ring).transpose()
+        });
+        let binaries = workspace::build_all_tests();
+        let guests = (with_kernel && binaries.is_ok()).then(guest::build_tests);
+        let installed = systems.join().expect("the installation returns its errors");
+        for binary in binaries? {
+            let tests = select::list(&binary)?;
+            self.tests.push((binary, tests));
+        }
+        guests.transpose()?;
+        installed.context("install the systems on which packages are tested")?;
+        select::check_tables(&self.tests)
+    }
+
+    /// Runs `kernel` and then `machines` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits.
+    /// One after the other, because beside a second emulator the nodes of `kernel` miss their heartbeats. Beside `hosts`, some
+    /// of whose tests measure times, run only the lints, with a priority that takes no time from them.
+    fn run_rings(&self) -> Vec<Outcome> {
+        std::thread::scope(|scope| {
+            let mut outcomes = Vec::new();
+            let mut beside: Option<ScopedJoinHandle<Vec<Outcome>>> = None;
+            let (started, start) = channel();
+            let lints = self.options.with_lints.then(|| {
+                scope.spawn(move || {
+                    // Fails when the rings are over, if none of them was `hosts`.
+                    start.recv().ok();
+                    timed("lints", |_| check::in_background())
+                })
+            });
+            for ring in self.options.rings() {
+                if ring.is_emulated() {
+                    println!("== {}: runs beside the next ones", ring.name);
+                    let before = beside.take();
+                    beside = Some(scope.spawn(move || {
+                        let mut outcomes = before.map(joined).unwrap_or_default();
+                        outcomes.push(timed(ring.name, |count| self.run_emulated(ring, count)));
+                        outcomes
+                    }));
+                } else {
+                    if ring.name == "hosts" {
+                        outcomes.extend(beside.take().into_iter().flat_map(joined));
+                    }
+                    println!("== {}", ring.name);
+                    outcomes.push(timed(ring.name, |count| self.run_ring(ring, count, &started)));
+                }
+            }
+            drop(started);
+            outcomes.extend(beside.into_iter().flat_map(joined));
+            outcomes.extend(lints.map(joined));
+            outcomes
+        })
+    }
+
+    fn run_emulated(&self, ring: &Ring, count: &mut Count) -> Result<()> {
+        if let Some(lack) = ring.lack(&self.machine) {
+            count.skip_unstarted(&format!("ring {}", ring.name), 1, &lack);
+            ensure!(self.options.names.is_empty(), "it {lack}");
+            return Ok(());
+        }
+        if ring.name == "kernel" { run_kernel(count) } else { run_machines(count) }
+    }
+
+    fn run_ring(&self, ring: &Ring, count: &mut Count, started: &Sender<()>) -> Result<()> {
+        let mut selections = Vec::new();
+        let mut skipped: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
+        for (binary, tests) in self.tests.iter().filter(|(binary, _)| ring.has(&binary.name)) {
+            let mut selection = Selection { binary, selected: 0, left_out: Vec::new() };
+            for test in tests {
+                match select::decide(&binary.name, test, self.options.is_quick(), &self.machine) {
+                    Decision::Run => {
+                        selection.selected += 1;
+                        continue;
+                    }
+                    Decision::Skip(lack) => skipped.entry((&binary.name, lack)).or_default().push(&test.name),
+                    Decision::LeftToAll => count.left_to_all += 1,
+                    Decision::NotInARing => {}
+                }
+                selection.left_out.push(&test.name);
+            }
+            selections.push(selection);
+        }
+        for ((binary, lack), tests) in &skipped {
+            let subject = match tests[..] {
+                [test] => format!("{binary} {test}"),
+                _ => format!("{} tests of {binary}", tests.len()),
+            };
+            count.skip_unstarted(&subject, tests.len(), lack);
+        }
+        runner::run(ring, &selections, count, started)?;
+        // With apt, `--all` has installed every package, so the needs of a test or the lists of packages are wrong.
+        let must_run_all = self.options.is_all && package::has_apt();
+        ensure!(skipped.is_empty() || !must_run_all, "tests lack programs: add them to xtask/src/package.rs");
+        ensure!(count.passed > 0 || self.options.names.is_empty(), "none of its tests can run here");
+        found_tests(count)
+    }
+}
+
+fn joined<T>(ring: ScopedJoinHandle<T>) -> T {
     ring.join().expect("a ring returns its errors")
 }
 
 fn timed(name: &'static str, run: impl FnOnce(&mut Count) -> Result<()>) -> Outcome {
     let began = Instant::now();
     let mut count = Count::default();
-    let result = run(&mut count);
+    let result = progress::during(name, || run(&mut count));
     let took = began.elapsed();
     match &result {
+        Ok(()) if count.passed == 0 && count.skipped > 0 => println!("== {name}: skipped"),
         Ok(()) => println!("== {name}: passed in {} s", took.as_secs()),
         Err(error) => println!("== {name}: FAILED in {} s: {error:#}", took.as_secs()),
     }
@@ -161,33 +343,21 @@ fn summary(outcomes: &[Outcome]) -> Result<()> {
         println!("{name:<10}{:>5} s{passed:>9}{failed:>9}{skipped:>9}", took.as_secs());
     }
     let broken: Vec<_> = outcomes.iter().filter(|one| one.result.is_err()).map(|one| one.name).collect();
-    let passed: u64 = outcomes.iter().map(|one| one.count.passed).sum();
-    let failed: u64 = outcomes.iter().map(|one| one.count.failed).sum();
-    let skipped: u64 = outcomes.iter().map(|one| one.count.skipped).sum();
+    let sum = |field: fn(&Count) -> u64| outcomes.iter().map(|one| field(&one.count)).sum::<u64>();
+    let (skipped, left_to_all) = (sum(|count| count.skipped), sum(|count| count.left_to_all));
+    if left_to_all > 0 {
+        println!(
+            "`cargo xtask test --all` runs {left_to_all} slower tests too, and those in emulated machines."
+        );
+    }
     let skipped = if skipped == 0 { String::new() } else { format!(", {skipped} skipped") };
     // a ring that did not compile has no failed tests, but counts as one failure
-    println!("{passed} passed, {} failed{skipped}", failed.max(broken.len() as u64));
+    let failed = sum(|count| count.failed).max(broken.len() as u64);
+    println!("{} passed, {failed} failed{skipped}", sum(|count| count.passed));
     if broken.is_empty() { Ok(()) } else { bail!("failed: {}", broken.join(" ")) }
 }
 
-/// Compiles all that the rings run. A ring that compiled would lock the target directory for the rings beside it.
-fn compile(with_kernel: bool) -> Result<()> {
-    program::show(&mut workspace::build_tests())?;
-    if with_kernel && cfg!(target_arch = "x86_64") {
-        guest::build_tests()?;
-    }
-    Ok(())
-}
-
-fn has_nextest() -> bool {
-    package::find("cargo-nextest").is_some()
-}
-
 fn run_kernel(count: &mut Count) -> Result<()> {
-    if !cfg!(target_arch = "x86_64") {
-        count.skip("kernel: its emulated machine is an x86-64, and this one is not");
-        return Ok(());
-    }
     for (passed, failed) in guest::run()?.iter().filter_map(|line| counted(line, "test result:")) {
         count.passed += passed;
         count.failed += failed;
@@ -207,128 +377,9 @@ fn run_machines(count: &mut Count) -> Result<()> {
     result
 }
 
-fn run_ring(ring: &Ring, count: &mut Count, started: &Sender<()>) -> Result<()> {
-    let commands = if has_nextest() { vec![with_nextest(ring)] } else { without_nextest(ring)? };
-    let mut ended = Ok(());
-    for command in commands {
-        ended = ended.and(run_tests(ring, &command, count, started));
-    }
-    ended.and(found_tests(count))
-}
-
-/// Fails if a ring ran no test, which means that a filter or a file name no longer matches.
+/// Fails if a ring has no test, which means that a filter or a file name no longer matches.
 fn found_tests(count: &Count) -> Result<()> {
     if count.passed + count.failed + count.skipped == 0 { bail!("no test ran") } else { Ok(()) }
-}
-
-fn with_nextest(ring: &Ring) -> Command {
-    let mut run = workspace::cargo("nextest run");
-    run.args(["--tests", "--no-fail-fast", "--no-tests=fail", "--cargo-quiet", "-E"]).arg(ring.filter());
-    if ring.name == "hosts" {
-        run.args(["--test-threads", HOSTS_AT_ONCE]);
-    }
-    run
-}
-
-/// Returns a command for each test binary of a ring.
-fn without_nextest(ring: &Ring) -> Result<Vec<Command>> {
-    let command = |binary: &TestBinary| {
-        let mut command = binary.command();
-        if ["cluster", "hosts"].contains(&ring.name) {
-            // Tests of clusters measure times and have deadlines.
-            command.args(["--test-threads", "1"]);
-        } else if binary.is_integration {
-            // The tests share a process, and some of them count its open files.
-            command.args(["--test-threads", "2"]);
-        }
-        command
-    };
-    let binaries = workspace::test_binaries(workspace::build_tests())?;
-    Ok(binaries.iter().filter(|binary| ring.has(&binary.name)).map(command).collect())
-}
-
-/// Runs the tests of a binary that these arguments select. `variables` select their long form, unless they are set already.
-/// Returns the reasons of the tests that were skipped.
-pub fn run_long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<Vec<String>> {
-    package::install(package::BUILD)?;
-    package::install(package::TEST)?;
-    let ring = Ring { name: "prove", limit_s: 6 * 3600, binaries: &[] };
-    let binaries = workspace::test_binaries(workspace::build_tests())?;
-    let mut count = Count::default();
-    for binary in workspace::named(&binaries, binary)? {
-        let mut command = binary.command();
-        command.args(args).args(["--nocapture", "--test-threads", "1"]);
-        command.envs(variables.iter().copied().filter(|(name, _)| std::env::var_os(name).is_none()));
-        run_tests(&ring, &command, &mut count, &channel().0)?;
-    }
-    found_tests(&count)?;
-    Ok(count.skip_reasons.into_iter().collect())
-}
-
-/// Returns a command that runs `inner` with a time limit.
-fn with_limit(inner: &Command, limit_s: u32) -> Command {
-    let mut command = Command::new("timeout");
-    command.args(["--foreground", "--kill-after=30"]).arg(limit_s.to_string());
-    command.arg(inner.get_program()).args(inner.get_args());
-    for (name, value) in inner.get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
-    if let Some(dir) = inner.get_current_dir() {
-        command.current_dir(dir);
-    }
-    command
-}
-
-/// Runs nextest or a test binary with the ring's time limit, prints its output and adds the numbers of tests to `total`.
-/// Sends to `started` when the tests of `hosts` start: until then cargo locks the folder in which the lints compile.
-fn run_tests(ring: &Ring, tests: &Command, total: &mut Count, started: &Sender<()>) -> Result<()> {
-    let shown = program::line(tests);
-    let mut command = with_limit(tests, ring.limit_s);
-    let built = program::built("debug")?;
-    command.env("SWARM_TEST_SHIM", built.join("swarmd-shim"));
-    let skip_report = built.join(format!("skipped-{}.txt", std::process::id()));
-    std::fs::write(&skip_report, "").with_context(|| format!("create {}", skip_report.display()))?;
-    command.env("SWARM_TEST_SKIPPED", &skip_report).env("SWARM_BIN_DIR", built);
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().with_context(|| format!("run `{shown}`"))?;
-    let streams = (child.stdout.take(), child.stderr.take());
-    let runner = if tests.get_args().next().is_some_and(|word| word == "nextest") {
-        "Summary ["
-    } else {
-        "test result:"
-    };
-    let print_error = |line: &str| {
-        eprintln!("{line}");
-        if ring.name == "hosts" && line.trim_start().starts_with("Starting ") {
-            started.send(()).ok();
-        }
-    };
-    let (out, err) = std::thread::scope(|scope| {
-        let out = scope.spawn(|| streams.0.map(|pipe| pass_on(pipe, runner, |line| println!("{line}"))));
-        let err = scope.spawn(move || streams.1.map(|pipe| pass_on(pipe, runner, print_error)));
-        (out.join().ok().flatten(), err.join().ok().flatten())
-    });
-    for count in [out, err].into_iter().flatten() {
-        total.passed += count.passed;
-        total.failed += count.failed;
-        // nextest prints each failure twice
-        for reason in count.reasons {
-            if !total.reasons.contains(&reason) {
-                total.reasons.push(reason);
-            }
-        }
-    }
-    let status = child.wait().with_context(|| format!("run `{shown}`"))?;
-    total.skip(&std::fs::read_to_string(&skip_report).context("read the list of skipped tests")?);
-    std::fs::remove_file(&skip_report).context("remove the list of skipped tests")?;
-    match status.code() {
-        Some(0) => Ok(()),
-        Some(124 | 137) => bail!("not done after {} s", ring.limit_s),
-        _ => bail!("{shown}: {status}"),
-    }
 }
 
 #[cfg(test)]
@@ -340,15 +391,38 @@ mod tests {
         let rings_of = |binary| RINGS.iter().filter(|ring| ring.has(binary)).map(|ring| ring.name).collect();
         let found: [Vec<&str>; 4] = ["swarm_tests", "tidy", "cluster", "hosts"].map(rings_of);
         assert_eq!(found, [["units"], ["sim"], ["cluster"], ["hosts"]]);
-        let filter = |name: &str| RINGS.iter().find(|ring| ring.name == name).unwrap().filter();
-        assert_eq!(filter("hosts"), "binary(=hosts)");
-        let others = ["sim", "cluster", "hosts"].map(filter).join(" or ");
-        assert_eq!(filter("units"), format!("not ({others})"));
     }
 
     #[test]
     fn a_ring_without_tests_fails() {
         assert!(found_tests(&Count::default()).is_err());
         assert!(found_tests(&Count { failed: 1, ..Count::default() }).is_ok());
+    }
+
+    #[test]
+    fn arguments_select_rings() {
+        let rings =
+            |words: &[&str]| Options::parse(words).unwrap().rings().map(|ring| ring.name).collect::<Vec<_>>();
+        assert_eq!(rings(&[]), ["units", "sim", "cluster", "hosts"]);
+        assert_eq!(rings(&["--lints", "--all"]).len(), RINGS.len());
+        assert_eq!(rings(&["sim", "--all", "kernel"]), ["kernel", "sim"]);
+        assert!(Options::parse(&["simulator"]).is_err());
+    }
+
+    #[test]
+    fn only_all_installs_servers() {
+        let programs = |words: &[&str]| {
+            Options::parse(words).unwrap().packages().iter().map(Need::program).collect::<Vec<_>>()
+        };
+        assert!(programs(&["sim", "cluster"]).is_empty());
+        for large in
+            ["sshd", "nginx", "docker", "docker-registry", "/usr/bin/prometheus", "qemu-system-x86_64"]
+        {
+            assert!(programs(&["--all"]).contains(&large), "{large}");
+            assert!(
+                !programs(&[]).contains(&large) && !programs(&["units", "hosts"]).contains(&large),
+                "{large}"
+            );
+        }
     }
 }

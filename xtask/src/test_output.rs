@@ -13,6 +13,8 @@ pub struct Count {
     pub skipped: u64,
     /// `TEST: REASON` for each skipped test or part of a test.
     pub skip_reasons: BTreeSet<String>,
+    /// Number of tests that the quick run leaves out.
+    pub left_to_all: u64,
 }
 
 impl Count {
@@ -23,6 +25,36 @@ impl Count {
         self.skipped += tests.len() as u64;
         self.skip_reasons.extend(report.lines().map(str::to_owned));
     }
+
+    /// Counts tests that are not started.
+    pub fn skip_unstarted(&mut self, subject: &str, tests: usize, reason: &str) {
+        self.skipped += tests as u64;
+        self.skip_reasons.insert(format!("{subject}: {reason}"));
+    }
+}
+
+/// True for the line of either runner about a test that passed.
+pub fn is_pass(line: &str) -> bool {
+    let line = line.trim_start();
+    line.starts_with("PASS [")
+        || line.starts_with("LEAK [")
+        || (line.starts_with("test ") && line.ends_with(" ... ok"))
+}
+
+/// True for a line that the progress report and the summary replace.
+pub fn is_routine(line: &str) -> bool {
+    let starts = [
+        "PASS [",
+        "Nextest run ID",
+        "Starting ",
+        "Summary [",
+        "────────────",
+        "running ",
+        "test result: ok.",
+    ];
+    let is_pass_of_libtest = line.starts_with("test ") && is_pass(line);
+    // The output of a failed test is indented by nextest, and keeps its empty lines.
+    line.is_empty() || is_pass_of_libtest || starts.iter().any(|start| line.trim_start().starts_with(start))
 }
 
 /// Prints the output of a test runner and counts its tests. `runner` is the beginning of the line that contains the
@@ -110,6 +142,20 @@ mod tests {
         let mut reason = Reason::default();
         let told: Vec<_> = long.lines().filter_map(|line| reason.read(line)).collect();
         assert_eq!(told.len(), 1, "a long one is cut");
+    }
+
+    #[test]
+    fn failures_are_never_routine() {
+        for line in ["        PASS [   0.9s] (1/2) swarm-sys a::b", "test a::b ... ok"] {
+            assert!(is_pass(line) && is_routine(line), "{line}");
+        }
+        for line in [
+            "        FAIL [   0.9s] (1/2) swarm-sys a::b",
+            "test a::b ... FAILED",
+            "test result: FAILED. 1 passed",
+        ] {
+            assert!(!is_pass(line) && !is_routine(line), "{line}");
+        }
     }
 
     #[test]

@@ -38,6 +38,28 @@ pub fn build_tests() -> Command {
     command
 }
 
+/// Returns the arguments that select the test binaries in which every test needs root. They have `test = false`, so that plain
+/// `cargo test` leaves them out; cargo ignores their names in a command with `--tests`.
+pub fn privileged_targets() -> Vec<&'static str> {
+    let tests = PRIVILEGED.iter().flat_map(|name| ["--test", name]);
+    ["--bin", "xtask"].into_iter().chain(tests).collect()
+}
+
+const PRIVILEGED: [&str; 5] = ["hosts", "kernel", "plane", "runtime", "wireguard"];
+
+pub fn build_privileged_tests() -> Command {
+    let mut command = cargo("build");
+    command.args(privileged_targets());
+    command
+}
+
+/// Builds the tests of all rings that run on this machine itself.
+pub fn build_all_tests() -> Result<Vec<TestBinary>> {
+    let mut binaries = test_binaries(build_tests())?;
+    binaries.extend(test_binaries(build_privileged_tests())?);
+    Ok(binaries)
+}
+
 /// A compiled test binary.
 pub struct TestBinary {
     /// The name of its target. That of a library has underscores: `swarm_manager_core`.
@@ -45,6 +67,8 @@ pub struct TestBinary {
     pub path: PathBuf,
     /// False for the unit tests of a library or a binary.
     pub is_integration: bool,
+    /// False for one that plain `cargo test` leaves out.
+    pub is_default: bool,
     package_dir: PathBuf,
 }
 
@@ -57,6 +81,7 @@ impl TestBinary {
             name: message["target"]["name"].as_str()?.to_owned(),
             path: message["executable"].as_str()?.into(),
             is_integration: message["target"]["kind"][0] == "test",
+            is_default: message["target"]["test"] == true,
             package_dir: Path::new(message["manifest_path"].as_str()?).parent()?.to_owned(),
         })
     }

@@ -315,6 +315,7 @@ fn mount(args: &[&str], at: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_leader_with_a_full_disk_stops_and_comes_back_when_there_is_space() {
     let mut c = Cluster::grow(3).await;
     let small = Small::mount(c.dir_of(4));

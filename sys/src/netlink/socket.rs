@@ -361,6 +361,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_list_that_changed_meanwhile_is_asked_for_again() {
         const CHANGED: u16 = netlink::DUMP_INTERRUPTED;
         assert_eq!(dump(&[(CHANGED, 1), (CHANGED, 2), (0, 3)]), (Ok(vec![3]), 3));

@@ -7,6 +7,7 @@ mod churn;
 mod compare;
 mod compose;
 mod container;
+mod demo;
 mod deploy;
 mod dns_query;
 mod docker_api;

@@ -222,10 +222,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn all_files_may_get_one_owner() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let from = dir.path().join("from");
         fs::create_dir(&from).unwrap();

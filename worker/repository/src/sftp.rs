@@ -249,9 +249,9 @@ impl Store for Sftp {
 
 #[cfg(test)]
 impl Sftp {
-    /// Opens a folder by Debian's server, without a connection between.
+    /// Opens a folder by OpenSSH's server, without a connection between.
     pub(crate) fn local(folder: &std::path::Path) -> Sftp {
-        let connect = vec!["/usr/lib/openssh/sftp-server".to_owned()];
+        let connect = vec![swarm_sys::testing::program("sftp-server").display().to_string()];
         let root = folder.display().to_string();
         Sftp {
             place: root.clone(),
@@ -269,6 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs sftp-server"]
     fn files_are_written_and_found_at_a_real_server() {
         let dir = tempfile::tempdir().unwrap();
         let store = Sftp::local(&dir.path().join("a/b"));

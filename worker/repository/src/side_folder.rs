@@ -121,6 +121,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs restic"]
     fn restic_ignores_the_folder() {
         let dir = tempfile::tempdir().unwrap();
         repository(dir.path());

@@ -61,6 +61,7 @@ fn two_clusters_use_a_folder() {
 }
 
 #[test]
+#[ignore = "needs sftp-server"]
 fn two_clusters_use_an_sftp_server() {
     let dir = tempfile::tempdir().unwrap();
     use_together(&|| Box::new(Sftp::local(dir.path())));
@@ -76,6 +77,7 @@ impl Drop for Server {
 }
 
 #[test]
+#[ignore = "needs root, ip"]
 fn two_clusters_use_an_s3_server() {
     let Some(program) = std::env::var(S3_SERVER).ok().filter(|path| !path.is_empty()) else {
         swarm_sys::testing::skip(&format!("{S3_SERVER} does not name the binary of an S3 server"));

@@ -120,8 +120,11 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_group_with_the_filter_has_only_the_harmless_devices() {
-        let Some(mount) = unified() else { return };
+        let Some(mount) = unified() else {
+            return swarm_sys::testing::skip("this machine has no control groups of version 2");
+        };
         let group = mount.join(format!("swarmd-device-test-{}", std::process::id()));
         fs::create_dir(&group).expect("mkdir");
         let attached = attach(&group, &[]).and_then(|()| attach(&group, &full()));

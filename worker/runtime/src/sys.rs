@@ -396,6 +396,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_process_comes_back_from_the_background() {
         let thread = std::thread::spawn(|| {
             run_in_background().unwrap();

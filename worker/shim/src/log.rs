@@ -305,6 +305,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_full_disk_costs_whole_lines_and_later_ones_are_kept() {
         let disk = tempfile::tempdir().expect("temp dir");
         let run = |program: &str, arguments: &[&str]| {

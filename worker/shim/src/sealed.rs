@@ -36,10 +36,8 @@ mod tests {
 
     /// Tries the access of a container that has found the file at `/proc/PID/exe` and waits until no process runs it.
     #[test]
+    #[ignore = "needs root"]
     fn nothing_that_leads_to_it_can_write() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), "program").unwrap();
         let sealed = open_sealed(file.path(), OFlag::O_RDONLY).unwrap();

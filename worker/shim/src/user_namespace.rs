@@ -90,10 +90,8 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn a_network_namespace_belongs_to_the_user_namespace_in_which_it_was_made() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
         let users = create(&IdRange::nth(0).unwrap().into()).unwrap();
         let network = create_network(&users).unwrap();
         let owner = File::from(sys::owner_of_namespace(network.as_fd()).unwrap());

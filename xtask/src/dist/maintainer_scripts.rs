@@ -68,6 +68,7 @@ impl Drop for Scratch {
 }
 
 #[test]
+#[ignore = "needs root, dpkg-deb"]
 fn scripts_of_the_package_keep_data_and_settings() {
     let scratch = Scratch(std::env::temp_dir().join(format!("swarmd-package-{}", std::process::id())));
     let [copy, files] = ["copy", "files"].map(|name| scratch.0.join(name));

@@ -170,6 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs dpkg-deb"]
     fn dpkg_sorts_later_builds_higher() {
         let printed = [
             "swarmctl 0.1.0",

@@ -271,6 +271,7 @@ impl Drop for Small {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_is_an_error_and_a_restart_works_once_there_is_space() {
     let small = Small::mount();
     let dir = small.0.path().join("log");
@@ -299,6 +300,7 @@ fn a_full_disk_is_an_error_and_a_restart_works_once_there_is_space() {
 
 /// Freeing disk space also needs a log entry, such as the removal of a service.
 #[test]
+#[ignore = "needs root"]
 fn a_disk_that_others_fill_takes_entries_and_a_restart() {
     let small = Small::mount();
     let dir = small.0.path().join("log");

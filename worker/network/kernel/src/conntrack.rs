@@ -328,6 +328,7 @@ mod tests {
 
     /// The client ends its flow after the table was read, and uses the port again. Its new flow leads to another task.
     #[test]
+    #[ignore = "needs root"]
     fn a_new_connection_from_the_same_port_stays() {
         let run = || {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();

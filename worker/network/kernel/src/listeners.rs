@@ -38,6 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn who_listens_where() {
         let addrs = |protocol, port| {
             listeners(protocol, port).unwrap().iter().map(ToString::to_string).collect::<Vec<_>>()

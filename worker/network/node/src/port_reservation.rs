@@ -190,6 +190,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    #[ignore = "needs root"]
     async fn a_program_that_has_the_port_is_found_out_until_it_goes() {
         let program = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let key = key(Protocol::Tcp, program.local_addr().unwrap().port());
@@ -213,6 +214,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn a_resolver_of_the_node_keeps_its_address_without_a_word() {
         let resolver = std::net::TcpListener::bind("127.0.0.53:0").unwrap();
         let dir = tempfile::tempdir().unwrap();
@@ -235,6 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn who_takes_a_port_while_the_daemon_is_away_does_not_get_it() {
         let dir = tempfile::tempdir().unwrap();
         let key = key(Protocol::Tcp, any_free(Protocol::Tcp).unwrap());
@@ -256,6 +259,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    #[ignore = "needs root"]
     async fn who_had_a_port_first_gets_it_back_after_a_start() {
         let dir = tempfile::tempdir().unwrap();
         let program = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

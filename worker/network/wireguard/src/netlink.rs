@@ -214,6 +214,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn families_are_asked_by_name() {
         assert_eq!(family_id("nlctrl").unwrap(), Some(u16::try_from(libc::GENL_ID_CTRL).unwrap()));
         assert_eq!(family_id("no-such-family").unwrap(), None);

@@ -46,6 +46,7 @@ fn find(dir: &Path) -> Option<Resident> {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn a_process_that_is_killed_while_it_starts_is_an_error_and_the_next_one_starts() {
     let dir = tempfile::tempdir().unwrap();
     for step in ["exec", "fork", "listen", "ready", "accept", "request"] {
@@ -57,6 +58,7 @@ fn a_process_that_is_killed_while_it_starts_is_an_error_and_the_next_one_starts(
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn a_process_is_found_by_each_daemon_until_it_is_killed() {
     let dir = tempfile::tempdir().unwrap();
     assert!(find(&dir.path().join("missing")).is_none());
@@ -71,6 +73,7 @@ fn a_process_is_found_by_each_daemon_until_it_is_killed() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn a_process_that_does_not_answer_is_killed() {
     let dir = tempfile::tempdir().unwrap();
     let stopped = start(dir.path(), "never").unwrap();

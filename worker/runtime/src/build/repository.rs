@@ -239,6 +239,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs git"]
     fn one_folder_of_one_version_is_fetched() {
         let dir = tempfile::tempdir().unwrap();
         let new = |name: &str| {

@@ -202,10 +202,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn what_was_removed_is_not_there() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let (low, high) = (dir.path().join("low"), dir.path().join("high"));
         for path in ["low/a", "low/b", "high/b"] {

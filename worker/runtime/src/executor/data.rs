@@ -183,11 +183,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn bytes_arrive_as_they_are_in_memory_only_and_go_with_the_task() {
-        // Mounting is for root.
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let files = DataFiles::new(dir.path().join("secrets"));
         let raw = b"\xef\xbb\xbf\x00\xff\r\nno newline";

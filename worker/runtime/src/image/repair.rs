@@ -134,6 +134,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn damage_is_repaired_from_the_stored_copy_or_by_a_load() {
         let layer = Tar::default()
             .file("bin/a", "one")

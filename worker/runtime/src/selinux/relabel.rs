@@ -108,12 +108,10 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn all_files_are_labelled_and_no_link_is_followed() {
         // Root can set these on any kind of file, with and without SELinux.
         let attribute = "trusted.label";
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         fs::create_dir_all(at("data/sub")).unwrap();

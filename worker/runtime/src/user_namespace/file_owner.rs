@@ -96,6 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn the_owners_of_a_layer_are_read_once_and_forgotten_with_it() {
         let dir = tempfile::tempdir().unwrap();
         let (layer, cache) = (dir.path().join("a layer"), dir.path().join("cache"));

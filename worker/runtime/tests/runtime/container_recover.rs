@@ -159,6 +159,7 @@ async fn a_hundred_lives_leave_nothing() {
 
 /// Only run by `killed_daemons_leave_nothing`, which kills this daemon.
 #[tokio::test]
+#[ignore = "a process of the test below"]
 async fn daemon_to_be_killed() {
     let (Ok(dir), Ok(parent)) = (std::env::var("SWARM_TEST_DIR"), std::env::var("SWARM_TEST_PARENT")) else {
         return;
@@ -192,7 +193,7 @@ async fn killed_daemons_leave_nothing() {
             return;
         }
         let mut daemon = Command::new(std::env::current_exe().expect("own path"))
-            .args(["--exact", "container_recover::daemon_to_be_killed", "--nocapture"])
+            .args(["--exact", "container_recover::daemon_to_be_killed", "--ignored", "--nocapture"])
             .env("SWARM_TEST_DIR", place.dir.path())
             .env("SWARM_TEST_PARENT", &place.parent)
             .env("SWARM_TEST_SHIM", crate::support::shim())

@@ -130,7 +130,7 @@ async fn twenty_kinds_of_images_run_unchanged() {
         fs::create_dir_all(place.path(dir)).expect("mkdir");
     }
     for copy in ["image/suid/busybox", "image/cap/busybox"] {
-        fs::copy("/bin/busybox", place.path(copy)).expect("copy");
+        fs::copy(swarm_sys::testing::program("busybox"), place.path(copy)).expect("copy");
     }
     set_mode(&place.path("image/suid/busybox"), 0o4755);
     // Version 2, effective, `CAP_NET_RAW`.

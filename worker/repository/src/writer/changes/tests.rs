@@ -163,6 +163,7 @@ fn edit(random: &mut IdSource, data: &mut Vec<u8>, kind: u64) -> Range<u64> {
 }
 
 #[test]
+#[ignore = "needs restic"]
 fn copies_have_all_changes_though_only_their_blobs_are_read() {
     let mut random = IdSource::new(Seed(1));
     let mut place = Place::new(noise(&mut random, 10 * MIB));

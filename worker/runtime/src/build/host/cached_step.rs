@@ -138,6 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn the_layer_of_a_step_comes_from_the_builder() {
         let dir = tempfile::tempdir().unwrap();
         let [own, builder] = ["a", "b"].map(|name| ImageStore::open(dir.path().join(name)).unwrap());

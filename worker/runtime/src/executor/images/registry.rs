@@ -160,6 +160,7 @@ mod tests {
 
     /// Services have a digest in the name of their image. Their login is renewed only if this succeeds.
     #[tokio::test]
+    #[ignore = "needs root, docker-registry"]
     async fn an_image_with_a_digest_shows_whether_a_login_works() {
         let registry = RealRegistry::start("auth: {htpasswd: {realm: r, path: @DIR@/users}}").await;
         let bob = |password: &str| Some(RegistryAuth { username: "bob".into(), password: password.into() });
@@ -182,6 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root, docker-registry"]
     async fn a_pull_shows_each_layer_and_ends_with_the_image() {
         let registry = RealRegistry::start("").await;
         let layers = ["a", "b"].map(|text| Tar::default().file("f", text).end());

@@ -252,6 +252,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn failed_sources_are_reported_and_three_are_enough() {
         let (has_image, reports) = fetch_from(&["closed", "empty", "holder"]).await;
         assert!(has_image);

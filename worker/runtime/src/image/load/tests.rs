@@ -28,6 +28,7 @@ fn assert_empty(store: &ImageStore) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn docker_archives_load_however_packed() {
     for how in [Compression::Plain, Compression::Gzip, Compression::Zstd] {
         let (_dir, store) = store();
@@ -43,6 +44,7 @@ async fn docker_archives_load_however_packed() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn layouts_load_with_packed_layers_and_share_what_is_there() {
     let (_dir, store) = store();
     store.load_archive(&docker_archive(&["web:1"], &layers()[..1])[..]).await.unwrap();
@@ -59,6 +61,7 @@ async fn layouts_load_with_packed_layers_and_share_what_is_there() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn broken_archives_are_refused_whole() {
     let good = docker_archive(&["web:1"], &layers());
     let (_dir, store) = store();
@@ -150,6 +153,7 @@ fn saved_elsewhere(machines: &[&str], with_index: bool) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn of_an_image_for_several_machines_ours_is_taken() {
     let ours = platform::architecture();
     let (_dir, store) = store();
@@ -174,6 +178,7 @@ async fn an_image_for_other_machines_alone_is_refused() {
 
 /// Docker 24 omits the layers in its `index.json`, and images without a name.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn what_docker_24_saves_is_loaded_by_its_other_list() {
     let config = config(&layers());
     let blob = |bytes: &[u8]| format!("blobs/sha256/{}", Digest::of(bytes).hex());
@@ -195,6 +200,7 @@ async fn what_docker_24_saves_is_loaded_by_its_other_list() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_changed_byte_of_a_blob_is_found() {
     let archive = oci_archive("a:1", &layers(), Compression::Gzip);
     let (_dir, store) = store();
@@ -245,6 +251,7 @@ async fn a_stream_that_fails_is_an_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_exported_image_is_the_same_elsewhere() {
     let (_a, here) = store();
     let (_b, there) = store();
@@ -262,6 +269,7 @@ async fn an_exported_image_is_the_same_elsewhere() {
 /// The layer came with another image, with another compression: the digest of each image must stay valid on other
 /// nodes.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn another_node_gets_an_image_by_its_digest_and_nothing_else() {
     let (_a, here) = store();
     let (_b, there) = store();
@@ -286,6 +294,7 @@ async fn another_node_gets_an_image_by_its_digest_and_nothing_else() {
 
 /// The other node may be malicious.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn what_another_node_sends_is_not_taken_for_more_than_it_is() {
     let (_dir, store) = store();
     let wanted = Reference::parse(&format!("app:1@{}", Digest::of(b"good"))).unwrap();
@@ -303,6 +312,7 @@ async fn what_another_node_sends_is_not_taken_for_more_than_it_is() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn many_load_the_same_at_once() {
     let (_dir, store) = store();
     let archive = docker_archive(&["web:1"], &layers());
@@ -330,6 +340,7 @@ proptest! {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn saved_layers_are_all_of_one_kind() {
     for (has_plain_base, expected) in [(true, Compression::Plain), (false, Compression::Gzip)] {
         let ((_dir, from), (_other, to)) = (store(), store());
@@ -367,6 +378,7 @@ async fn as_pulled(store: &ImageStore) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_saved_image_keeps_the_digest_that_services_name() {
     // With a plain base, a stored layer is not the one in the manifest.
     for has_plain_base in [false, true] {
@@ -390,6 +402,7 @@ async fn a_saved_image_keeps_the_digest_that_services_name() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_listed_digest_of_another_image_is_not_taken() {
     let ((_dir, from), (_other, to)) = (store(), store());
     let pinned = as_pulled(&from).await;

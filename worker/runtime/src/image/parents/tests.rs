@@ -41,6 +41,7 @@ fn base() -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_directory_that_is_not_listed_stays_as_it_was() {
     let upper = Tar::default().file("tmp/x", "").file("home/app/y", "").file("new/z", "").end();
     let more = Tar::default().file("home/app/more", "").end();
@@ -54,6 +55,7 @@ async fn a_directory_that_is_not_listed_stays_as_it_was() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn what_was_removed_or_replaced_is_not_brought_back() {
     let upper =
         Tar::default().file("tmp/x", "").file("home/app/y", "").file("usr/lib/z", "").file("old/x", "").end();
@@ -72,6 +74,7 @@ async fn what_was_removed_or_replaced_is_not_brought_back() {
 
 /// Version 0.1 did not record the directories that layers do not list.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn images_of_an_older_store_are_mended_when_they_are_used() {
     let upper = Tar::default().dir("etc").file("tmp/x", "").end();
     let (dir, store) = store_with(&[base(), upper]).await;
@@ -89,6 +92,7 @@ async fn images_of_an_older_store_are_mended_when_they_are_used() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_image_whose_layers_list_all_has_none_of_its_own() {
     let upper = Tar::default().dir("tmp").file("tmp/x", "").end();
     let (_dir, store) = store_with(&[base(), upper]).await;

@@ -62,6 +62,7 @@ fn provider() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, docker-registry"]
 async fn a_real_registry_gives_images_whose_layers_are_shared() {
     provider();
     let registry = RealRegistry::start("").await;
@@ -114,6 +115,7 @@ async fn a_real_registry_gives_images_whose_layers_are_shared() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, docker-registry"]
 async fn credentials_are_asked_for_and_checked() {
     provider();
     let registry = RealRegistry::start("auth: {htpasswd: {realm: r, path: @DIR@/users}}").await;
@@ -133,6 +135,7 @@ async fn credentials_are_asked_for_and_checked() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, docker-registry"]
 async fn a_damaged_blob_is_refused() {
     provider();
     let registry = RealRegistry::start("").await;
@@ -153,6 +156,7 @@ async fn a_damaged_blob_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, openssl"]
 async fn a_private_authority_must_be_known() {
     provider();
     let keys = tempfile::tempdir().unwrap();
@@ -319,6 +323,7 @@ async fn a_registry_that_hangs_or_dies_midway_leaves_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_broken_download_is_taken_up_where_it_broke() {
     let parts = Arc::new(Parts::new("x"));
     let registry = with_layer(&parts, |p, n| match n {
@@ -333,6 +338,7 @@ async fn a_broken_download_is_taken_up_where_it_broke() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_download_goes_on_as_long_as_each_try_brings_something() {
     let parts = Arc::new(Parts::new("x"));
     // The connection is closed, or hangs, after each eighth of the layer.
@@ -351,6 +357,7 @@ async fn a_download_goes_on_as_long_as_each_try_brings_something() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn many_pulls_fetch_once() {
     let parts = Arc::new(Parts::new("x"));
     let registry = with_layer(&parts, |p, _| Answer::Full(p.layer.clone())).await;
@@ -365,6 +372,7 @@ async fn many_pulls_fetch_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_dropped_pull_leaves_nothing_and_another_takes_over() {
     let parts = Arc::new(Parts::new("x"));
     let registry = with_layer(&parts, |p, n| {
@@ -406,6 +414,7 @@ async fn lies_of_a_registry_are_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_index_gives_this_platform_and_only_it() {
     let parts = Arc::new(Parts::new("x"));
     let index = |arch: &str| {
@@ -482,6 +491,7 @@ async fn a_token_service_that_fails_has_refused_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_token_that_has_run_out_is_replaced() {
     let parts = Arc::new(Parts::new("x"));
     let service = FakeRegistry::start(Arc::new(|path, n| {
@@ -500,6 +510,7 @@ async fn a_token_that_has_run_out_is_replaced() {
 
 /// Some registries require no login for `/v2/`, but a password for single repositories.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn the_refused_request_says_what_is_wanted() {
     let parts = Arc::new(Parts::new("x"));
     let honest = Arc::clone(&parts);
@@ -521,6 +532,7 @@ async fn the_refused_request_says_what_is_wanted() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_registry_is_left_alone_for_as_long_as_it_says() {
     let registry =
         FakeRegistry::start(Arc::new(|_, _| Answer::Head("429 X\r\nRetry-After: 100".into()))).await;
@@ -542,6 +554,7 @@ async fn a_registry_is_left_alone_for_as_long_as_it_says() {
 
 /// Only the name in the mirror is tested: no request goes to Docker Hub.
 #[tokio::test]
+#[ignore = "needs root, docker-registry"]
 async fn a_mirror_gives_images_under_their_own_names() {
     provider();
     let registry = RealRegistry::start("").await;

@@ -28,6 +28,7 @@ fn layers(texts: &[&str]) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
+#[ignore = "needs root, docker-registry"]
 async fn what_is_pushed_can_be_pulled_and_is_not_sent_twice() {
     let registry = RealRegistry::start(LOGIN).await;
     let auth = bob("secret");
@@ -55,6 +56,7 @@ async fn what_is_pushed_can_be_pulled_and_is_not_sent_twice() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, docker-registry"]
 async fn a_login_is_asked_for_and_checked() {
     let registry = RealRegistry::start(LOGIN).await;
     let (_dir, here) = store(RegistrySettings::default());

@@ -79,6 +79,7 @@ impl LayerReader for Changed {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_node_passes_on_what_it_has_and_goes_on_with_another_source() {
     let ((first, top), second, third) = (holder(Compression::Plain).await, node(), node());
     let expected = [&second, &third].map(|node| Expectation::new(&node.store, &name()));
@@ -106,6 +107,7 @@ async fn a_node_passes_on_what_it_has_and_goes_on_with_another_source() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, docker-registry"]
 async fn a_pull_goes_on_where_a_node_stopped_and_begins_again_after_wrong_bytes() {
     let registry = RealRegistry::start("").await;
     registry.push("a:1", &[layer()], Compression::Plain, None).await;
@@ -140,6 +142,7 @@ fn other_layer(_: LayerStream) -> LayerStream {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn wrong_data_is_refused() {
     let (first, top) = holder(Compression::Plain).await;
     let sources = [
@@ -160,6 +163,7 @@ async fn wrong_data_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_layer_may_come_in_another_compression() {
     let (first, _) = holder(Compression::Gzip).await;
     let plain = oci_archive("app:2", &[layer()], Compression::Plain);
@@ -173,6 +177,7 @@ async fn a_layer_may_come_in_another_compression() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn only_layers_of_the_named_image_are_sent() {
     let (first, _) = holder(Compression::Plain).await;
     let secret = [Tar::default().file("secret", "1").end()];
@@ -197,6 +202,7 @@ fn keepalives() -> LayerStream {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_silent_source_is_given_up_sooner_than_one_that_waits() {
     let (first, top) = holder(Compression::Plain).await;
     let silent = changed(&first, |_| stream::pending().boxed());
@@ -211,6 +217,7 @@ async fn a_silent_source_is_given_up_sooner_than_one_that_waits() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn the_registry_is_preferred_only_to_a_source_that_has_sent_nothing() {
     let (first, top) = holder(Compression::Plain).await;
     let behind = changed(&first, |_| keepalives());

@@ -18,6 +18,7 @@ fn count(store: &ImageStore, dir: &str) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn images_outlive_the_process_and_a_crash_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("s");
@@ -48,6 +49,7 @@ async fn images_outlive_the_process_and_a_crash_leaves_nothing() {
 
 /// Each write of the index is synced to the disk, and clients name an image again that was built with its name.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_name_that_the_image_has_is_not_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let store = with_images(&dir.path().join("s")).await;
@@ -63,6 +65,7 @@ async fn a_name_that_the_image_has_is_not_written_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_damaged_index_is_set_aside_and_a_lost_layer_forgets_its_image() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("s");
@@ -90,6 +93,7 @@ async fn a_damaged_index_is_set_aside_and_a_lost_layer_forgets_its_image() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn removing_takes_names_then_images_then_layers() {
     let dir = tempfile::tempdir().unwrap();
     let store = with_images(&dir.path().join("s")).await;
@@ -104,6 +108,7 @@ async fn removing_takes_names_then_images_then_layers() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_image_in_use_stays() {
     let dir = tempfile::tempdir().unwrap();
     let store = with_images(&dir.path().join("s")).await;
@@ -122,6 +127,7 @@ async fn an_image_in_use_stays() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_moved_tag_leaves_an_image_without_name_for_prune() {
     let dir = tempfile::tempdir().unwrap();
     let store = with_images(&dir.path().join("s")).await;
@@ -132,6 +138,7 @@ async fn a_moved_tag_leaves_an_image_without_name_for_prune() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn leases_refuse_odd_owners_and_unknown_images() {
     let dir = tempfile::tempdir().unwrap();
     let store = with_images(&dir.path().join("s")).await;
@@ -142,6 +149,7 @@ async fn leases_refuse_odd_owners_and_unknown_images() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_full_disk_is_a_clean_temporary_error() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap();

@@ -22,6 +22,7 @@ fn refusal(tar: Tar) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn everything_a_layer_may_hold_arrives() {
     let layer = Tar::default()
         .entry(EntryType::Directory, "./", "", 0o711, b"")
@@ -55,6 +56,7 @@ impl Tar {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn extended_attributes_arrive_except_those_of_overlayfs() {
     let layer = Tar::default()
         .pax("SCHILY.xattr.trusted.color", "red")
@@ -68,6 +70,7 @@ fn extended_attributes_arrive_except_those_of_overlayfs() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn packed_layers_have_the_same_diff_id() {
     let plain = Tar::default().file("a", "hello").end();
     for how in [Compression::Plain, Compression::Gzip, Compression::Zstd] {
@@ -78,6 +81,7 @@ fn packed_layers_have_the_same_diff_id() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn nothing_leads_out() {
     let outside = tempfile::tempdir().unwrap();
     let out = outside.path().to_str().unwrap().to_string();
@@ -111,6 +115,7 @@ fn nothing_leads_out() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_link_is_replaced_and_not_written_through() {
     let outside = tempfile::tempdir().unwrap();
     let victim = outside.path().join("victim");
@@ -136,6 +141,7 @@ fn a_link_is_replaced_and_not_written_through() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn attributes_of_an_entry_are_not_set_through_a_link() {
     let outside = tempfile::tempdir().unwrap();
     let (marker, folder) = (outside.path().join("marker"), outside.path().join("folder"));
@@ -164,6 +170,7 @@ fn attributes_of_an_entry_are_not_set_through_a_link() {
 
 /// Layers built from packages contain such paths, if `lib` is a link in the distribution.
 #[test]
+#[ignore = "needs root"]
 fn a_layer_writes_through_its_own_links() {
     let layer = Tar::default()
         .dir("usr")
@@ -190,6 +197,7 @@ fn a_layer_writes_through_its_own_links() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_directory_that_was_walked_to_is_not_remembered_after_it_went() {
     let outside = tempfile::tempdir().unwrap();
     let out = outside.path().to_str().unwrap();
@@ -199,6 +207,7 @@ fn a_directory_that_was_walked_to_is_not_remembered_after_it_went() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn damage_is_refused() {
     let layer = Tar::default().file("a", &"x".repeat(5000)).end();
     let other = Digest::of(b"other");
@@ -215,6 +224,7 @@ fn damage_is_refused() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn bombs_are_refused() {
     let layer = Tar::default().file("a", &"x".repeat(100_000)).file("b", "").file("c", "").end();
     let try_with = |limits: Limits| {
@@ -265,6 +275,7 @@ fn names_that_no_file_can_have_are_refused() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn whiteouts_hide_through_a_real_overlay() {
     let lower = unpack(
         &Tar::default().file("gone", "x").file("d/old", "x").file("r/old", "x").file("kept", "x").end(),
@@ -295,6 +306,7 @@ fn whiteouts_hide_through_a_real_overlay() {
 
 /// Blank numbers mean 0; `tar::Builder` leaves the owner blank.
 #[test]
+#[ignore = "needs root"]
 fn blank_owners_are_root() {
     let mut header = tar::Header::new_gnu();
     header.set_size(1);
@@ -309,6 +321,7 @@ fn blank_owners_are_root() {
 /// The capabilities `cap_dac_override` and `cap_fowner` together are stored as a newline, which must not end the
 /// record.
 #[test]
+#[ignore = "needs root, setcap"]
 fn capabilities_hold_any_byte() {
     let dir = tempfile::tempdir().unwrap();
     let program = dir.path().join("program");
@@ -332,6 +345,7 @@ fn capabilities_hold_any_byte() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn directories_that_are_not_listed_are_told() {
     let layer = Tar::default()
         .dir("usr")

@@ -129,6 +129,7 @@ fn described(path: &Path) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_copy_has_all_that_the_source_has() {
     let (_dir, volumes) = volumes();
     let source = volume(&volumes, "source").await;
@@ -222,6 +223,7 @@ async fn displaced_data_goes_only_with_the_removal_of_its_own_volume() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_failed_exchange_keeps_the_data_that_was_to_return() {
     const FORMER: &str = "db.before-2026-11-21T034203Z";
     let none = None::<&str>;
@@ -251,6 +253,7 @@ async fn a_failed_exchange_keeps_the_data_that_was_to_return() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn later_passes_send_only_changes() {
     // All changes are long ago, so their times count.
     let (dir, volumes) = volumes_at(u64::MAX);

@@ -80,6 +80,7 @@ fn pooled() -> VolumeMount {
 }
 
 #[tokio::test]
+#[ignore = "needs root, mkfs.xfs"]
 async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
     let disk = Disk::new(400);
     let volumes = disk.open();
@@ -123,6 +124,7 @@ async fn a_pool_comes_with_its_first_volume_and_goes_with_its_last() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, mkfs.xfs"]
 async fn the_holder_of_a_full_pool_gives_up_the_base_of_its_standby_copy() {
     let disk = Disk::new(560);
     let volumes = disk.open();
@@ -148,6 +150,7 @@ async fn the_holder_of_a_full_pool_gives_up_the_base_of_its_standby_copy() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, mkfs.xfs"]
 async fn a_pool_grows_and_a_full_one_loses_its_oldest_snapshot() {
     let disk = Disk::new(560);
     let volumes = disk.open();
@@ -201,6 +204,7 @@ async fn a_pool_grows_and_a_full_one_loses_its_oldest_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, mkfs.xfs"]
 async fn a_pool_that_does_not_mount_gives_no_empty_volume() {
     let disk = Disk::new(560);
     let volumes = disk.open();
@@ -251,6 +255,7 @@ fn only_links_into_the_pool_are_followed_by_a_removal() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, mkfs.xfs"]
 async fn replaced_data_from_outside_the_pool_returns_into_it() {
     const FORMER: &str = "db.before-2026-11-21T034203Z";
     let disk = Disk::new(400);

@@ -202,6 +202,7 @@ fn described(path: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, restic"]
 async fn restic_reads_our_copies_and_we_read_those_of_restic() {
     let node = Node::new();
     assert!(node.copies(Work::List { creates: true }).is_empty());
@@ -285,6 +286,7 @@ async fn later_copies_send_what_has_changed_up_to_the_frozen_moment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_copy_has_the_frozen_moment_of_all_volumes_though_it_is_sent_after_the_thaw() {
     let node = Node::new();
     node.copies(Work::List { creates: true });

@@ -102,6 +102,7 @@ fn fill(data: &Path) {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs"]
 fn a_snapshot_has_each_kind_of_entry_and_is_restored() {
     let disk = Disk::new();
     let (volumes, data) = disk.open(LATE);
@@ -196,6 +197,7 @@ fn change(data: &Path, from: u64, random: &mut IdSource) -> io::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs"]
 fn each_pass_brings_the_copy_up_to_date() {
     let disk = Disk::new();
     let (volumes, data) = disk.open(EARLY);
@@ -219,6 +221,7 @@ fn each_pass_brings_the_copy_up_to_date() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs"]
 fn a_later_pass_touches_only_what_has_changed() {
     let disk = Disk::new();
     let (volumes, data) = disk.open(LATE);
@@ -259,6 +262,7 @@ fn fragmented(volumes: &Volumes, path: &Path) -> (File, Taking) {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs"]
 fn a_prepared_pass_reads_one_map_and_clones_only_the_changes_also_after_a_rename() {
     let disk = Disk::new();
     let (volumes, data) = disk.open(EARLY);
@@ -280,6 +284,7 @@ fn a_prepared_pass_reads_one_map_and_clones_only_the_changes_also_after_a_rename
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs"]
 fn cached_changes_are_written_before_the_next_pass() {
     const DELAYED: u32 = 0x4;
     let disk = Disk::new();
@@ -293,6 +298,7 @@ fn cached_changes_are_written_before_the_next_pass() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs"]
 fn snapshots_go_with_their_last_pin_and_their_volume() {
     let disk = Disk::new();
     let (volumes, data) = disk.open(EARLY);
@@ -338,6 +344,7 @@ fn snapshots_go_with_their_last_pin_and_their_volume() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs"]
 fn a_stale_removal_leaves_the_snapshots_of_a_later_volume() {
     let disk = Disk::new();
     let (volumes, _) = disk.open(EARLY);

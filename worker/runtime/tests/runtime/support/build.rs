@@ -115,7 +115,7 @@ pub fn context(files: &[(&str, &str)]) -> ArchiveStream {
         header.set_mtime(1_000_000_000);
         tar.append_data(&mut header, name, content).unwrap();
     };
-    put("busybox", 0o755, &std::fs::read("/bin/busybox").expect("apt-get install busybox-static"));
+    put("busybox", 0o755, &std::fs::read(swarm_sys::testing::program("busybox")).expect("read busybox"));
     files.iter().for_each(|(name, text)| put(name, 0o644, text.as_bytes()));
     let bytes = tar.into_inner().unwrap();
     futures::stream::iter([Ok(Bytes::from(bytes))]).boxed()

@@ -234,8 +234,7 @@ pub fn bind(source: &Path, target: &str, read_only: bool) -> Mount {
 
 /// Creates a layer with busybox, a user and a file without permissions.
 fn image(dir: &Path) {
-    let busybox = Path::new("/bin/busybox");
-    assert!(busybox.exists(), "/bin/busybox is missing: apt-get install busybox-static");
+    let busybox = &swarm_sys::testing::program("busybox");
     for sub in ["bin", "etc", "tmp"] {
         fs::create_dir_all(dir.join(sub)).expect("mkdir");
     }

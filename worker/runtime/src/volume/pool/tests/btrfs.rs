@@ -110,6 +110,7 @@ fn use_snapshots(file_system: FileSystem) -> usize {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn snapshots_are_exact_and_only_changes_are_sent() {
     if has_btrfs() {
         let sent = use_snapshots(BTRFS);
@@ -118,6 +119,7 @@ fn snapshots_are_exact_and_only_changes_are_sent() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn snapshots_of_compressed_files_are_exact() {
     if has_btrfs() {
         use_snapshots(COMPRESSED_BTRFS);

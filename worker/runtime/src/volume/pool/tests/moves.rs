@@ -52,11 +52,13 @@ fn snapshots_of_last_pass(machine: &Machine, has_subvolume: bool) -> usize {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn the_last_pass_sends_the_changes_without_a_snapshot() {
     assert_eq!(snapshots_of_last_pass(&Machine::new(XFS), false), 0);
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn on_btrfs_the_last_pass_takes_a_snapshot_only_of_subvolumes() {
     if has_btrfs() {
         assert_eq!(snapshots_of_last_pass(&Machine::new(BTRFS), false), 0);

@@ -337,11 +337,13 @@ fn cut_during(file_system: FileSystem, is_pool_needed: bool) {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn a_new_pool_and_its_growth_survive() {
     cut_after(EXT4, true, &[Step::Receive(1, false), Step::EnterPool, Step::GrowPool, Step::Write(5, 2)]);
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn two_growths_in_a_row_survive() {
     let machine = Machine::new(EXT4);
     let volumes = machine.open();
@@ -361,16 +363,19 @@ fn two_growths_in_a_row_survive() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn finished_steps_survive_in_the_pool() {
     cut_after(EXT4, true, &steps_of_snapshots());
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn finished_steps_survive_on_xfs() {
     cut_after(XFS, false, &steps_of_snapshots());
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn finished_steps_survive_on_btrfs() {
     if has_btrfs() {
         cut_after(BTRFS, false, &steps_of_snapshots());
@@ -378,16 +383,19 @@ fn finished_steps_survive_on_btrfs() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn interrupted_steps_are_complete_or_absent_in_the_pool() {
     cut_during(EXT4, true);
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn interrupted_steps_are_complete_or_absent_on_xfs() {
     cut_during(XFS, false);
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn interrupted_steps_are_complete_or_absent_on_btrfs() {
     if has_btrfs() {
         cut_during(BTRFS, false);
@@ -396,6 +404,7 @@ fn interrupted_steps_are_complete_or_absent_on_btrfs() {
 
 /// Records are in the pool, and the links that are renamed beside it.
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn renamed_volumes_keep_their_records() {
     let machine = Machine::new(EXT4);
     let reboot = || {
@@ -425,6 +434,7 @@ fn renamed_volumes_keep_their_records() {
 
 /// Without this, the tests above could pass on a disk that loses nothing.
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn a_power_cut_drops_what_is_not_synced() {
     let machine = Machine::new(EXT4);
     let volumes = machine.open();

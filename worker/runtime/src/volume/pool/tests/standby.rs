@@ -225,11 +225,13 @@ fn copies_equal_their_source(file_system: FileSystem) {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn after_random_changes_the_copy_equals_the_volume_on_xfs() {
     copies_equal_their_source(XFS);
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn after_random_changes_the_copy_equals_the_volume_on_btrfs() {
     if has_btrfs() {
         copies_equal_their_source(BTRFS);
@@ -287,6 +289,7 @@ fn notices_each_kind_of_change(file_system: FileSystem) {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn each_kind_of_change_is_noticed() {
     notices_each_kind_of_change(XFS);
     if has_btrfs() {
@@ -295,6 +298,7 @@ fn each_kind_of_change_is_noticed() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn unchanged_files_are_neither_cloned_nor_sent_and_nothing_is_left() {
     let machine = Machine::new(XFS);
     let mut pair = Pair::open(&machine, None);
@@ -335,6 +339,7 @@ fn unchanged_files_are_neither_cloned_nor_sent_and_nothing_is_left() {
 }
 
 #[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn a_power_cut_leaves_the_recorded_copy_and_no_partial_one() {
     let mut random = IdSource::new(Seed(setting("SWARM_TEST_POWER_SEED", 0)));
     let machine = Machine::new(EXT4);

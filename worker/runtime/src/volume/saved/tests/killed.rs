@@ -110,6 +110,7 @@ impl Drop for Daemon {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_killed_process_leaves_no_copy_and_no_lock_that_holds() {
     let node = Node::new();
     let daemon = Daemon::new(&node);

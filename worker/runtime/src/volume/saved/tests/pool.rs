@@ -71,6 +71,7 @@ fn back_up(node: &Node, number: u64) -> (SavedVolume, u64) {
 }
 
 #[tokio::test]
+#[ignore = "needs root, mkfs.xfs, restic"]
 async fn of_a_large_file_only_the_changed_parts_are_read() {
     let disk = Disk::new();
     let volumes = Volumes::open(disk.0.path().join("volumes"), "/none".into(), Arc::new(Now)).unwrap();
