@@ -183,7 +183,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/repository", 6),
     ("worker/runtime", 199),
     ("worker/shim", 29),
-    ("xtask", 21),
+    ("xtask", 5),
 ];
 
 /// Folders of the cores.
