@@ -1,6 +1,8 @@
 //! Nodes on a machine like a current distribution: only control groups of version 2, and WireGuard in the
 //! kernel (`cargo xtask test kernel`).
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 

@@ -1,6 +1,8 @@
 //! Runs real containers on a machine with AppArmor and only cgroup version 2, as in current distributions (`cargo
 //! xtask test kernel`).
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+
 #[path = "runtime/container.rs"]
 mod container;
 #[path = "runtime/support/mod.rs"]
