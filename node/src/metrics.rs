@@ -178,7 +178,7 @@ mod tests {
         let page = full_page();
         let metrics = page.lines().filter(|line| !line.starts_with('#'));
         let known: BTreeSet<&str> = metrics.filter_map(|line| line.split(['{', ' ']).next()).collect();
-        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/metrics");
+        let dir = "../deploy/metrics";
         let mut found = 0;
         for file in fs::read_dir(dir).unwrap() {
             let path = file.unwrap().path();

@@ -222,7 +222,7 @@ mod tests {
 
     /// Every `rpc` of every `.proto` file, as a path.
     fn declared() -> BTreeSet<String> {
-        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/proto");
+        let dir = "proto";
         let mut paths = BTreeSet::new();
         for file in std::fs::read_dir(dir).expect("proto folder") {
             let text = std::fs::read_to_string(file.expect("entry").path()).expect("readable");

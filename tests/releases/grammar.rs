@@ -11,7 +11,7 @@ pub(crate) fn refused(mut program: Command) -> Vec<String> {
     program.build();
     let mut refused = Vec::new();
     let mut count = 0;
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases");
+    let folder = Path::new("../tests/releases");
     for release in fs::read_dir(folder).expect("the folder of releases") {
         let Ok(text) = fs::read_to_string(release.expect("a release").path().join("commands.txt")) else {
             continue;

@@ -190,7 +190,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
 const CORES: [&str; 3] = ["manager/core", "worker/core", "worker/network/plan"];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests is a folder of the repository").to_owned()
+    std::fs::canonicalize("..").expect("tests is a folder of the repository")
 }
 
 /// Returns the files of the repository with these endings, by their path from the root.
@@ -600,6 +600,16 @@ fn no_code_is_unfinished() {
         }
     }
     no_complaints("unfinished", &complaints);
+}
+
+/// Checkouts that share a target directory share test binaries, so the path would name another checkout.
+#[test]
+fn tests_do_not_contain_the_path_of_the_checkout() {
+    let word = concat!("env!(\"CARGO_", "MANIFEST_DIR\")");
+    let found =
+        files(&[".rs"]).into_iter().filter(|(path, text)| !path.starts_with("xtask/") && text.contains(word));
+    let complaints: Vec<String> = found.map(|(path, _)| path).collect();
+    no_complaints("use a relative path: tests run in the directory of their package", &complaints);
 }
 
 #[test]

@@ -244,7 +244,7 @@ fn each_flag_has_its_effect() {
         return run_rows(Path::new(&folder));
     }
     let folder = tempfile::tempdir().unwrap();
-    let recorded = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/releases/207b6d1/recorded.tar.gz");
+    let recorded = "../tests/releases/207b6d1/recorded.tar.gz";
     let unpacked =
         Command::new("tar").args(["-xzf", recorded, "-C"]).arg(folder.path()).arg("./answers").status();
     assert!(unpacked.unwrap().success());
@@ -273,7 +273,7 @@ fn the_table_has_almost_all_flags_of_docker() {
     // Compose's flags are compared in `reference.rs`.
     for row in table::read(TABLE).into_iter().filter(|row| !row.commands[0].0.starts_with("compose")) {
         if let Effect::Test(file, name) = &row.effect {
-            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
+            let path = Path::new("..").join(file);
             let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
             assert!(
                 text.contains(&format!("fn {name}(")),

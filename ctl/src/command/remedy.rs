@@ -97,7 +97,7 @@ fn root() -> Command {
 #[test]
 fn a_remedy_spells_a_command_in_one_way_everywhere() {
     let (root, mut found, mut spellings) = (root(), Vec::new(), Spellings::new());
-    mentions(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap(), &mut found);
+    mentions(Path::new(".."), &mut found);
     assert!(found.len() > 100, "only {} commands were found", found.len());
     let complaint = |(file, text): &(String, String)| {
         check(&root, text, &mut spellings).err().map(|why| format!("{file}: swarmctl {text}\n    {why}"))

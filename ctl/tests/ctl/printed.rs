@@ -18,7 +18,7 @@ use tonic::codegen::{Bytes, Service};
 use tonic::server::NamedService;
 use tonic::transport::Server;
 
-const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/releases");
+const RELEASES: &str = "../tests/releases";
 
 /// Values that may differ, with the reason: the command, and the path in its JSON.
 const DIFFER: &[(&str, &str)] = &[

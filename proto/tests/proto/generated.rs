@@ -1,11 +1,9 @@
 //! The generated code is committed, so that building needs no generator. This test makes it anew
 //! and compares; `cargo xtask gen` (which sets UPDATE_GENERATED=1) writes it.
 
-use std::path::Path;
-
 #[test]
 fn generated_code_is_up_to_date() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = std::env::current_dir().expect("the directory of the package");
     let files = ["control", "node", "dispatcher", "ca", "raft", "reach", "standalone", "store"]
         .map(|f| format!("{f}.proto"));
     let descriptors = protox::compile(&files, [root.join("proto")]).expect("the .proto files compile");

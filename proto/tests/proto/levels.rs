@@ -1,7 +1,6 @@
 //! The table of feature levels agrees with the `.proto` files of the releases, and no release can undo one of its settings.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
@@ -19,7 +18,7 @@ use crate::layout::Field;
 
 /// Returns the stored fields of each level.
 fn releases() -> Vec<Vec<Field>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = std::env::current_dir().expect("the directory of the package");
     let recorded = std::fs::read_dir(root.join("../tests/releases")).unwrap();
     let count = recorded.filter(|entry| entry.as_ref().unwrap().path().is_dir()).count();
     assert_eq!(count, CURRENT as usize, "after a release, raise CONTAINER_LEVEL and name the next one");

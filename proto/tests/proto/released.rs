@@ -51,7 +51,7 @@ fn add_enum(schema: &mut Schema, parent: &str, choice: &EnumDescriptorProto) {
 
 #[test]
 fn what_releases_say_means_the_same() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = std::env::current_dir().expect("the directory of the package");
     let now = schema(&root.join("proto"));
     let mut changed = Vec::new();
     let releases = fs::read_dir(root.join("../tests/releases")).expect("the folder of releases");

@@ -8,8 +8,7 @@ const MARK: &str =
 
 #[test]
 fn the_page_has_the_table() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/stack-files.md");
-    let page = std::fs::read_to_string(path).expect("docs/stack-files.md");
+    let page = std::fs::read_to_string("../docs/stack-files.md").expect("docs/stack-files.md");
     let (text, _) = page.split_once(MARK).expect("the mark before the table");
     expect_file!["../../../docs/stack-files.md"]
         .assert_eq(&format!("{text}{MARK}\n{}", swarm_stack::support_table()));

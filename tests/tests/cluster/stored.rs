@@ -30,7 +30,7 @@ use swarm_worker_agent::journal::Journal;
 use swarm_worker_runtime::image::ImageStore;
 use tempfile::TempDir;
 
-const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases");
+const RELEASES: &str = "releases";
 /// Addresses of the recorded nodes: see `tests/releases/record.sh`.
 const M1: &str = "127.80.0.11:2377";
 const W1: &str = "127.80.0.101:2377";

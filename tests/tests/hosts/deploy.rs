@@ -26,7 +26,7 @@ fn run(command: &mut Command, good: bool) -> String {
 #[test]
 fn the_install_script_installs_and_removes() {
     let root = tempfile::tempdir().unwrap();
-    let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
+    let deploy = std::path::absolute("../deploy").unwrap();
     let script = |words: &[&str], from: &Path, good| {
         let mut command = Command::new(deploy.join("install.sh"));
         run(command.args(words).arg("--from").arg(from).env("DESTDIR", root.path()), good)
@@ -93,7 +93,7 @@ fn the_install_script_replaces_one_program_by_two_and_back() {
         (&two, "two: swarmd\n", "two: swarmctl\n"),
         (&one, "one: swarmd\n", "one: swarmd\n"),
     ] {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/install.sh");
+        let script = std::path::absolute("../deploy/install.sh").unwrap();
         run(Command::new("sh").arg(script).arg("--from").arg(from).env("DESTDIR", &root), true);
         let says = |name| run(&mut Command::new(root.join("usr/local/bin").join(name)), true);
         assert_eq!((says("swarmd"), says("swarmctl")), (daemon.to_owned(), client.to_owned()));
@@ -204,7 +204,7 @@ fn packages_and_the_script_install_the_same() {
 
 /// Installs, upgrades and removes the `.deb` where systemd is process 1.
 fn on_a_fresh_debian(dist: &Path) {
-    let steps = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package/test/packages.sh");
+    let steps = std::path::absolute("../deploy/package/test/packages.sh").unwrap();
     let mut command = Command::new("sh");
     command.arg(steps).arg(dist).env("CARGO_TARGET_DIR", programs().parent().unwrap());
     let printed = run(&mut command, true);

@@ -38,7 +38,7 @@ fn clients_for_docker_work() {
 }
 
 fn file(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("clients").join(name)
+    std::path::absolute("clients").unwrap().join(name)
 }
 
 /// Runs a program with the settings by which clients find the daemon of m1.

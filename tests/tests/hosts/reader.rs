@@ -8,7 +8,7 @@ mod page;
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const DATA: [&str; 3] = ["yaml", "text", "mermaid"];
 const GUIDE_QUERIES: [&str; 2] = ["swarmctl --stale node ls", "swarmctl domain ls"];
 
 fn path(in_crate: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(in_crate)
+    std::path::absolute(in_crate).unwrap()
 }
 
 /// The commands of a page that have not been typed yet.

@@ -242,7 +242,7 @@ fn pack(programs: &Path, release: &Path) {
         bytes.extend(b"new\n");
         fs::write(folder.join(program), bytes).unwrap();
     }
-    let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
+    let deploy = std::path::absolute("../deploy").unwrap();
     for file in ["install.sh", "swarmd.service"] {
         fs::copy(deploy.join(file), folder.join(file)).unwrap();
     }

@@ -133,7 +133,7 @@ fn failed_deploy_reports_the_reason() {
 #[test]
 fn the_examples_run() {
     let hosts = Hosts::patient(1, 2);
-    let stacks = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/stacks");
+    let stacks = std::path::absolute("../deploy/stacks").unwrap().display().to_string();
     let deploy = |name: &str| {
         let mut command =
             hosts.ctl_command("m1", &format!("stack deploy -c {stacks}/{name}/compose.yaml {name}"));

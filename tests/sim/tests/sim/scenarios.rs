@@ -1,13 +1,11 @@
 //! Runs all scripts of `tests/sim/scenarios` and compares their output with the text below the line `----`.
 //! `UPDATE_EXPECT=1` replaces that text.
 
-use std::path::Path;
-
 use swarm_tests_sim::scenario::play;
 
 #[test]
 fn scenarios_print_what_they_did() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+    let folder = std::path::absolute("scenarios").unwrap();
     let only = std::env::var("SCENARIO").ok();
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|f| f.unwrap().path()).collect();
     files.sort();

@@ -18,7 +18,7 @@ use swarm_types::service::{Mode, ServiceSpec};
 
 use super::{Programs, install, with_each_release};
 
-const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hosts/upgrade/every_setting");
+const FILES: &str = "tests/hosts/upgrade/every_setting";
 const UNREADABLE: &str = "is it of another version?";
 
 #[test]
@@ -139,7 +139,8 @@ fn stack_files() -> BTreeSet<String> {
 }
 
 fn deploy(file: &str) -> String {
-    format!("stack deploy -d --resolve-image never -c {FILES}/{file} {}", file.split('.').next().unwrap())
+    let path = std::path::absolute(FILES).unwrap().join(file);
+    format!("stack deploy -d --resolve-image never -c {} {}", path.display(), file.split('.').next().unwrap())
 }
 
 /// Runs `commands.txt`, and deploys the stacks. Returns the rows that the file excuses.
@@ -147,7 +148,8 @@ fn use_settings(h: &mut Hosts, acme: &AcmeServer) -> BTreeSet<String> {
     let mut not_used = BTreeSet::new();
     let text = fs::read_to_string(Path::new(FILES).join("commands.txt")).unwrap();
     let (scratch, ctl) = (h.scratch().display().to_string(), h.ctl_command("m1", ""));
-    let text = text.replace("$FILES", FILES).replace("$SCRATCH", &scratch).replace("$M1", &h.address("m1"));
+    let files = std::path::absolute(FILES).unwrap().display().to_string();
+    let text = text.replace("$FILES", &files).replace("$SCRATCH", &scratch).replace("$M1", &h.address("m1"));
     let text = text.replace("$CTL", ctl.get_program().to_str().unwrap()).replace("$ACME", &acme.directory);
     fs::write(h.scratch().join("acme.pem"), &acme.roots_pem).unwrap();
     h.load();

@@ -112,8 +112,7 @@ fn expected_settings(text: &str) -> BTreeMap<String, Value> {
 
 #[tokio::test]
 async fn projects_give_the_same_image_by_each_way() {
-    let (node, folder) =
-        (Node::new("projects"), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/projects"));
+    let (node, folder) = (Node::new("projects"), std::path::absolute("tests/projects").unwrap());
     let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
     let tool = read("tool.sh");
     let mut base_files = BTreeMap::new();

@@ -112,7 +112,7 @@ async fn purging_the_package_leaves_nothing_in_the_kernel() {
         vec![table(Family::Ip, "sw_host"), table(Family::Ip6, "sw_host"), table(Family::Inet, "sw_b")];
     assert_eq!(world.kernel().apply(plan).await.unwrap().problems, []);
     assert_eq!(accepted(&world), "from to tunnel");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/package/removed.sh");
+    let script = "../../../deploy/package/removed.sh";
     // A function hides the program.
     world.at(Place::Host, &format!("set -e; . {script}; nft() {{ return 127; }}; remove_networks"));
     let left = world.at(Place::Host, show);

@@ -198,7 +198,7 @@ async fn rules_of_both_kinds_of_iptables_hold() {
 #[tokio::test]
 async fn rules_of_ufw_and_firewalld_hold() {
     let lab = Lab::new();
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/published_ports");
+    let folder = "tests/published_ports";
     lab.run(&format!("iptables-nft-restore {folder}/ufw.v4; ip6tables-nft-restore {folder}/ufw.v6"));
     lab.expect("ufw", "b80 b445 b5432 c5432", "a445 b80 b445 b5432 c445 c5432").await;
     lab.flush();
@@ -245,7 +245,7 @@ async fn ufw_and_firewalld_get_their_own_commands_for_the_ports_of_domains() {
     let kernel = lab.host.kernel();
     kernel.apply(domains()).await.unwrap();
     let has = |remedy: &str| kernel.problems().borrow().iter().any(|problem| problem.text.contains(remedy));
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/published_ports");
+    let folder = "tests/published_ports";
     lab.run(&format!("iptables-nft-restore {folder}/ufw.v4"));
     wait_for("the problem with ufw, which allows port 80", || has("(ufw allow 443/tcp)"));
     lab.flush();

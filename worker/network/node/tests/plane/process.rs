@@ -25,7 +25,7 @@ fn shim() -> PathBuf {
     }
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--quiet", "-p", "swarm-worker-shim", "--bin", "swarmd-shim"]);
-    assert!(cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().unwrap().success(), "building failed");
+    assert!(cargo.status().unwrap().success(), "building failed");
     let test = std::env::current_exe().unwrap();
     test.parent().and_then(Path::parent).unwrap().join("swarmd-shim")
 }

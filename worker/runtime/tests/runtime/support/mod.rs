@@ -43,7 +43,6 @@ pub fn daemon() -> PathBuf {
 fn build_program(package: &str, name: &str) -> PathBuf {
     let status = Command::new(env!("CARGO"))
         .args(["build", "--quiet", "-p", package, "--bin", name])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
         .status()
         .expect("cargo runs");
     assert!(status.success(), "building {name} failed");

@@ -162,7 +162,7 @@ pub(crate) fn shim() -> PathBuf {
         }
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "-p", "swarm-worker-shim", "--bin", "swarmd-shim"]);
-        let status = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().expect("cargo runs");
+        let status = cargo.status().expect("cargo runs");
         assert!(status.success(), "building swarmd-shim failed");
         let test = std::env::current_exe().expect("own path");
         test.parent().and_then(Path::parent).expect("target/debug/deps/test").join("swarmd-shim")
