@@ -16,6 +16,8 @@ use swarm_types::time::Timestamp;
 pub const SHORTEST: Duration = Duration::from_secs(30);
 /// Time that a manager has to send the alert before the next one tries.
 const TURN: Duration = Duration::from_secs(20);
+/// Managers that lost their leader within this time of each other lost the same one.
+const SAME_LOSS: Duration = Duration::from_secs(10);
 
 /// The present period without a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,11 +73,14 @@ impl OutageWatch {
     /// Adds what another manager knows. The last one to have seen a leader is right: the other was only disconnected.
     pub fn merge(&mut self, other: Gap) {
         let Some(own) = &mut self.gap else { return };
+        let (earlier, later) = (own.since.min(other.since), own.since.max(other.since));
         let since = match (own.is_exact, other.is_exact) {
-            (true, true) => own.since.max(other.since),
+            // The transit of a message makes its time look later, so the later time would shorten the gap with each exchange.
+            (true, true) if later.since(earlier) <= SAME_LOSS => earlier,
+            (true, true) => later,
             (true, false) => own.since,
             (false, true) => other.since,
-            (false, false) => own.since.min(other.since),
+            (false, false) => earlier,
         };
         own.since = since.max(self.last_change);
         own.is_exact |= other.is_exact;
@@ -174,6 +179,26 @@ mod tests {
         assert_eq!(length(50, OutageWatch::new(None, at(50), at(950))), Some(50), "all were off");
         let mut restarted = OutageWatch::new(lost_at(900).gap(), at(50), at(999));
         assert_eq!(restarted.observe(true, at(1000)), Some(Duration::from_secs(100)));
+    }
+
+    #[test]
+    fn slow_messages_do_not_shorten_an_outage() {
+        let delayed =
+            |watch: &OutageWatch| watch.gap().map(|gap| Gap { since: Timestamp(gap.since.0 + 700), ..gap });
+        let (mut survivor, mut returned) = (lost_at(100), OutageWatch::new(None, at(50), at(130)));
+        for _ in 0..5 {
+            returned.merge(delayed(&survivor).unwrap());
+            survivor.merge(delayed(&returned).unwrap());
+        }
+        assert_eq!(survivor.observe(true, at(131)), Some(Duration::from_secs(31)));
+        assert_eq!(returned.observe(true, at(131)), Some(Duration::from_millis(30_300)));
+    }
+
+    #[test]
+    fn the_last_manager_to_see_a_leader_is_right() {
+        let mut disconnected = lost_at(100);
+        disconnected.merge(lost_at(200).gap().unwrap());
+        assert_eq!(disconnected.observe(true, at(202)), None);
     }
 
     #[test]
