@@ -79,6 +79,11 @@ const PROOFS: &[Proof] = &[
         run: |_, _| long_form("swarm_manager_core", &["properties::"], &[("PROPTEST_CASES", "5000")]),
     },
     Proof {
+        name: "updates",
+        about: "every sequence of four releases, scales, rollbacks and drains",
+        run: |_, _| long_form("swarm_manager_core", &["no_four_steps"], &[]),
+    },
+    Proof {
         name: "sim/seeds",
         about: "5000 seeds of the simulator",
         run: |_, _| long_form("sim", &["seeds::nothing_breaks_on_any_seed"], &[("SIM_SEEDS", "5000")]),

@@ -203,7 +203,7 @@ impl Orchestrator {
         let surplus = usize::try_from(have - replicas).unwrap_or(usize::MAX);
         let mut left = surplus;
         if surplus > 0 {
-            for number in mode::surplus(plan, &service.id, active, surplus) {
+            for number in mode::surplus(plan, service, active, surplus, ctx.now) {
                 if plan.is_full() {
                     break;
                 }

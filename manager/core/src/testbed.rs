@@ -107,6 +107,7 @@ impl<L: ControlLoop> Loop for L {
 }
 
 /// A cluster for tests, without a log and network.
+#[derive(Clone)]
 pub(crate) struct Testbed {
     pub(crate) store: Store,
     pub(crate) now: Timestamp,
@@ -116,6 +117,8 @@ pub(crate) struct Testbed {
     pub(crate) room: usize,
     /// Images that cannot be started.
     pub(crate) broken: Vec<String>,
+    /// Images whose tasks are prepared, and fail when they start.
+    pub(crate) crashing: Vec<String>,
     /// Text of the last plan.
     pub(crate) last_plan: String,
     pub(crate) last_events: Vec<Event>,
@@ -132,6 +135,7 @@ impl Testbed {
             wake: Wake::Never,
             room: crate::plan::MAX_CHANGES,
             broken: Vec::new(),
+            crashing: Vec::new(),
             last_plan: String::new(),
             last_events: Vec::new(),
         };
@@ -258,6 +262,9 @@ impl Testbed {
         }
         if self.broken.contains(&task.spec.container.image) {
             return Some(TaskState::Rejected);
+        }
+        if task.desired_state == TaskState::Running && self.crashing.contains(&task.spec.container.image) {
+            return Some(TaskState::Failed);
         }
         Some(task.desired_state).filter(|desired| *desired > state)
     }

@@ -1,6 +1,7 @@
 //! Invariants of the simulator, one in each file. They must hold at every moment, whatever goes wrong.
 
 pub mod addresses_are_unique;
+pub mod broken_slots_use_the_budget;
 pub mod data_is_followed;
 pub mod discarded_writes_stay_away;
 pub mod living_hosts_keep_tasks;

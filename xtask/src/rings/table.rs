@@ -77,6 +77,7 @@ const SLOW: &[(&str, &[&str])] = &[
         "allocator::tests::three_thousand",
         "image::transfer::tests::a_node_on_a_slow_link",
         "image::transfer::tests::fifty_nodes",
+        "service::update::sequence_tests::",
         "store::tests::a_hundred_thousand",
     ]),
     ("swarm_worker_network_plan", &["properties::laws_hold"]),

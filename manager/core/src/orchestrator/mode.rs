@@ -2,19 +2,21 @@
 //!
 //! Reads:   the service's mode, its active slots, nodes.
 //! Writes:  nothing.
-//! Never:   looks at restart policies or updates.
+//! Never:   looks at the progress of updates.
 //! Start:   [`lowest_free`], [`surplus`], [`belongs_on`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_types::id::{NodeId, ServiceId};
+use swarm_types::id::NodeId;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
 
 use super::slot::{Slot, numbered};
 use crate::node::absence::is_lost;
 use crate::scheduler::filter;
+use crate::service::update::health::is_broken;
 use crate::store::View;
 
 /// Returns the slot numbers from 1 on that are not active, lowest first.
@@ -31,14 +33,21 @@ pub fn lowest_free(active: &BTreeSet<u64>) -> impl Iterator<Item = u64> {
     })
 }
 
-/// Returns the `count` slots to remove first, in Docker Swarm's order: those without a running task, then those on the
-/// nodes with the most tasks of the service; the higher number if nodes are equal.
-pub fn surplus(view: &View, service: &ServiceId, active: &BTreeSet<u64>, count: usize) -> Vec<u64> {
+/// Returns the `count` slots to remove first, in Docker Swarm's order: those that are broken or have no running task,
+/// then those on the nodes with the most tasks of the service; the higher number if nodes are equal.
+pub fn surplus(
+    view: &View,
+    service: &Service,
+    active: &BTreeSet<u64>,
+    count: usize,
+    now: Timestamp,
+) -> Vec<u64> {
     let mut idle = BTreeSet::new();
     let mut by_node: BTreeMap<NodeId, BTreeSet<u64>> = BTreeMap::new();
     for &number in active {
-        let slot = Slot::read(view, service, numbered(number));
-        match slot.wanted().find(|t| t.status.state == TaskState::Running && !is_lost(t)) {
+        let slot = Slot::read(view, &service.id, numbered(number));
+        let running = slot.wanted().find(|t| t.status.state == TaskState::Running && !is_lost(t));
+        match running.filter(|_| !is_broken(service, &slot, now)) {
             Some(task) => by_node.entry(task.node).or_default().insert(number),
             None => idle.insert(number),
         };

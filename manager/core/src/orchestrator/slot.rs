@@ -37,6 +37,20 @@ pub fn on_node(node: NodeId) -> SlotKey {
     SlotKey { slot: 0, node }
 }
 
+/// Returns the slots of a service, without those that are being removed.
+pub(crate) fn of_service<'a>(view: &'a View, service: &ServiceId) -> impl Iterator<Item = Slot> + use<'a> {
+    let mut tasks = view.tasks_of_service(service).cloned().peekable();
+    let next = move || {
+        let mut slot = vec![tasks.next()?];
+        let key = key_of(&slot[0]);
+        slot.extend(std::iter::from_fn(|| tasks.next_if(|task| key_of(task) == key)));
+        Some(slot)
+    };
+    std::iter::from_fn(next)
+        .filter(|slot| slot.iter().any(|task| task.desired_state < TaskState::Remove))
+        .map(Slot::of)
+}
+
 impl Slot {
     /// Reads the tasks of a slot from the view.
     pub fn read(view: &View, service: &ServiceId, key: SlotKey) -> Slot {

@@ -9,7 +9,11 @@
 //! continues until its successor has a node, its image and its container there; with start-first until that one runs,
 //! if there is room for both. A successor that cannot start stops nothing: the update pauses with the reason. While a
 //! service that this one depends on is not ready, no running task is replaced.
+//!
+//! The parallelism is one budget across updates: a slot that is [broken](health::is_broken) is updated first, and uses
+//! the budget until it has a result.
 
+pub(crate) mod health;
 mod progress;
 mod status;
 
@@ -257,9 +261,13 @@ fn advance(
             if let Some(why) = closed.clone() {
                 return fail(plan, ctx, service, progress, started, &why);
             }
-            free -= 1;
         }
+        let before = plan.fresh().len();
         take(plan, ctx, service, slot);
+        // The next step knows whether an idle slot has found a node, and so uses the budget.
+        if !slot.is_idle || plan.fresh().len() > before {
+            free = free.saturating_sub(1);
+        }
     }
     put_status(plan, service, running(service, started, waits));
     progress.next.map_or(Next::Event, Next::Wake)
@@ -361,6 +369,8 @@ fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: Servic
     pre_deploy::control::follow_labels(plan.draft_mut());
 }
 
+#[cfg(test)]
+mod sequence_tests;
 #[cfg(test)]
 mod succession_tests;
 #[cfg(test)]

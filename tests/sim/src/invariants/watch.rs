@@ -7,9 +7,10 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::{
-    data_is_followed, living_hosts_keep_tasks, no_acknowledged_write_lost, node_not_oversubscribed,
-    one_writer_per_volume, ports_are_unique, quorum_never_given_away, slots_within_spec, state_only_grows,
-    step_comes_first, stopped_before_forgotten, task_keeps_its_node, working_tasks_stay,
+    broken_slots_use_the_budget, data_is_followed, living_hosts_keep_tasks, no_acknowledged_write_lost,
+    node_not_oversubscribed, one_writer_per_volume, ports_are_unique, quorum_never_given_away,
+    slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node,
+    working_tasks_stay,
 };
 use crate::sim::Sim;
 
@@ -74,6 +75,8 @@ impl Sim {
             Event::Created(Object::Task(task)) => {
                 let found = slots_within_spec::check(before, view, task, base);
                 self.must("slots_within_spec", found);
+                let found = broken_slots_use_the_budget::check(before, view, task, base);
+                self.must("broken_slots_use_the_budget", found);
                 self.check_placed(view, None, task);
             }
             Event::Updated { old: Object::Task(old), new: Object::Task(new) } => {

@@ -12,14 +12,16 @@ use swarm_types::id::TaskId;
 use swarm_types::node::Node;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
+use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
+use super::health::{failed, has_no_place, is_broken};
 use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::slot::{Slot, key_of};
+use crate::orchestrator::slot::{Slot, of_service};
 use crate::scheduler::filter;
 use crate::service::update::policy;
 use crate::store::View;
@@ -36,7 +38,7 @@ const ADDRESS_WAIT: Duration = Duration::from_secs(60);
 pub struct Progress {
     /// Slots with an outdated task, in the order in which they are updated.
     pub(super) outdated: Vec<Outdated>,
-    /// Number of slots whose new task is starting, or whose delay after that is not over.
+    /// Number of slots whose new task is starting, whose delay after that is not over, or whose repair is monitored.
     pub(super) busy: u64,
     /// Old tasks whose successor runs, or is prepared and may not run beside them.
     pub(super) relieved: Vec<Arc<Task>>,
@@ -67,28 +69,41 @@ pub(super) struct Outdated {
     pub(super) old: Arc<Task>,
     /// True if the task serves no clients: it can be replaced regardless of the parallelism.
     pub(super) is_idle: bool,
+    /// See [`is_broken`].
+    is_broken: bool,
     /// Relievers of the task, created because it must leave its node.
     pub(super) relievers: Vec<Arc<Task>>,
     /// Last task of this update that ended beside the old one, which continues.
     pub(super) failed: Option<Arc<Task>>,
 }
 
+impl Outdated {
+    fn new(
+        view: &View,
+        old: &Arc<Task>,
+        is_broken: bool,
+        relievers: Vec<Arc<Task>>,
+        failed: Option<&Arc<Task>>,
+    ) -> Outdated {
+        let is_idle = old.status.state < TaskState::Running
+            || old.desired_state == TaskState::Ready
+            || (is_broken && old.status.state != TaskState::Running)
+            || is_away(view, old);
+        Outdated { old: old.clone(), is_idle, is_broken, relievers, failed: failed.cloned() }
+    }
+}
+
 impl Progress {
     /// Reads all slots of a service; `started` is the time at which the update began.
     pub fn read(view: &View, service: &Service, started: Timestamp, now: Timestamp) -> Progress {
         let mut progress = Progress { done: true, ..Progress::default() };
-        let mut tasks = view.tasks_of_service(&service.id).cloned().peekable();
         let mut active = 0;
-        while let Some(first) = tasks.next() {
-            let key = key_of(&first);
-            let mut slot = vec![first];
-            while let Some(task) = tasks.next_if(|t| key_of(t) == key) {
-                slot.push(task);
-            }
-            if slot.iter().any(|t| t.desired_state < TaskState::Remove) {
-                let slot = Slot::of(slot);
-                active += u64::from(slot.is_active());
-                progress.add(view, service, &slot, started, now);
+        for slot in of_service(view, &service.id) {
+            active += u64::from(slot.is_active());
+            let busy = progress.busy;
+            progress.add(view, service, &slot, started, now);
+            if progress.busy == busy && is_broken(service, &slot, now) {
+                progress.await_repair(view, service, &slot, started, now);
             }
         }
         if matches!(service.spec.mode, Mode::Replicated { replicas } if active > replicas) {
@@ -101,8 +116,12 @@ impl Progress {
         }
         // The orchestrator has yet to create some slots, whose tasks may fail.
         progress.done &= !matches!(service.spec.mode, Mode::Replicated { replicas } if active < replicas);
-        // Slots in which the new template has failed come last.
-        progress.outdated.sort_by_key(|slot| slot.failed.as_ref().map(|task| task.status.applied_at));
+        // Slots in which the new template has failed come last, and before them those that are known to work.
+        let previous = service.previous_spec.as_ref().map(|spec| &spec.task);
+        progress.outdated.sort_by_cached_key(|slot| {
+            let failed_at = slot.failed.as_ref().map(|task| task.status.applied_at);
+            (!slot.is_idle, failed_at, !slot.is_broken, previous == Some(&slot.old.spec))
+        });
         progress.done &= progress.outdated.is_empty() && progress.busy == 0 && progress.relieved.is_empty();
         progress
     }
@@ -130,7 +149,8 @@ impl Progress {
         }
         let finished = slot.tasks.iter().filter(ours).find(|t| has_succeeded(t));
         let begun = slot.tasks.iter().filter(|t| ours(t) || Some(*t) == new).collect();
-        let turn = Turn { begun, failure, beside_another: outdated().next().is_some() };
+        let has_no_place = new.is_some_and(|new| has_no_place(slot, new));
+        let turn = Turn { begun, failure, beside_another: outdated().next().is_some(), has_no_place };
         let replaced = slot.tasks.iter().any(|t| ours(&t)) && slot.tasks.iter().any(|t| !fresh(&t));
         match (old, new) {
             (Some(old), Some(new)) => {
@@ -143,7 +163,7 @@ impl Progress {
                     self.beside.push((old.clone(), new.clone()));
                     self.look_for_room(view, new, watch, now);
                     // Earlier tries have had their turn.
-                    let turn = Turn { begun: vec![new], failure: None, beside_another: true };
+                    let turn = Turn { begun: vec![new], failure: None, beside_another: true, has_no_place };
                     return self.watch(service, &turn, new, now);
                 }
                 self.watch(service, &turn, new, now);
@@ -156,9 +176,10 @@ impl Progress {
             (Some(old), None) => {
                 let failed = slot.tasks.iter().filter(ours).rfind(has_failed).filter(|_| old.is_wanted());
                 let relievers = outdated().filter(relieves).cloned().collect();
-                self.add_outdated(view, service, old, relievers, failed, now);
+                let slot = Outdated::new(view, old, is_broken(service, slot, now), relievers, failed);
+                self.add_outdated(service, slot, now);
             }
-            (None, Some(new)) if new.meta.created_at >= started => {
+            (None, Some(new)) if new.meta.created_at >= started || is_started_by_update(new) => {
                 self.total += u64::from(replaced);
                 self.watch(service, &turn, new, now);
             }
@@ -172,24 +193,40 @@ impl Progress {
         }
     }
 
-    /// Adds a slot that has no new task: `failed` is the last one that ended beside the old one.
-    fn add_outdated(
+    /// Adds a slot that has no new task.
+    fn add_outdated(&mut self, service: &Service, slot: Outdated, now: Timestamp) {
+        self.total += 1;
+        if slot.failed.as_ref().is_none_or(|task| self.may_try_again(service, task, now)) {
+            self.outdated.push(slot);
+        }
+    }
+
+    /// Counts a broken slot against the parallelism until a task with the new template has passed the monitoring period
+    /// there, or has failed in this update. Otherwise each attempt at a release would stop another healthy task.
+    fn await_repair(
         &mut self,
         view: &View,
         service: &Service,
-        old: &Arc<Task>,
-        relievers: Vec<Arc<Task>>,
-        failed: Option<&Arc<Task>>,
+        slot: &Slot,
+        started: Timestamp,
         now: Timestamp,
     ) {
-        self.total += 1;
-        if failed.is_some_and(|task| !self.may_try_again(service, task, now)) {
+        let watch = policy(service).watch();
+        let fresh = |t: &&Arc<Task>| !is_dirty(view, t, service);
+        let has_failed = |t: &Arc<Task>| t.meta.created_at >= started && failed(t, watch);
+        if slot.tasks.iter().filter(fresh).any(has_failed) {
             return;
         }
-        let is_idle = old.status.state <= TaskState::Assigned
-            || old.desired_state == TaskState::Ready
-            || is_away(view, old);
-        self.outdated.push(Outdated { old: old.clone(), is_idle, relievers, failed: failed.cloned() });
+        if let Some(new) = slot.wanted().filter(fresh).last() {
+            self.busy += u64::from(!has_no_place(slot, new) && !is_away(view, new));
+            if new.status.state == TaskState::Running {
+                self.wait_until(new.status.running_since.plus(watch), now);
+            }
+        } else if let Some(last) = slot.spent().filter(|t| fresh(t) && slot.wanted().next().is_none()) {
+            // It is not restarted, so its earlier failure is the result.
+            (self.total, self.failed) = (self.total + 1, self.failed + 1);
+            self.failure.get_or_insert(last.id);
+        }
     }
 
     /// True if the old task is to stop now, because the new one is prepared and may not run beside it.
@@ -258,10 +295,9 @@ impl Progress {
             }
             (Some(task), _) => (until(task.status.applied_at, policy.delay.max(policy.watch())), None),
             (None, None) => {
-                // A new task that waits for resources, and for which none was stopped, would otherwise delay all other
-                // slots.
+                // A new task that waits for resources would otherwise delay all other slots.
                 let is_placed = new.status.state >= TaskState::Assigned;
-                self.busy += u64::from(is_placed || turn.made_way());
+                self.busy += u64::from(is_placed || (turn.made_way() && !turn.has_no_place));
                 return;
             }
         };
@@ -286,16 +322,6 @@ impl Progress {
     }
 }
 
-/// True if the task ended by itself during the monitoring period, and has not done its work. A task that was requested to
-/// stop, or whose node was lost, does not count against its template.
-fn failed(task: &Task, monitor: Duration) -> bool {
-    let (since, ended) = (task.status.running_since, task.status.applied_at);
-    let by_itself =
-        matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
-    let has_run = task.status.state == TaskState::Complete && task.spec.restart.is_periodic();
-    by_itself && !has_run && !has_succeeded(task) && (since.is_zero() || ended.since(since) <= monitor)
-}
-
 /// Result of an update in one slot.
 struct Turn<'a> {
     /// Tasks that the update created there.
@@ -304,6 +330,8 @@ struct Turn<'a> {
     failure: Option<&'a Arc<Task>>,
     /// True if an older task is wanted as well.
     beside_another: bool,
+    /// See [`has_no_place`].
+    has_no_place: bool,
 }
 
 impl Turn<'_> {
@@ -317,6 +345,12 @@ impl Turn<'_> {
     fn made_way(&self) -> bool {
         self.beside_another || self.begun.iter().any(|t| !t.start_after.is_zero())
     }
+}
+
+/// True if the task has a node and does not run yet, and an update has created it, perhaps before that was paused.
+fn is_started_by_update(task: &Task) -> bool {
+    task.origin.cause == Cause::SpecChanged
+        && (TaskState::Assigned..TaskState::Running).contains(&task.status.state)
 }
 
 /// True if a global task has ended on a node that the new template does not fit: no new task is created there.

@@ -339,3 +339,78 @@ fn what_replaces_a_waiting_task_waits_too() {
     let new = slot.wanted().next().unwrap();
     assert_eq!((&*new.spec.container.image, new.desired_state), ("c", TaskState::Ready));
 }
+
+/// Returns three replicas, of which a release has broken the first.
+fn broken_by_a_release(spec: impl Fn(&str) -> ServiceSpec) -> (Testbed, ServiceId) {
+    let mut world = Testbed::new(&["w1", "w2", "w3"]);
+    let id = world.service(spec("a"));
+    world.settle(MINUTE);
+    world.crashing.push("crash".into());
+    world.service(spec("crash"));
+    world.settle(MINUTE);
+    assert_eq!(world.running(&id, "a"), 2, "{}", world.tasks(&id));
+    (world, id)
+}
+
+fn three(image: &str) -> ServiceSpec {
+    stop_first(image, |s| s.mode = Mode::Replicated { replicas: 3 })
+}
+
+#[test]
+fn a_broken_slot_that_no_node_can_take_blocks_no_update() {
+    let one_each = |image: &str| {
+        let mut spec = three(image);
+        Arc::make_mut(&mut spec.task).placement.max_replicas_per_node = 1;
+        spec
+    };
+    let (mut world, id) = broken_by_a_release(one_each);
+    let node = Slot::read(&world.view(), &id, numbered(1)).wanted().next().unwrap().node;
+    world.edit_node(node.as_str(), |node| node.spec.availability = Availability::Drain);
+    world.settle_now();
+    world.service(one_each("b"));
+    world.settle(MINUTE);
+    assert_eq!(world.running(&id, "b"), 2, "{}", world.tasks(&id));
+}
+
+#[test]
+fn an_update_that_resumes_pauses_again_if_the_failed_task_is_not_restarted() {
+    let once = |image: &str| {
+        let mut spec = three(image);
+        Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::None;
+        spec
+    };
+    let (mut world, id) = broken_by_a_release(once);
+    world.service(once("crash"));
+    world.settle(MINUTE);
+    assert_eq!(world.running(&id, "a"), 2, "{}", world.tasks(&id));
+    assert!(world.update_of(&id).starts_with("paused"), "{}", world.update_of(&id));
+}
+
+#[test]
+fn an_update_that_resumes_completes_once_the_cause_is_gone() {
+    let (mut world, id) = broken_by_a_release(three);
+    world.crashing.clear();
+    world.service(three("crash"));
+    world.settle(MINUTE);
+    assert_eq!(
+        (world.running(&id, "crash"), world.update_of(&id)),
+        (3, "completed: update completed".into())
+    );
+}
+
+#[test]
+fn some_policies_go_past_broken_slots() {
+    let policies: [fn(&mut UpdatePolicy); 3] = [
+        |policy| policy.parallelism = 0,
+        |policy| policy.failure_action = FailureAction::Continue,
+        |policy| policy.max_failure_permille = 1000,
+    ];
+    for change in policies {
+        let (mut world, id) = broken_by_a_release(three);
+        let mut spec = three("crash");
+        change(&mut spec.update);
+        world.service(spec);
+        world.settle(MINUTE);
+        assert_eq!(world.running(&id, "a"), 0, "{}", world.tasks(&id));
+    }
+}

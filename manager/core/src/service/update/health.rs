@@ -1,0 +1,72 @@
+//! Health: what the tasks of a slot have shown about their templates, across updates.
+//!
+//! Reads:   a service, its tasks.
+//! Writes:  nothing.
+//! Never:   decides the next step.
+//! Start:   [`is_broken`], [`works`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_types::service::Service;
+use swarm_types::task::Task;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
+
+use super::policy;
+use crate::orchestrator::dirty::is_dirty;
+use crate::orchestrator::slot::{Slot, of_service};
+use crate::store::View;
+use crate::task::rules::{has_succeeded, waits_for_period};
+
+/// True if the task ended by itself during the monitoring period, and has not done its work. A task that was requested to
+/// stop, or whose node was lost, does not count against its template.
+pub(super) fn failed(task: &Task, monitor: Duration) -> bool {
+    let (since, ended) = (task.status.running_since, task.status.applied_at);
+    let by_itself =
+        matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
+    let has_run = task.status.state == TaskState::Complete && task.spec.restart.is_periodic();
+    by_itself && !has_run && !has_succeeded(task) && (since.is_zero() || ended.since(since) <= monitor)
+}
+
+/// Returns the last time at which the task was seen, if it has run for the monitoring period or has done its work.
+fn passed_at(task: &Task, monitor: Duration, now: Timestamp) -> Option<Timestamp> {
+    let since = task.status.running_since;
+    let until = if task.is_live() { now } else { task.status.applied_at };
+    let has_lasted = !since.is_zero() && until.since(since) >= monitor;
+    (!failed(task, monitor) && (has_lasted || task.status.state == TaskState::Complete)).then_some(until)
+}
+
+/// True if a task of the slot has failed during the monitoring period, and none has passed that period since.
+pub(crate) fn is_broken(service: &Service, slot: &Slot, now: Timestamp) -> bool {
+    let monitor = policy(service).watch();
+    let tasks = || slot.tasks.iter().filter(|task| task.desired_state < TaskState::Remove);
+    let failed_at = tasks().filter(|task| failed(task, monitor)).map(|task| task.status.applied_at).max();
+    let has_passed_after =
+        |task: &Task, at| passed_at(task, monitor, now).is_some_and(|passed| task.is_live() || passed > at);
+    failed_at.is_some_and(|at| !tasks().any(|task| has_passed_after(task, at)))
+}
+
+/// True if no node can take the task, and no other task of its slot holds a place that it could get.
+pub(super) fn has_no_place(slot: &Slot, task: &Task) -> bool {
+    let status = &task.status;
+    status.state == TaskState::Pending
+        && !status.err.is_empty()
+        && status.reason != TaskReason::WaitsForService
+        && !slot.tasks.iter().any(|other| other.is_live() && other.status.state >= TaskState::Assigned)
+}
+
+/// True if the template of the service has passed the monitoring period in every slot that a node can take.
+pub(crate) fn works(view: &View, service: &Service, now: Timestamp) -> bool {
+    let monitor = policy(service).watch();
+    let has_passed = |task: &Arc<Task>| passed_at(task, monitor, now).is_some() || waits_for_period(task);
+    let passes = |slot: Slot| {
+        let mut tasks = slot.wanted().chain(slot.spent());
+        !is_broken(service, &slot, now)
+            && tasks.all(|task| !is_dirty(view, task, service) && has_passed(task))
+    };
+    let counts = |slot: &Slot| slot.is_active() && !slot.wanted().any(|task| has_no_place(slot, task));
+    let mut slots = of_service(view, &service.id).filter(counts).peekable();
+    slots.peek().is_some() && slots.all(passes)
+}
