@@ -37,8 +37,12 @@ pub struct Service {
     pub spec_at: u64,
     /// Counter of changes of [`ServiceSpec::task`]. Each task stores the number from which it was created.
     pub spec_version: u64,
-    /// Spec before the last change, to which a rollback returns.
+    /// Spec before the last change. While an update has not succeeded, it is the last spec that worked.
     pub previous_spec: Option<Box<ServiceSpec>>,
+    /// True from the beginning of an update until its template is known to work.
+    pub is_unproven: bool,
+    /// True if the previous spec was taken back before it had worked.
+    pub is_previous_unproven: bool,
     /// Last specs that commands have set, the oldest first. Only managers have them.
     pub versions: Vec<Arc<ServiceVersion>>,
     /// Runs of a job that has a schedule, or had one.
@@ -69,6 +73,11 @@ pub struct LoginRoute {
 }
 
 impl Service {
+    /// Returns the spec to which a rollback returns.
+    pub fn rollback_spec(&self) -> Option<&ServiceSpec> {
+        self.previous_spec.as_deref().filter(|_| !self.is_previous_unproven)
+    }
+
     /// Returns the warnings of an automatic rollback, if that was the last change of the service.
     pub fn rollback_warnings(&self) -> &[String] {
         // Every later change makes a previous spec.

@@ -39,7 +39,7 @@ impl Progress {
             exit: seen.exit,
         });
         let (is_new, is_job) = (self.wait.is_new, self.is_job());
-        let has_previous = self.service.as_ref().is_some_and(|service| service.previous_spec.is_some());
+        let has_previous = self.service.as_ref().is_some_and(|service| service.rollback_spec().is_some());
         Verdict::Failed(Box::new(Trouble { what, service, task, is_new, has_previous, is_job }))
     }
 

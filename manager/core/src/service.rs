@@ -5,8 +5,9 @@
 //! Never:   chooses a node.
 //! Start:   [`update`].
 //!
-//! Files in reading order: `update.rs`, `dependency.rs`, `pre_deploy.rs`. In other crates: `types/src/service.rs`.
+//! Files in reading order: `change.rs`, `update.rs`, `dependency.rs`, `pre_deploy.rs`. In other crates: `types/src/service.rs`.
 
+pub(crate) mod change;
 pub mod dependency;
 pub mod pre_deploy;
 pub mod update;

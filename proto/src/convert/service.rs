@@ -164,6 +164,8 @@ impl From<&Service> for v1::Service {
             stack_scoped: s.is_stack_scoped,
             login_routes: s.login_routes.iter().map(|(url, route)| (url.clone(), route.into())).collect(),
             opened_by_rollback: s.opened_by_rollback.clone(),
+            is_unproven: s.is_unproven,
+            is_previous_unproven: s.is_previous_unproven,
         }
     }
 }
@@ -204,6 +206,8 @@ impl TryFrom<v1::Service> for Service {
             is_stack_scoped: s.stack_scoped,
             login_routes: s.login_routes.into_iter().map(|(url, route)| (url, route.into())).collect(),
             opened_by_rollback: s.opened_by_rollback,
+            is_unproven: s.is_unproven,
+            is_previous_unproven: s.is_previous_unproven,
         })
     }
 }

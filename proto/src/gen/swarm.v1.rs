@@ -1477,6 +1477,12 @@ pub struct Service {
     /// Warnings of the last automatic rollback. They count while there is no previous spec.
     #[prost(string, repeated, tag = "452")]
     pub opened_by_rollback: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// True from the beginning of an update until its template is known to work.
+    #[prost(bool, tag = "453")]
+    pub is_unproven: bool,
+    /// The previous spec was taken back before it had worked: no rollback returns to it.
+    #[prost(bool, tag = "454")]
+    pub is_previous_unproven: bool,
 }
 /// Domain of the cluster that answers at the URL of a login service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -206,6 +206,9 @@ pub static TABLE: &[Row] = &[
     harmless(4, "VolumeStandby.absence"),
     harmless(4, "VolumeStandby.obstacle"),
     harmless(4, "VolumeStandby.previous"),
+    // 0.4.0
+    harmless(5, "Service.is_previous_unproven"),
+    harmless(5, "Service.is_unproven"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

@@ -7,8 +7,8 @@ use swarm_proto::v1::GetServiceHistoryRequest;
 use swarm_stack::plan::Difference;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::network::Network;
-use swarm_types::service::ServiceSpec;
 use swarm_types::service::version::ServiceVersion;
+use swarm_types::service::{Service, ServiceSpec};
 
 use crate::client::Client;
 use crate::command::network;
@@ -60,6 +60,18 @@ pub(super) async fn find(client: &Client, reference: &str, number: u64) -> Outco
 }
 
 /// Returns the id of a service and its versions, the oldest first.
+/// Returns the version to which a rollback of the service `before` has returned, if it has taken back a release that had not
+/// worked. None also if the history cannot be read: the rollback has begun.
+pub(super) async fn skipped_to(client: &Client, before: &Service, target: &ServiceSpec) -> Option<u64> {
+    if !before.is_unproven {
+        return None;
+    }
+    let (_, entries) = list(client, before.id.as_str()).await.ok()?;
+    // The last version is the rollback itself.
+    let earlier = entries.split_last()?.1;
+    earlier.iter().rfind(|entry| entry.version.spec.task == target.task).map(|entry| entry.version.number)
+}
+
 async fn list(client: &Client, reference: &str) -> Outcome<(String, Vec<Entry>)> {
     let request = GetServiceHistoryRequest { reference: reference.to_owned() };
     let answer = client.control().get_service_history(request).await;

@@ -132,7 +132,11 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
         let mut differences = swarm_stack::plan::differences(&before.spec, previous, &networks);
         output::difference::hide_variables(&mut differences);
         let lines = output::difference::lines(&differences);
-        output::note(format!("undoes the last change:\n{lines}").trim_end());
+        let heading = match super::history::skipped_to(client, &before, previous).await {
+            Some(number) => format!("returns to version {number}, the last one that worked"),
+            None => "undoes the last change".to_owned(),
+        };
+        output::note(format!("{heading}:\n{lines}").trim_end());
     }
     wait(client, &before, &args.wait, Wait { rollback: true, ..Wait::default() }).await
 }

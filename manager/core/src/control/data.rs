@@ -14,10 +14,10 @@ use swarm_types::service::Service;
 use swarm_types::valid;
 
 use super::Denied;
-use super::service::replace_spec;
 use crate::context::Context;
 use crate::domain::certificate::user_of;
 use crate::domain::label_domain;
+use crate::service::change::replace_spec;
 use crate::store::{Draft, View};
 
 /// Creates a secret or config.
@@ -104,7 +104,7 @@ fn follow(draft: &mut Draft, next: &DataObject) -> Vec<String> {
         names.push(spec.annotations.name.clone());
         // The result of this change is not that of an earlier release whose step has failed.
         service.pending.take_if(|pending| !pending.is_open() && !pending.is_first);
-        replace_spec(&mut service, spec);
+        replace_spec(draft, &mut service, spec, draft.now());
         draft.put_service(service);
     }
     names

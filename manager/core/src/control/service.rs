@@ -9,7 +9,7 @@
 
 use swarm_types::id::ServiceId;
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
-use swarm_types::task::TaskSpec;
+use swarm_types::time::Timestamp;
 use swarm_types::valid;
 
 use super::{Denied, admission, in_sequence, user_namespace};
@@ -17,8 +17,11 @@ use crate::allocator::address::Releases;
 use crate::allocator::endpoint;
 use crate::context::Context;
 use crate::domain::label_domain;
-use crate::service::pre_deploy;
-use crate::store::Draft;
+use crate::orchestrator::new_task::keeps_old_spec;
+use crate::orchestrator::slot;
+use crate::service::update::health;
+use crate::service::{change, pre_deploy};
+use crate::store::{Draft, View};
 use crate::volume;
 
 /// Creates a service.
@@ -93,30 +96,27 @@ pub(super) fn update_alone(
         draft.put_service(service);
         return Ok(());
     }
+    let now = draft.now();
     let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
-    if without_sent(&spec) == without_sent(&service.spec) {
-        // Not worth a place as the previous spec.
-        service.spec.sent = spec.sent;
-    } else {
-        replace_spec(&mut service, spec);
-    }
+    let stays_paused = removes_broken_slot(draft, &service, &spec, now);
+    change::replace_spec(draft, &mut service, spec, now);
     // A rollback would start the spec whose step has failed.
     if is_first {
         service.previous_spec = None;
     }
     // As in Docker: scripts would take the old status for the result of this change.
-    if had_failed {
+    if had_failed && !stays_paused {
         service.update_status = None;
     }
     draft.put_service(service);
     Ok(())
 }
 
-/// Returns to the spec before the last update; the replaced spec becomes the previous one.
+/// Returns to the spec before the last change, or to the last one that worked; the replaced spec becomes the previous one.
 ///
 /// # Errors
-/// Fails if there is no such service, it has changed since `version`, it was never updated, or a network or port of the
-/// previous spec is not available any more.
+/// Fails if there is no such service, it has changed since `version`, it has no previous spec that worked, or a network
+/// or port of that spec is not available any more.
 pub fn rollback(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), Denied> {
     rollback_alone(draft, id, version)?;
     label_domain::follow(draft);
@@ -133,13 +133,18 @@ pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) ->
         return Ok(());
     }
     let from = service.spec_version;
-    let Some(previous) = service.previous_spec.take() else {
+    let Some(mut previous) = service.rollback_spec().cloned() else {
         let name = &service.spec.annotations.name;
-        return Err(Denied::Precondition(format!("service {name} does not have a previous spec")));
+        return Err(Denied::Precondition(match service.is_previous_unproven {
+            false => format!("service {name} does not have a previous spec"),
+            true => format!(
+                "service {name} already has the last spec that worked: to deploy another one, find it with `swarmctl service \
+                 history {name}`, and pass its version to `--to`"
+            ),
+        }));
     };
-    let mut previous = *previous;
     admission::admit(draft, id, &mut previous)?;
-    replace_spec(&mut service, previous);
+    change::roll_back(draft, &mut service, previous, draft.now());
     service.update_status = Some(UpdateStatus {
         state: UpdateState::RollbackStarted,
         started_at: draft.now(),
@@ -179,38 +184,13 @@ pub(super) fn remove_alone(draft: &mut Draft, id: &ServiceId) -> Result<(), Deni
     Ok(())
 }
 
-/// Replaces the spec and keeps the one before. A change of the template increments its version, which begins another
-/// update.
-///
-/// During an update, and after one has paused, the spec before that update stays the previous one: otherwise, a service
-/// that is scaled in the meantime would be rolled back to the spec that has just failed. It gets the scale and the
-/// restrictions of the new one. That includes changes of ports and domains that replace the tasks, as those in host mode do.
-pub fn replace_spec(service: &mut Service, mut spec: ServiceSpec) {
-    let state = service.update_status.as_ref().map(|status| status.state);
-    let amends_update = matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
-        && differs_only_in_exposure(&service.spec.task, &spec.task);
-    if spec.task == service.spec.task {
-        spec.task = service.spec.task.clone();
-    } else {
-        service.spec_version += 1;
-        service.update_status = None;
-    }
-    if let Some(previous) = &mut service.previous_spec
-        && amends_update
-        && previous.task != spec.task
-    {
-        previous.mode = spec.mode;
-        crate::domain::access::keep_restrictions(previous, &service.spec, &spec);
-        service.spec = spec;
-        return;
-    }
-    let before = std::mem::replace(&mut service.spec, spec);
-    service.previous_spec = Some(Box::new(before));
-}
-
-/// True if two templates differ at most in what managers derive from ports and domains.
-fn differs_only_in_exposure(old: &TaskSpec, new: &TaskSpec) -> bool {
-    *old == TaskSpec { host_ports: old.host_ports.clone(), gateway: old.gateway, ..new.clone() }
+/// True if the change scales a paused update down while a slot is broken. That slot is removed first, so an update that
+/// resumed would break a healthy one.
+fn removes_broken_slot(view: &View, service: &Service, spec: &ServiceSpec, now: Timestamp) -> bool {
+    let modes = (service.spec.mode, spec.mode);
+    matches!(modes, (Mode::Replicated { replicas: old }, Mode::Replicated { replicas: new }) if new < old)
+        && keeps_old_spec(service)
+        && slot::of_service(view, &service.id).any(|slot| health::is_broken(service, &slot, now))
 }
 
 /// Returns a spec without the values that have no effect.

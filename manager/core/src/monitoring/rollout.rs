@@ -106,8 +106,10 @@ fn failed_update(view: &View, service: &Service, status: &UpdateStatus) -> Optio
         Some(task) => format!("{message}: {}", task.status.err),
         None => message.to_owned(),
     };
-    let note = service.migration_note().filter(|_| cause == Cause::RolledBack);
-    let message = note.map_or_else(|| message.clone(), |note| format!("{message}; {note}"));
+    let version = service.versions.iter().rfind(|version| version.spec.task == service.spec.task);
+    let target = version.map(|version| format!("the service runs version {} again", version.number));
+    let notes = target.into_iter().chain(service.migration_note()).filter(|_| cause == Cause::RolledBack);
+    let message = notes.fold(message, |message, note| format!("{message}; {note}"));
     Some(RolloutFailure { cause, task: task.map(|task| task.id).unwrap_or_default(), attempts: 1, message })
 }
 

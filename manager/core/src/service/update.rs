@@ -209,7 +209,8 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) -> Next {
     }
     if progress.done {
         let status = ended(&service, &progress, started, ctx.now);
-        put_status(plan, &service, status);
+        let is_unproven = service.is_unproven && progress.has_failed(policy);
+        put_status(plan, &Service { is_unproven, ..Service::clone(&service) }, status);
         return rest(&progress);
     }
     advance(plan, ctx, &service, &progress, started)
@@ -312,8 +313,8 @@ fn fail(
 ) -> Next {
     let mut why = why.to_owned();
     let back = service.spec.update.failure_action == FailureAction::Rollback && !is_rollback(service);
-    if let (true, Some(previous)) = (back, &service.previous_spec) {
-        let mut spec = Box::as_ref(previous).clone();
+    if let (true, Some(previous)) = (back, service.rollback_spec()) {
+        let mut spec = previous.clone();
         // The number of replicas is not what failed.
         spec.mode = service.spec.mode;
         let admitted = admission::admit(plan.draft_mut(), &service.id, &mut spec);
@@ -355,6 +356,7 @@ fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: Servic
     let mut rolled = Service {
         spec,
         previous_spec: None,
+        is_unproven: false,
         spec_version: service.spec_version + 1,
         update_status: Some(status),
         ..service.clone()

@@ -381,6 +381,8 @@ pub(super) fn full_service() -> Service {
     Service {
         id: "s".into(),
         spec_version: 9,
+        is_unproven: true,
+        is_previous_unproven: true,
         previous_spec: Some(Box::new(ServiceSpec { mode: Mode::Replicated { replicas: 4 }, ..spec.clone() })),
         spec,
         update_status: Some(UpdateStatus {

@@ -158,7 +158,10 @@ fn after(service: &Service, command: &Command) -> Vec<Service> {
             let kept = before.as_ref().filter(|before| next.task == spec.task && rolled(before));
             let kept = kept.map(|before| ServiceSpec { mode: next.mode, ..before.clone() });
             let kept = kept.map(|kept| Some((next.clone(), Some(kept))));
-            [Some((next, last))].into_iter().chain(kept).collect()
+            // A release that has not worked does not become the previous spec.
+            let superseded = before.clone().filter(|before| next.task != spec.task && rolled(&before));
+            let superseded = superseded.map(|before| Some((next.clone(), Some(before))));
+            [Some((next, last))].into_iter().chain(kept).chain(superseded).collect()
         }
         (Command::Rollback(_), Some((spec, Some(before)))) => {
             vec![Some((before.clone(), Some(spec.clone())))]

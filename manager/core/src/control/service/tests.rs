@@ -130,10 +130,10 @@ fn who_scales_during_an_update_still_returns_to_what_was_before_it() {
         ..testing::service("web").image(image).build()
     };
     let mut service = Service { spec: image("a", 2), ..Service::default() };
-    replace_spec(&mut service, image("b", 2));
+    change::replace_spec(&View::default(), &mut service, image("b", 2), Timestamp(1));
     let status = UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() };
     service.update_status = Some(status);
-    replace_spec(&mut service, image("b", 5));
+    change::replace_spec(&View::default(), &mut service, image("b", 5), Timestamp(1));
     assert_eq!(service.previous_spec.as_deref(), Some(&image("a", 5)));
     assert_eq!(service.spec, image("b", 5));
     service.update_status.as_mut().unwrap().state = UpdateState::Paused;
@@ -148,7 +148,8 @@ fn who_scales_during_an_update_still_returns_to_what_was_before_it() {
         "also when it has stopped"
     );
     service.update_status.as_mut().unwrap().state = UpdateState::Completed;
-    replace_spec(&mut service, image("b", 3));
+    service.is_unproven = false;
+    change::replace_spec(&View::default(), &mut service, image("b", 3), Timestamp(1));
     assert_eq!(service.previous_spec.as_deref(), Some(&image("b", 5)), "as Docker: the last change");
 }
 

@@ -167,7 +167,7 @@ pub(super) fn join(trial: &Trial<'_>, tasks: u64) -> Option<Remedy> {
 pub(super) fn rollback(service: &Service) -> Option<Remedy> {
     let is_paused = service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Paused);
     let step = format!("swarmctl service rollback {}", service.spec.annotations.name);
-    (is_paused && service.previous_spec.is_some())
+    (is_paused && service.rollback_spec().is_some())
         .then(|| Remedy::new(step, "all tasks get the spec from before the update"))
 }
 

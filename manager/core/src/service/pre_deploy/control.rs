@@ -14,9 +14,10 @@ use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::TaskSpec;
 use swarm_types::time::Timestamp;
 
-use crate::control::service::{is_paused_or_rolled_back, replace_spec, without_sent};
+use crate::control::service::{is_paused_or_rolled_back, without_sent};
 use crate::control::{Denied, admission};
 use crate::domain::label_domain;
+use crate::service::change::{Effect, Kind, Phase, effect, replace_spec};
 use crate::store::{Draft, View};
 
 fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
@@ -62,27 +63,42 @@ pub(crate) fn defer(service: &mut Service, spec: &ServiceSpec, now: Timestamp) -
 /// Handles an update while a release is pending: two steps of a service never run at once.
 fn amend(service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
     let Some(pending) = &mut service.pending else { return Ok(false) };
-    let rest = |of: &ServiceSpec| ServiceSpec { mode: spec.mode, ..without_sent(of) };
-    // An update to the present spec is refused below: the pending release would undo it.
-    if rest(spec) == rest(&service.spec) && spec.mode != service.spec.mode {
-        pending.spec.mode = spec.mode;
-        service.spec.mode = spec.mode;
-        return Ok(true);
-    }
-    // Each deploy of a stack has another number in the labels.
-    if rest(spec) == (ServiceSpec { annotations: spec.annotations.clone(), ..rest(&pending.spec) }) {
-        pending.spec = spec.clone();
-        pending.awaited_failure.clear();
-        if pending.is_first {
-            service.spec = spec.clone();
+    let kind = match Kind::of(&service.spec, spec) {
+        Kind::Scale => Kind::Scale,
+        _ if repeats(pending, spec) => Kind::Repeat,
+        // Compared with the pending release, the present spec is another one.
+        Kind::Repeat => Kind::Release,
+        kind @ (Kind::Settings | Kind::Release) => kind,
+    };
+    match effect(Phase::Pending, kind) {
+        Effect::Amend => (pending.spec.mode, service.spec.mode) = (spec.mode, spec.mode),
+        Effect::Keep => {
+            pending.spec = spec.clone();
+            pending.awaited_failure.clear();
+            if pending.is_first {
+                service.spec = spec.clone();
+            }
         }
-        return Ok(true);
+        Effect::Reject | Effect::Replace | Effect::Supersede => {
+            let name = &service.spec.annotations.name;
+            return Err(Denied::Precondition(format!(
+                "service {name} has a pending release ({}): wait for it, or cancel it with `swarmctl service rollback {name}`",
+                pending.run.message
+            )));
+        }
     }
-    let name = &service.spec.annotations.name;
-    Err(Denied::Precondition(format!(
-        "service {name} has a pending release ({}): wait for it, or cancel it with `swarmctl service rollback {name}`",
-        pending.run.message
-    )))
+    Ok(true)
+}
+
+/// True if the spec requests the pending release again. Each deploy of a stack has another number in its labels. Other labels
+/// may restrict a port, and would be lost if the release failed, unless the service has never run.
+fn repeats(pending: &PendingRelease, spec: &ServiceSpec) -> bool {
+    let rest = |of: &ServiceSpec| {
+        let mut rest = ServiceSpec { mode: spec.mode, ..without_sent(of) };
+        rest.annotations.labels.retain(|name, _| !pending.is_first && !name.starts_with("swarmd.stack."));
+        rest
+    };
+    rest(spec) == rest(&pending.spec)
 }
 
 /// Handles a user's rollback. Returns true if that is all: it has cancelled a pending release, or returns to a release
@@ -94,7 +110,7 @@ pub(crate) fn defer_rollback(service: &mut Service, now: Timestamp) -> bool {
         return true;
     }
     service.pending = None;
-    let (Some(previous), Some(migration)) = (&service.previous_spec, &service.migration) else {
+    let (Some(previous), Some(migration)) = (service.rollback_spec(), &service.migration) else {
         return false;
     };
     let is_undone = migration.undo.as_ref().is_some_and(|run| run.state != RunState::Waiting);
@@ -183,7 +199,7 @@ pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, D
     refresh_data(draft, &service, Arc::make_mut(&mut pending.spec.task))?;
     admission::admit(draft, &service.id, &mut pending.spec)?;
     let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
-    replace_spec(&mut service, pending.spec.clone());
+    replace_spec(draft, &mut service, pending.spec.clone(), draft.now());
     if had_failed {
         service.update_status = None;
     }

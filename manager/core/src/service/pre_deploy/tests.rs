@@ -296,3 +296,27 @@ fn a_failure_in_the_deploy_counts_after_its_service_is_changed_again() {
     assert_eq!(running(&world, "web", "web:1"), 2);
     assert_eq!(end_step(&mut world, TaskState::Complete), "web.on-rollback web:2 down");
 }
+
+#[test]
+fn a_change_during_a_pending_release_is_rejected_or_outlasts_its_failure() {
+    let labelled = |image: &str, name: &str| {
+        let mut spec = web(image);
+        spec.annotations.labels.insert(name.into(), "2".into());
+        spec
+    };
+    let scaled = ServiceSpec { mode: Mode::Replicated { replicas: 3 }, ..web("web:1") };
+    for (change, remains) in [
+        (labelled("web:2", "swarmd.stack.revision"), Some(web("web:1"))),
+        (scaled.clone(), Some(scaled)),
+        (labelled("web:2", "note"), None),
+        (labelled("web:1", "note"), None),
+        (web("web:1"), None),
+        (web("web:3"), None),
+    ] {
+        let mut world = released();
+        deploy(&mut world, vec![web("web:2")]).unwrap();
+        let is_accepted = deploy(&mut world, vec![change.clone()]).is_ok();
+        end_step(&mut world, TaskState::Failed);
+        assert_eq!(is_accepted.then(|| stored(&world, "web").spec.clone()), remains, "{change:?}");
+    }
+}

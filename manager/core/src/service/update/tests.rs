@@ -414,3 +414,33 @@ fn some_policies_go_past_broken_slots() {
         assert_eq!(world.running(&id, "a"), 0, "{}", world.tasks(&id));
     }
 }
+
+fn update(world: &mut Testbed, id: &ServiceId, spec: ServiceSpec) {
+    let version = world.view().service(id).unwrap().meta.version;
+    world.change(|draft| crate::control::service::update(draft, id, version, spec).unwrap());
+    world.settle(MINUTE);
+}
+
+#[test]
+fn scaling_down_during_a_pause_stops_no_healthy_task() {
+    let (mut world, id) = broken_by_a_release(three);
+    update(&mut world, &id, stop_first("crash", |_| ()));
+    assert_eq!(world.running(&id, "a"), 2, "{}", world.tasks(&id));
+}
+
+#[test]
+fn a_paused_release_that_has_recovered_in_every_slot_has_worked() {
+    let one = |image: &str| stop_first(image, |s| s.mode = Mode::Replicated { replicas: 1 });
+    for (recovers, previous) in [(true, "b"), (false, "a")] {
+        let mut world = Testbed::new(&["w1"]);
+        let id = world.service(one("a"));
+        world.settle(MINUTE);
+        world.crashing.push("b".into());
+        update(&mut world, &id, one("b"));
+        world.crashing.retain(|_| !recovers);
+        // Clears the status, and no update begins.
+        update(&mut world, &id, one("b"));
+        update(&mut world, &id, one("c"));
+        assert_eq!(world.view().service(&id).unwrap().rollback_spec(), Some(&one(previous)));
+    }
+}
