@@ -53,6 +53,8 @@ pub struct Allocator {
     /// Services that cannot get everything they want, with the reason.
     blocked: BTreeMap<ServiceId, String>,
     waiting: Waiting,
+    /// Services with a virtual address on a network that only older tasks are on.
+    outgoing: BTreeSet<ServiceId>,
     /// Networks on which this pass has assigned addresses.
     given: BTreeSet<NetworkId>,
     /// Nodes without an address on the ingress network, which had none left.
@@ -104,6 +106,7 @@ impl ControlLoop for Allocator {
                     && !matches!(event, Event::Updated { old: Object::Network(old), .. } if old.subnets == network.subnets);
                 self.dirty.wires |= network.spec.driver == NetworkDriver::Macvlan;
                 self.put_network(network.id, there.then_some(network));
+                self.dirty.services.extend(&self.outgoing);
             }
             (Object::Node(node), true) => {
                 self.indexes.put(node.id, node.index);
@@ -125,11 +128,13 @@ impl ControlLoop for Allocator {
                 self.dirty.ports |= self.ports.put(service.id, &[]);
                 self.addresses.put(Owner::Service(service.id), Vec::new());
                 self.blocked.remove(&service.id);
+                self.outgoing.remove(&service.id);
                 // Tasks do not need any more what the removed service did not get.
                 self.waiting.open(Blocker::Service(service.id));
             }
             (Object::Task(task), true) => self.put_task(task),
             (Object::Task(task), false) => {
+                self.dirty.services.extend(self.outgoing.get(&task.service));
                 if !task.attachments.is_empty() {
                     self.addresses.put(Owner::Task(task.id), Vec::new());
                 }
@@ -161,6 +166,11 @@ impl Allocator {
     fn put_service(&mut self, service: &Service) {
         self.dirty.ports |= self.ports.put(service.id, &service.endpoint.ports);
         self.addresses.put(Owner::Service(service.id), endpoint::held(&service.endpoint));
+        if endpoint::outgoing(service).next().is_some() {
+            self.outgoing.insert(service.id);
+        } else {
+            self.outgoing.remove(&service.id);
+        }
         if endpoint::concerns_us(service) {
             self.dirty.services.insert(service.id);
         } else {
@@ -171,6 +181,7 @@ impl Allocator {
     }
 
     fn put_task(&mut self, task: &Task) {
+        self.dirty.services.extend(self.outgoing.get(&task.service).filter(|_| !task.is_wanted()));
         if !task.attachments.is_empty() {
             self.addresses.put_task(task);
         }

@@ -122,6 +122,8 @@ pub(crate) struct Testbed {
     /// Text of the last plan.
     pub(crate) last_plan: String,
     pub(crate) last_events: Vec<Event>,
+    /// If set, collects the events of all commits.
+    pub(crate) events: Option<Vec<Event>>,
 }
 
 impl Testbed {
@@ -138,6 +140,7 @@ impl Testbed {
             crashing: Vec::new(),
             last_plan: String::new(),
             last_events: Vec::new(),
+            events: None,
         };
         nodes.iter().for_each(|n| world.node(testing::node(n)));
         world
@@ -164,6 +167,7 @@ impl Testbed {
         let version = self.view().version() + 1;
         let events = self.store.apply(version, transaction)?;
         events.iter().for_each(|e| self.loops.observe(e));
+        self.events.iter_mut().for_each(|all| all.extend_from_slice(&events));
         self.last_events = events;
         Ok(())
     }

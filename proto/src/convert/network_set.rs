@@ -232,6 +232,11 @@ impl From<&TaskEndpoint> for v1::TaskEndpoint {
             starting: e.starting,
             weight: e.weight,
             exposed: e.exposed.iter().copied().map(u32::from).collect(),
+            targets: e
+                .targets
+                .iter()
+                .map(|(of_service, own)| (u32::from(*of_service), u32::from(*own)))
+                .collect(),
         }
     }
 }
@@ -239,6 +244,8 @@ impl From<&TaskEndpoint> for v1::TaskEndpoint {
 impl TryFrom<v1::TaskEndpoint> for TaskEndpoint {
     type Error = Malformed;
     fn try_from(e: v1::TaskEndpoint) -> Result<Self, Malformed> {
+        let port = |number: u32| u16::try_from(number).map_err(|e| Malformed::new("targets", e));
+        let pair = |(of_service, own)| Ok((port(of_service)?, port(own)?));
         Ok(TaskEndpoint {
             task: id(&e.task_id, "task_id")?,
             node: id(&e.node_id, "node_id")?,
@@ -249,6 +256,7 @@ impl TryFrom<v1::TaskEndpoint> for TaskEndpoint {
             starting: e.starting,
             weight: e.weight,
             exposed: port_numbers(e.exposed)?,
+            targets: e.targets.into_iter().map(pair).collect::<Result<_, Malformed>>()?,
         })
     }
 }

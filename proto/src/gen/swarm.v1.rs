@@ -18701,7 +18701,7 @@ pub struct SubnetGateway {
     #[prost(string, tag = "2")]
     pub gateway: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskEndpoint {
     #[prost(string, tag = "1")]
     pub network_id: ::prost::alloc::string::String,
@@ -18725,6 +18725,9 @@ pub struct TaskEndpoint {
     /// TCP ports that the image exposes.
     #[prost(uint32, repeated, tag = "10")]
     pub exposed: ::prost::alloc::vec::Vec<u32>,
+    /// Ports on which the task listens instead of the targets of its service's ingress ports and domains; 0: it has none.
+    #[prost(btree_map = "uint32, uint32", tag = "11")]
+    pub targets: ::prost::alloc::collections::BTreeMap<u32, u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceEndpoint {

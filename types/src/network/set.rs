@@ -148,6 +148,16 @@ pub struct TaskEndpoint {
     pub weight: u32,
     /// TCP ports that the image exposes; empty except on the ingress network, for services with domains.
     pub exposed: Vec<u16>,
+    /// Ports on which the task listens instead of the targets of its service's ingress ports and domains, while tasks of
+    /// several releases serve; 0: the task does not have that port.
+    pub targets: BTreeMap<u16, u16>,
+}
+
+impl TaskEndpoint {
+    /// Returns the port of the task for a target of its service; none if the task does not have it.
+    pub fn target(&self, of_service: u16) -> Option<u16> {
+        self.targets.get(&of_service).map_or(Some(of_service), |own| Some(*own).filter(|own| *own != 0))
+    }
 }
 
 /// Name and virtual addresses of a service on a network. The virtual addresses lead to those of its tasks on the

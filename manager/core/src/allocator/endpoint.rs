@@ -12,6 +12,7 @@ use swarm_types::id::{NetworkId, ServiceId};
 use swarm_types::network::endpoint::{Endpoint, EndpointMode, Port, PublishMode};
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::service::Service;
+use swarm_types::task::TaskSpec;
 
 use super::address::{Owner, Releases};
 use super::waiting::Blocker;
@@ -32,6 +33,15 @@ pub(super) fn concerns_us(service: &Service) -> bool {
     !spec.endpoint.ports.is_empty()
         || !spec.task.networks.is_empty()
         || service.endpoint != Endpoint::default()
+}
+
+/// Returns the networks on which the service has a virtual address, and that its spec does not name any more.
+pub(super) fn outgoing(service: &Service) -> impl Iterator<Item = NetworkId> {
+    service.endpoint.vips.keys().copied().filter(|id| !is_on(&service.spec.task, id))
+}
+
+fn is_on(spec: &TaskSpec, network: &NetworkId) -> bool {
+    spec.networks.iter().any(|attachment| attachment.network == *network)
 }
 
 /// True if the service gets a virtual address on the network.
@@ -105,8 +115,13 @@ impl Allocator {
         );
         let mut problem = chosen.denied.map(|(port, by)| taken_by(plan, &port, by));
         let mut endpoint = Endpoint { ports: chosen.ports, ..Endpoint::default() };
-        for attachment in &service.spec.task.networks {
-            let Some(network) = plan.network(&attachment.network).cloned() else { continue };
+        // Clients of older tasks keep their address until those are replaced.
+        let is_used = |network: &NetworkId| {
+            plan.tasks_of_service(&id).any(|task| task.is_wanted() && is_on(&task.spec, network))
+        };
+        let named = service.spec.task.networks.iter().map(|attachment| attachment.network);
+        for network in named.chain(outgoing(&service).filter(is_used)) {
+            let Some(network) = plan.network(&network).cloned() else { continue };
             if !has_vip(&service, &network) {
                 continue;
             }

@@ -100,6 +100,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
         starting: true,
         weight: 7,
         exposed: vec![8080],
+        targets: [(3000, 80), (81, 0)].into(),
     };
     let service = ServiceEndpoint {
         service: "s".into(),

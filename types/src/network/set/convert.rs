@@ -1,6 +1,8 @@
 //! Conversion of stored networks, services and tasks to the parts of a `NetworkSet`. Managers send these parts to
 //! nodes, and `swarmctl network trace` uses them to explain a connection.
 
+use std::collections::BTreeMap;
+
 use super::{NetworkPart, ServiceEndpoint, TaskEndpoint};
 use crate::network::Network;
 use crate::network::port_source::PortSources;
@@ -89,6 +91,7 @@ impl TaskEndpoint {
             starting: task.status.state < TaskState::Running && task.desired_state == TaskState::Running,
             weight: service.map_or(1, |s| s.spec.endpoint.weight(&node.spec.annotations.labels)),
             exposed: container.map(|container| container.exposed.clone()).unwrap_or_default(),
+            targets: BTreeMap::new(),
         })
     }
 }

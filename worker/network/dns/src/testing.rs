@@ -82,6 +82,7 @@ pub fn task(
         starting: false,
         weight: 1,
         exposed: Vec::new(),
+        targets: [].into(),
     };
     change(set, NetworkChange::PutEndpoint(network, Arc::new(endpoint)));
     task

@@ -157,7 +157,10 @@ pub(crate) fn ends_with_sign(path: &str) -> bool {
 fn route(ingress: &NetworkEntry, service: &ServiceEndpoint, domain: &Domain) -> Route {
     let target = |task: &TaskEndpoint| {
         let addr = address(task)?;
-        Some(Target { addr: (addr, domain.target(&task.exposed)?).into(), weight: task.weight.max(1) })
+        Some(Target {
+            addr: (addr, task.target(domain.target(&task.exposed)?)?).into(),
+            weight: task.weight.max(1),
+        })
     };
     let mut rules = domain.rules.clone();
     if let Some(tls) = rules.task_tls.as_mut().filter(|tls| tls.name.is_empty()) {
@@ -308,6 +311,7 @@ mod tests {
                     starting: false,
                     weight: 1,
                     exposed: exposed.to_vec(),
+                    targets: [].into(),
                 };
                 changes.push(NetworkChange::PutEndpoint(id, Arc::new(task)));
             }
@@ -316,6 +320,15 @@ mod tests {
         let mut set = NetworkSet::default();
         set.take(&NetworksMessage { kind, results_in: 1, changes });
         set
+    }
+
+    #[test]
+    fn a_task_of_an_earlier_release_is_reached_on_its_own_port() {
+        let mut set = set(&[("web", &["a.example:3000"], &[("10.0.0.1", &[]), ("10.0.0.2", &[])])]);
+        let entry = set.networks.get_mut(&NetworkId::new("in")).unwrap();
+        Arc::make_mut(entry.endpoints.get_mut(&TaskId::new("web0")).unwrap()).targets = [(3000, 80)].into();
+        let targets: Vec<String> = Routes::of(&set).targets().map(|addr| addr.to_string()).collect();
+        assert_eq!(targets, ["10.0.0.1:80", "10.0.0.2:3000"]);
     }
 
     #[test]

@@ -212,7 +212,7 @@ fn chain(
     tasks: &Tasks,
     name: &str,
 ) -> Option<Arc<Chain>> {
-    let choice = service::choice(balance, version, tasks.values(), Some(port.target))?;
+    let choice = service::choice(balance, version, tasks.values(), Some(port))?;
     let protocol = Value::Protocol(address::protocol_number(key.protocol));
     let rule = Rule::new([Statement::is(Field::L4Proto, protocol), Statement::Dnat(choice)]);
     Some(Arc::new(Chain { hook: None, rules: vec![rule.comment(format!("{name} {key}"))] }))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use swarm_types::hash::fnv;
 use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::network::endpoint::{Balance, EndpointMode};
+use swarm_types::network::endpoint::{Balance, EndpointMode, Port, PublishMode};
 use swarm_types::network::rule_name;
 use swarm_types::network::set::{ServiceEndpoint, TaskEndpoint};
 
@@ -20,6 +20,9 @@ use super::firewall::{Chain, Choice, Chooser, Rule, Statement, Value, Verdict};
 
 /// Tasks of a service on one network.
 pub(crate) type Tasks = BTreeMap<TaskId, Arc<TaskEndpoint>>;
+
+/// Address and port of a task; no port: that of the connection is kept.
+type Destination = (IpAddr, Option<u16>);
 
 /// Chains of a service's virtual addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,21 +33,26 @@ pub(crate) struct Vip {
 }
 
 /// Returns the tasks that a new connection may go to, in the same order on every node, so that sticky choices are
-/// the same. None if no task serves. `port`: port of the tasks; none: the destination port is kept.
+/// the same. None if no task serves. `port`: the published port; none: the destination port is kept.
 pub(crate) fn choice<'a>(
     balance: Balance,
     version: Version,
     tasks: impl Iterator<Item = &'a Arc<TaskEndpoint>>,
-    port: Option<u16>,
+    port: Option<&Port>,
 ) -> Option<Choice> {
-    let addr =
-        |task: &'a Arc<TaskEndpoint>| Some((task.task, version.first(&task.addrs)?, task.weight.max(1)));
-    let targets: Vec<_> = tasks.filter(|task| task.serving).filter_map(addr).collect();
+    let target = |task: &'a Arc<TaskEndpoint>| {
+        let port = match port {
+            Some(port) if port.mode == PublishMode::Ingress => Some(task.target(port.target)?),
+            port => port.map(|port| port.target),
+        };
+        Some((task.task, (version.first(&task.addrs)?, port), task.weight.max(1)))
+    };
+    let targets: Vec<_> = tasks.filter(|task| task.serving).filter_map(target).collect();
     let divisor = targets.iter().fold(0, |d, (.., weight)| gcd(d, *weight));
     let (by, targets) = match balance {
-        Balance::Sticky if targets.len() > 1 => (Chooser::SourceHash(STICKY_SEED), deal(&targets, port)),
+        Balance::Sticky if targets.len() > 1 => (Chooser::SourceHash(STICKY_SEED), deal(&targets)),
         Balance::Sticky | Balance::Random => {
-            let shares = targets.iter().map(|(_, addr, weight)| (*addr, port, weight / divisor));
+            let shares = targets.iter().map(|(_, (addr, port), weight)| (*addr, *port, weight / divisor));
             (Chooser::Random, shares.collect())
         }
     };
@@ -81,7 +89,7 @@ const PLACES: u32 = 1024;
 
 /// Assigns each hash value to the task with the highest score for it (rendezvous hashing, by weights): when a task
 /// is added or removed, the clients of all others stay with their tasks.
-fn deal(tasks: &[(TaskId, IpAddr, u32)], port: Option<u16>) -> Vec<(IpAddr, Option<u16>, u32)> {
+fn deal(tasks: &[(TaskId, Destination, u32)]) -> Vec<(IpAddr, Option<u16>, u32)> {
     let tasks: Vec<_> =
         tasks.iter().map(|(id, addr, weight)| (fnv(id.as_str().as_bytes()), *addr, *weight)).collect();
     let score = |task: usize, place| f64::from(tasks[task].2) / -fraction(tasks[task].0, place).ln();
@@ -107,7 +115,7 @@ fn deal(tasks: &[(TaskId, IpAddr, u32)], port: Option<u16>) -> Vec<(IpAddr, Opti
         }
     }
     let mut dealt: Vec<(IpAddr, Option<u16>, u32)> = Vec::new();
-    for addr in owners.into_iter().map(|owner| tasks[owner].1) {
+    for (addr, port) in owners.into_iter().map(|owner| tasks[owner].1) {
         match dealt.last_mut() {
             Some((last, _, places)) if *last == addr => *places += 1,
             _ => dealt.push((addr, port, 1)),
@@ -170,9 +178,9 @@ mod tests {
     fn places(tasks: &[(&str, u32)]) -> Vec<IpAddr> {
         let of = |(name, weight): &(&str, u32)| {
             let last = name.as_bytes()[0];
-            (TaskId::new(name), IpAddr::from([10, 0, 0, last]), *weight)
+            (TaskId::new(name), (IpAddr::from([10, 0, 0, last]), None), *weight)
         };
-        let dealt = deal(&tasks.iter().map(of).collect::<Vec<_>>(), None);
+        let dealt = deal(&tasks.iter().map(of).collect::<Vec<_>>());
         dealt.into_iter().flat_map(|(addr, _, count)| std::iter::repeat_n(addr, count as usize)).collect()
     }
 
@@ -185,12 +193,12 @@ mod tests {
             .map(|(n, name)| {
                 (
                     TaskId::new(name),
-                    IpAddr::from([10, 0, 1, u8::try_from(n).unwrap()]),
+                    (IpAddr::from([10, 0, 1, u8::try_from(n).unwrap()]), None),
                     if n == 0 { 1000 } else { 1 },
                 )
             })
             .collect();
-        let dealt = deal(&tasks, None);
+        let dealt = deal(&tasks);
         let served: std::collections::BTreeSet<_> = dealt.iter().map(|(addr, ..)| *addr).collect();
         assert_eq!((served.len(), dealt.iter().map(|(.., places)| places).sum::<u32>()), (200, PLACES));
     }

@@ -126,6 +126,7 @@ impl World {
                 starting: false,
                 weight: 1,
                 exposed: Vec::new(),
+                targets: [].into(),
             };
             entry.endpoints.insert(task, Arc::new(endpoint));
             attachments.push(Attachment { network, addrs, aliases: Vec::new() });

@@ -10,6 +10,7 @@
 
 mod part;
 mod standalone;
+mod superseded;
 mod topology;
 mod withdrawal;
 

@@ -112,6 +112,7 @@ mod tests {
             starting: false,
             weight: 1,
             exposed: Vec::new(),
+            targets: [].into(),
         })
     }
 

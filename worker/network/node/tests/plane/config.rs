@@ -38,6 +38,7 @@ fn tasks_have_the_nodes_own_device_and_addresses() {
                 starting: false,
                 weight: 1,
                 exposed: Vec::new(),
+                targets: [].into(),
             };
             entry.endpoints.insert(id.into(), Arc::new(endpoint));
         }

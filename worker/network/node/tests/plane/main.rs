@@ -142,6 +142,7 @@ fn add(set: &mut NetworkSet, id: &str, service: &str, last: u8) {
             starting: false,
             weight: 1,
             exposed: Vec::new(),
+            targets: [].into(),
         };
         let entry = set.networks.get_mut(&network.into()).unwrap();
         entry.endpoints.insert(id.into(), Arc::new(endpoint));

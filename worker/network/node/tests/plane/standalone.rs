@@ -72,6 +72,7 @@ async fn answer(
                 starting: false,
                 weight: 1,
                 exposed: Vec::new(),
+                targets: [].into(),
             };
             let entry = set.networks.get_mut(&"app".into()).unwrap();
             entry.endpoints.insert(task, Arc::new(endpoint));

@@ -125,6 +125,23 @@ fn modes_of_balancing() {
 }
 
 #[test]
+fn a_port_leads_to_the_own_target_of_each_task() {
+    let mut world = world(&[INGRESS]);
+    world.service("web", "ingress", &[], |s| {
+        s.ports = vec![port(Protocol::Tcp, 8080, 3000, PublishMode::Ingress)]
+    });
+    for (n, targets) in [(1, [(3000, 80)]), (2, [(3000, 0)]), (3, [(81, 82)])] {
+        world.task(&format!("web{n}"), "web", 2, &[("ingress", &format!("10.255.0.1{n}"))]);
+        world.endpoint(&format!("web{n}"), "ingress", |task| task.targets = targets.into());
+    }
+    let planned = Planner::new().plan(&world.set(1), &world.local(1), &facts()).unwrap();
+    let host = planned.plan.namespaces[&Place::Host].to_string();
+    let rule = host.lines().find(|line| line.contains("dnat") && line.contains("web 8080/tcp")).unwrap();
+    let has = ["10.255.0.11 . 80", "10.255.0.12", "10.255.0.13 . 3000"].map(|target| rule.contains(target));
+    assert_eq!(has, [true, false, true], "{rule}");
+}
+
+#[test]
 fn ports_of_one_node() {
     let mut world = world(&[INGRESS]);
     let host = |n, target| port(Protocol::Tcp, n, target, PublishMode::Host);

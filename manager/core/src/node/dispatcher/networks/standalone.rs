@@ -65,6 +65,7 @@ fn as_service(node: NodeId, id: TaskId, place: &StandalonePlace) -> (TaskEndpoin
             starting: false,
             weight: 1,
             exposed: Vec::new(),
+            targets: [].into(),
         },
         ServiceEndpoint {
             service,

@@ -16,6 +16,7 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::part::{is_placed, peer};
+use super::superseded::{self, Superseded};
 use crate::control::port_source;
 use crate::domain::label_domain::middleware;
 use crate::store::{Event, Object, View};
@@ -46,6 +47,7 @@ pub(super) struct Topology {
     pub(super) standalone: BTreeMap<NodeId, BTreeMap<TaskId, NetworkId>>,
     /// Domains that [need resolving](middleware::needs_resolving), as nodes get them.
     resolved: BTreeMap<ServiceId, Vec<Domain>>,
+    superseded: BTreeMap<ServiceId, Superseded>,
     dirty: Dirty,
 }
 
@@ -55,6 +57,8 @@ struct Dirty {
     services: BTreeSet<ServiceId>,
     tasks: BTreeSet<TaskId>,
     nodes: BTreeSet<NodeId>,
+    /// Entries of [`Topology::superseded`] that may have changed.
+    superseded: BTreeSet<ServiceId>,
     /// True if the middlewares of the cluster have changed.
     middlewares: bool,
 }
@@ -102,6 +106,7 @@ impl Topology {
             Object::Network(network) => drop(self.dirty.networks.insert(network.id)),
             Object::Service(service) => drop(self.dirty.services.insert(service.id)),
             Object::Task(task) => {
+                self.dirty.superseded.extend(self.superseded.get_key_value(&task.service).map(|(id, _)| *id));
                 if !task.attachments.is_empty() {
                     self.dirty.tasks.insert(task.id);
                 }
@@ -164,6 +169,7 @@ impl Topology {
             self.refresh_network(view, id, &mut dirty, &mut delta);
         }
         self.refresh_middlewares(view, &mut dirty);
+        superseded::refresh(view, &mut self.superseded, &dirty.superseded, &mut dirty.services);
         for id in &dirty.services {
             // The ports of a service determine on which networks nodes get its tasks, and its spec determines their
             // weights.
@@ -262,8 +268,10 @@ impl Topology {
         let is_resolved = service.is_some_and(|service| middleware::needs_resolving(&service.spec));
         for (network, net) in &mut self.networks {
             let stored = view.network(network);
-            let mut now =
-                service.zip(stored).and_then(|(service, network)| ServiceEndpoint::of(service, network));
+            let mut now = stored.and_then(|network| match self.superseded.get(id) {
+                Some(superseded) => superseded.endpoint(network),
+                None => ServiceEndpoint::of(service?, network),
+            });
             if let Some((now, service)) = now.as_mut().zip(service) {
                 port_source::mark_allocated(&mut now.ports, &now.sources, &service.spec.endpoint.ports);
             }
@@ -293,8 +301,11 @@ impl Topology {
             let Some(net) = self.networks.get_mut(&network) else { continue };
             arrive(net, network, node, *id, delta);
             let endpoint = task.zip(view.network(&network)).and_then(|(task, network)| {
-                let (service, node) = (view.service(&task.service), view.node(&task.node));
-                TaskEndpoint::of(task, service.map(|s| &**s), node.map(|n| &**n), network)
+                let node = view.node(&task.node).map(|n| &**n);
+                match self.superseded.get(&task.service) {
+                    Some(superseded) => superseded.task_endpoint(task, node, network),
+                    None => TaskEndpoint::of(task, view.service(&task.service).map(|s| &**s), node, network),
+                }
             });
             put_endpoint(net, network, *id, endpoint, delta);
         }
