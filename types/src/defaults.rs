@@ -44,7 +44,7 @@ pub const REMOVED_NODE_SLACK: Duration = Duration::from_secs(7 * 24 * 3600);
 /// busy machine would be.
 pub const HEARTBEAT_PERIODS: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(3600);
-/// Longest time that a new task waits for the old one to stop.
+/// Longest time that a new task waits for the old one to stop, unless the grace period of that one needs more.
 pub const RESTART_WAIT_OLD: Duration = Duration::from_secs(60);
 /// Number of failures of a service on one node within [`FAILURE_WINDOW`] from which on the scheduler avoids the node.
 pub const MAX_FAILURES: u32 = 5;

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_types::defaults;
 use swarm_types::id::{NodeId, ServiceId};
@@ -35,6 +36,8 @@ use crate::volume::standby::failover::has_failed_over;
 
 /// Most nodes that are tried without a delay when the bind-mounted folder of a task is missing.
 const MOST_TRIED: usize = 10;
+/// Time beyond the grace period for withdrawing a task from the networks, killing it, and reporting its end.
+const STOP_MARGIN: Duration = Duration::from_secs(30);
 
 /// The control loop. Keeps the slots to check and the times at which delays end; both are rebuilt from the tasks.
 #[derive(Debug, Clone, Default)]
@@ -58,8 +61,8 @@ impl ControlLoop for Restart {
         match event {
             Event::Created(Object::Task(task)) | Event::Updated { new: Object::Task(task), .. } => {
                 self.notice(task);
-                // A stopped task may release the task that waits for it.
-                if task.status.state.is_terminal() {
+                // Another task may wait for this one to stop.
+                if task.status.state.is_terminal() || !task.is_wanted() {
                     self.dirty.insert((task.service, key_of(task)));
                 }
             }
@@ -202,8 +205,11 @@ fn start(plan: &mut Plan, ctx: &Context<'_>, slot: &Slot, task: &Task) -> Option
     if slot.tasks.iter().find(first).is_some_and(|old| !handover::may_overlap(plan, old, task)) {
         return None;
     }
-    let give_up = task.meta.created_at.max(task.status.applied_at).plus(defaults::RESTART_WAIT_OLD);
-    let stopping = slot.tasks.iter().any(|t| t.id != task.id && !t.is_wanted() && may_still_run(plan, t));
+    let stopping =
+        || slot.tasks.iter().filter(|t| t.id != task.id && !t.is_wanted() && may_still_run(plan, t));
+    let earliest = task.meta.created_at.max(task.status.applied_at).plus(defaults::RESTART_WAIT_OLD);
+    let give_up = stopping().map(|old| killed_by(old)).fold(earliest, Timestamp::max);
+    let stopping = stopping().next().is_some();
     if stopping && ctx.now < give_up {
         return Some(give_up);
     }
@@ -214,6 +220,12 @@ fn start(plan: &mut Plan, ctx: &Context<'_>, slot: &Slot, task: &Task) -> Option
     }
     set_desired(plan, task, TaskState::Running, Reason::DelayOver);
     None
+}
+
+/// Returns the time by which a reachable node has ended a task that is to stop, and has reported that.
+fn killed_by(task: &Task) -> Timestamp {
+    let grace = task.spec.container.stop_grace_period.unwrap_or(defaults::STOP_GRACE_PERIOD);
+    task.meta.updated_at.plus(grace).plus(STOP_MARGIN)
 }
 
 fn may_still_run(view: &View, task: &Task) -> bool {

@@ -444,3 +444,25 @@ fn a_paused_release_that_has_recovered_in_every_slot_has_worked() {
         assert_eq!(world.view().service(&id).unwrap().rollback_spec(), Some(&one(previous)));
     }
 }
+
+#[test]
+fn stop_first_waits_for_the_whole_grace_period() {
+    let slow = |image: &str| {
+        let mut spec = stop_first(image, |_| ());
+        Arc::make_mut(&mut spec.task).container.stop_grace_period = Some(5 * MINUTE);
+        spec
+    };
+    let mut world = Testbed::new(&["w1"]);
+    let id = world.service(slow("a"));
+    world.settle(MINUTE);
+    world.service(slow("b"));
+    world.passes();
+    world.agents();
+    // The old task ignores the request to stop.
+    let desired = [Duration::ZERO, 5 * MINUTE, MINUTE].map(|time| {
+        world.now = world.now.plus(time);
+        world.passes();
+        Slot::read(&world.view(), &id, numbered(1)).wanted().last().unwrap().desired_state
+    });
+    assert_eq!(desired, [TaskState::Ready, TaskState::Ready, TaskState::Running]);
+}
