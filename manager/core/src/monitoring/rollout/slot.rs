@@ -17,7 +17,7 @@ use swarm_types::time::Timestamp;
 
 use super::{PATIENCE, Since};
 use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::slot::key_of;
+use crate::orchestrator::slot::{Slot, key_of};
 use crate::store::View;
 use crate::task::rules::{Decision, decide, has_succeeded, waits_for_period};
 
@@ -60,7 +60,17 @@ pub(super) fn states(view: &View, service: &Service, since: Since, is_updating: 
     };
     let kept = view.tasks_of_service(&service.id).filter(|task| task.desired_state < TaskState::Remove);
     let tasks: Vec<&Task> = kept.map(Arc::as_ref).collect();
+    // The update is about to replace such a task. The earlier ones, which it has stopped, are no result of a rollback.
+    let ends_outdated = |tasks: &[&Task]| {
+        tasks[0].slot != 0
+            && !service.spec.mode.is_job()
+            && !tasks.iter().any(|task| task.is_wanted())
+            && Slot::read(view, &service.id, key_of(tasks[0])).spent().is_some_and(|last| !is_current(last))
+    };
     let state = |tasks: &[&Task]| {
+        if ends_outdated(tasks) {
+            return Some(State::Outdated);
+        }
         let (current, old): (Vec<&Task>, Vec<&Task>) =
             tasks.iter().copied().partition(|task| is_current(task));
         let old = old.into_iter().find(|task| is_active(task));

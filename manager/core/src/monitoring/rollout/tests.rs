@@ -137,3 +137,18 @@ fn a_program_that_is_restarted_once_a_day_is_not_waited_for() {
         assert_eq!(wait(&mut world, &id), (expected, 0), "{image}");
     }
 }
+
+#[test]
+fn an_automatic_rollback_is_reported_even_if_tasks_are_not_restarted() {
+    let once = |image: &str| {
+        let mut spec = web(image, FailureAction::Rollback);
+        Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::None;
+        spec
+    };
+    let mut world = Testbed::new(&["w1", "w2"]);
+    world.crashing.push("crash".into());
+    let id = world.service(once("image:1"));
+    assert_eq!(wait(&mut world, &id).0, "succeeded");
+    world.service(once("crash"));
+    assert_eq!((wait(&mut world, &id).0, world.running(&id, "image:1")), ("rolled_back", 3));
+}
