@@ -151,8 +151,9 @@ impl Watcher {
             let lines = tokio::time::timeout(LOG_LIMIT, last_lines(&self.client, task, STEP_LINES)).await;
             text = pre_deploy::with_lines(text, task, &lines.unwrap_or_default());
         }
-        if let (What::RolledBack { .. }, Some(note)) = (&trouble.what, self.progress.migration_note()) {
-            text = format!("{text}; {note}");
+        if let What::RolledBack { .. } = &trouble.what {
+            let notes = [self.progress.restored_version(), self.progress.migration_note()];
+            text = notes.into_iter().flatten().fold(text, |text, note| format!("{text}; {note}"));
         }
         if let (What::RolledBack { .. }, Some(service)) = (&trouble.what, &self.progress.service) {
             crate::output::warnings(service.rollback_warnings());

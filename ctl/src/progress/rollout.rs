@@ -21,6 +21,16 @@ impl Progress {
             && !self.stable_after().is_zero()
     }
 
+    /// Returns the clause in which the managers name the version that an automatic rollback has restored.
+    pub(super) fn restored_version(&self) -> Option<String> {
+        let Some(Rollout::Failed(failure)) = &self.rollout else { return None };
+        failure
+            .message
+            .rsplit("; ")
+            .find(|clause| clause.starts_with("the service runs version "))
+            .map(str::to_owned)
+    }
+
     pub(super) fn of_managers(&self, service: &Service, rollout: &Rollout) -> Verdict {
         let failure = match rollout {
             Rollout::InProgress => return Verdict::Waiting,
