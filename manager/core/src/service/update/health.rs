@@ -42,7 +42,13 @@ fn passed_at(task: &Task, monitor: Duration, now: Timestamp) -> Option<Timestamp
 pub(crate) fn is_broken(service: &Service, slot: &Slot, now: Timestamp) -> bool {
     let monitor = policy(service).watch();
     let tasks = || slot.tasks.iter().filter(|task| task.desired_state < TaskState::Remove);
-    let failed_at = tasks().filter(|task| failed(task, monitor)).map(|task| task.status.applied_at).max();
+    // A successor that fails beside the running task leaves the slot as it was.
+    let is_covered = |task: &Task| {
+        tasks()
+            .any(|old| old.id == task.relieves && old.is_wanted() && old.status.state == TaskState::Running)
+    };
+    let failures = tasks().filter(|task| failed(task, monitor) && !is_covered(task));
+    let failed_at = failures.map(|task| task.status.applied_at).max();
     let has_passed_after =
         |task: &Task, at| passed_at(task, monitor, now).is_some_and(|passed| task.is_live() || passed > at);
     failed_at.is_some_and(|at| !tasks().any(|task| has_passed_after(task, at)))
