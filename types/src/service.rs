@@ -78,6 +78,22 @@ impl Service {
         self.previous_spec.as_deref().filter(|_| !self.is_previous_unproven)
     }
 
+    /// True if the last change is a rollback that the managers began. After one by a user, the replaced spec is the previous one.
+    pub fn is_rolled_back_automatically(&self) -> bool {
+        let state = self.update_status.as_ref().map(|status| status.state);
+        let is_rollback = matches!(
+            state,
+            Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused | UpdateState::RollbackCompleted)
+        );
+        is_rollback && self.previous_spec.is_none()
+    }
+
+    /// True if its update or rollback is paused.
+    pub fn is_paused(&self) -> bool {
+        let state = self.update_status.as_ref().map(|status| status.state);
+        matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
+    }
+
     /// Returns the warnings of an automatic rollback, if that was the last change of the service.
     pub fn rollback_warnings(&self) -> &[String] {
         // Every later change makes a previous spec.

@@ -5,12 +5,13 @@ use std::time::Duration;
 use swarm_proto::v1::logs_message::Message;
 use swarm_proto::v1::{ListNodesRequest, LogOptions, LogsRequest, WatchMessage, WatchRequest};
 use swarm_types::node::Node;
+use swarm_types::task::state::TaskState;
 use tokio::time::Instant;
 use tonic::Streaming;
 
 use super::screen::Screen;
 use super::trouble::{Details, Trouble, What};
-use super::{Progress, Verdict, Wait, pre_deploy};
+use super::{Progress, Seen, Verdict, Wait, pre_deploy};
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
 use crate::retry::Retry;
@@ -89,8 +90,7 @@ impl Watcher {
         let mut retry = Retry::new();
         loop {
             self.progress.restart();
-            let rollout = self.progress.wait.unchanged_at.is_none();
-            let request = WatchRequest { service: self.service.clone(), rollout };
+            let request = WatchRequest { service: self.service.clone(), rollout: true };
             let failure = match self.client.control().watch(request).await {
                 Ok(stream) => match self.read(stream.into_inner(), &mut retry).await? {
                     None => return Ok(()),
@@ -103,6 +103,12 @@ impl Watcher {
                 retry.after(failure).await?;
             }
         }
+    }
+
+    /// True if a task of the service runs, so that services which depend on it do not wait.
+    pub(super) fn is_serving(&self) -> bool {
+        let runs = |task: &Seen| task.wanted && task.state == TaskState::Running;
+        !self.progress.is_job() && self.progress.tasks.values().any(runs)
     }
 
     /// Reads one stream. Returns `None` if the service has converged, or the error that ended the stream.

@@ -11,6 +11,7 @@ use super::follow::{WaitFlags, Watcher, nodes};
 use super::screen::Screen;
 use crate::client::Client;
 use crate::error::{Failure, Outcome, Several};
+use crate::level::list_older_managers;
 use crate::output;
 
 /// A service to wait for.
@@ -24,7 +25,7 @@ pub(crate) struct Followed {
 }
 
 /// Shows the progress until the changes of all services have succeeded or failed. Prints each failure at once and
-/// continues to wait for services that do not depend on the failed one. Returns an error at the end if any has failed.
+/// continues to wait for services that the failed one does not hold back. Returns an error at the end if any has failed.
 pub(crate) async fn follow_all(client: &Client, services: Vec<Followed>, flags: &WaitFlags) -> Outcome {
     if flags.detach || services.is_empty() {
         return Ok(());
@@ -47,13 +48,13 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
         async move {
             let screen = Screen::on_board(place);
             let mut watcher = Watcher::new(client, &service.id, screen, service.wait.clone(), nodes.clone());
-            (at, watcher.run().await)
+            (at, watcher.run().await, watcher.is_serving())
         }
     };
     let mut open: BTreeSet<usize> = (0..services.len()).collect();
     let mut running: FuturesUnordered<_> = (0..services.len()).map(one).collect();
     let mut several = Several::new();
-    while let Some((at, outcome)) = running.next().await {
+    while let Some((at, outcome, is_serving)) = running.next().await {
         if !open.remove(&at) {
             continue;
         }
@@ -65,7 +66,11 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
         place.reveal();
         place.end("failed");
         several.note(outcome);
-        for waiting in dependents(services, &services[at].name) {
+        // Earlier releases wait for a service that serves, and do not report that the wait is in vain.
+        let is_serving =
+            is_serving && Box::pin(list_older_managers(client)).await.unwrap_or_default().is_empty();
+        let held = if is_serving { BTreeSet::new() } else { dependents(services, &services[at].name) };
+        for waiting in held {
             if open.remove(&waiting) {
                 let place = Board::place(&board, waiting);
                 place.reveal();

@@ -117,7 +117,7 @@ impl Progress {
                 }
             }
             // A result that cannot be read comes from a newer version.
-            Some(Message::Rollout(rollout)) => self.rollout = rollout.try_into().ok(),
+            Some(Message::Rollout(rollout)) => self.take_rollout(rollout.try_into().ok()),
             Some(Message::Current(object)) => self.put(object.object, false)?,
             Some(Message::Event(event)) => {
                 let kind = event.kind();

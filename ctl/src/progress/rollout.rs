@@ -12,6 +12,14 @@ impl Progress {
         self.rollout.is_some()
     }
 
+    /// Stores a result of the managers. For a service that the command leaves as it is, they may report an earlier change, so
+    /// only a wait that cannot end counts.
+    pub(super) fn take_rollout(&mut self, rollout: Option<Rollout>) {
+        let is_held =
+            matches!(&rollout, Some(Rollout::Failed(failure)) if failure.cause == Cause::Dependency);
+        self.rollout = rollout.filter(|_| is_held || self.wait.unchanged_at.is_none());
+    }
+
     /// True if all tasks run, and the managers monitor them or have done so.
     pub(super) fn is_monitored(&self) -> bool {
         let (done, total) = self.counts();
@@ -41,6 +49,7 @@ impl Progress {
         let what = match failure.cause {
             Cause::NoNode => return Verdict::Stuck(failure.message.clone()),
             Cause::PreDeploy => return self.of_step(service, failure),
+            Cause::Dependency => What::Dependency { message: failure.message.clone() },
             Cause::Paused => {
                 let state = service.update_status.as_ref().map(|status| status.state);
                 let is_rollback =

@@ -24,6 +24,8 @@ pub(crate) enum What {
     Completed { times: usize },
     /// A step has ended the change, with the id of its task; empty: it had none.
     Step { message: String, task: String },
+    /// The change waits for another service that cannot become ready, with the managers' reason.
+    Dependency { message: String },
 }
 
 /// End of a program with an exit code other than 0.
@@ -123,6 +125,7 @@ impl Trouble {
         match &self.what {
             What::Removed => "the service was removed".into(),
             What::Step { message, .. } => message.clone(),
+            What::Dependency { message } => format!("{message}. The change continues when that is resolved"),
             What::Paused { word, message } => match &self.task {
                 Some(task) => {
                     let on = details.node.as_ref().filter(|_| !task.is_global);

@@ -16,7 +16,7 @@ impl From<&Rollout> for v1::Rollout {
             Rollout::Failed(failure) => failure,
         };
         let state = match failure.cause {
-            Cause::Paused | Cause::PreDeploy => State::Paused,
+            Cause::Paused | Cause::PreDeploy | Cause::Dependency => State::Paused,
             Cause::RolledBack => State::RolledBack,
             Cause::TasksFail => State::TasksFail,
             Cause::TasksEnd => State::TasksEnd,
@@ -29,6 +29,7 @@ impl From<&Rollout> for v1::Rollout {
             attempts: failure.attempts,
             message: failure.message.clone(),
             is_of_step: failure.cause == Cause::PreDeploy,
+            is_of_dependency: failure.cause == Cause::Dependency,
         }
     }
 }
@@ -40,6 +41,7 @@ impl TryFrom<v1::Rollout> for Rollout {
             State::InProgress => return Ok(Rollout::InProgress),
             State::Succeeded => return Ok(Rollout::Succeeded),
             State::Paused if r.is_of_step => Cause::PreDeploy,
+            State::Paused if r.is_of_dependency => Cause::Dependency,
             State::Paused => Cause::Paused,
             State::RolledBack => Cause::RolledBack,
             State::TasksFail => Cause::TasksFail,

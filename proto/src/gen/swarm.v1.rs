@@ -4977,6 +4977,9 @@ pub struct Rollout {
     /// With PAUSED: a pre-deploy step or its `on_rollback` has failed. Released clients would take a new state for none.
     #[prost(bool, tag = "215")]
     pub is_of_step: bool,
+    /// With PAUSED: the change waits for another service that cannot become ready.
+    #[prost(bool, tag = "216")]
+    pub is_of_dependency: bool,
 }
 /// Nested message and enum types in `Rollout`.
 pub mod rollout {

@@ -44,6 +44,8 @@ pub enum Cause {
     NoNode,
     /// The release has not taken effect because of a pre-deploy step, or `on_rollback` has failed.
     PreDeploy,
+    /// The change waits for another service that cannot become ready.
+    Dependency,
 }
 
 impl Rollout {
@@ -68,6 +70,7 @@ impl Cause {
             Cause::NotRestarted => "not_restarted",
             Cause::NoNode => "no_node",
             Cause::PreDeploy => "pre_deploy",
+            Cause::Dependency => "dependency",
         }
     }
 }

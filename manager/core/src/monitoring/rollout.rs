@@ -1,10 +1,11 @@
 //! Rollout: whether the last change of a service has succeeded.
 //!
-//! Reads:   a service, its tasks, their nodes.
+//! Reads:   a service, its tasks, their nodes; the services that it waits for.
 //! Writes:  nothing: the result follows from the store, so it costs no entry in the log.
 //! Never:   reports a failure of tasks while the update loop may still pause or roll back for it.
 //! Start:   [`read`].
 
+mod held;
 mod slot;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::orchestrator::dirty::is_dirty;
+use crate::orchestrator::mode::belongs_on;
 use crate::service::update::{self, Progress};
 use crate::store::View;
 use slot::State;
@@ -47,23 +49,37 @@ impl Since {
 
 /// Returns the result of the last change, and the time at which it changes without any event.
 pub fn read(view: &View, service: &Service, since: Since, now: Timestamp) -> (Rollout, Option<Timestamp>) {
-    if let Some(rollout) = crate::service::pre_deploy::report::rollout(view, service) {
-        return (rollout, None);
+    match held::failure(view, service, since, now).map(Rollout::Failed).or_else(|| stored(view, service)) {
+        Some(rollout) => (rollout, None),
+        None => of_tasks(view, service, since, now),
     }
-    // A change starts no task: the next run has it.
-    if service.is_scheduled() {
-        return (Rollout::Succeeded, None);
-    }
+}
+
+/// True if a task with the template of the service has failed, and its restart policy allows no other one.
+pub(crate) fn has_given_up(view: &View, service: &Service) -> bool {
+    let is_final =
+        |slot: &State| matches!(slot, State::Failed(failure) if failure.cause == Cause::NotRestarted);
+    !service.is_scheduled()
+        && slot::states(view, service, Since::change_of(service), false).iter().any(is_final)
+}
+
+/// Returns the result if it follows from the service alone.
+fn stored(view: &View, service: &Service) -> Option<Rollout> {
+    // A change of a job with a schedule starts no task: the next run has it.
+    let of_schedule = || service.is_scheduled().then_some(Rollout::Succeeded);
+    let of_update = || failed_update(view, service, service.update_status.as_ref()?).map(Rollout::Failed);
+    crate::service::pre_deploy::report::rollout(view, service).or_else(of_schedule).or_else(of_update)
+}
+
+/// Returns the result that follows from the tasks, and the time at which it changes without any event.
+fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Rollout, Option<Timestamp>) {
     let status = service.update_status.as_ref();
-    if let Some(failure) = status.and_then(|status| failed_update(view, service, status)) {
-        return (Rollout::Failed(failure), None);
-    }
     let open = status.filter(|_| is_open(status));
     let slots = slot::states(view, service, since, open.is_some());
     let next = match all_run_since(service, &slots) {
         Some(_) if open.is_some() && !ends_with_delay(service) => None,
         Some(_) if service.undo_run().is_some_and(|run| run.state == RunState::Waiting) => None,
-        Some(started) => Some((Rollout::Succeeded, monitored_at(service, started, slots.is_empty()))),
+        Some(started) => Some((Rollout::Succeeded, monitored_at(view, service, started, slots.is_empty()))),
         None if open.is_some_and(|status| is_decided_later(view, service, status, &slots, now)) => None,
         None => failure(view, service, slots, since).map(|(failure, at)| (Rollout::Failed(failure), at)),
     };
@@ -77,18 +93,11 @@ fn is_open(status: Option<&UpdateStatus>) -> bool {
     status.is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted))
 }
 
-/// True for a rollback that the managers began. After one by a user, the replaced spec is the previous one.
-fn is_automatic_rollback(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
-    matches!(state, Some(UpdateState::RollbackStarted | UpdateState::RollbackCompleted))
-        && service.previous_spec.is_none()
-}
-
 /// Returns the failure that the update loop has stored.
 fn failed_update(view: &View, service: &Service, status: &UpdateStatus) -> Option<RolloutFailure> {
     let (cause, message) = match status.state {
         UpdateState::Paused | UpdateState::RollbackPaused => (Cause::Paused, status.message.as_str()),
-        UpdateState::RollbackCompleted if is_automatic_rollback(service) => {
+        UpdateState::RollbackCompleted if service.is_rolled_back_automatically() => {
             (Cause::RolledBack, "update failed and was rolled back")
         }
         UpdateState::RollbackCompleted
@@ -128,17 +137,19 @@ fn all_run_since(service: &Service, slots: &[State]) -> Option<Timestamp> {
 /// True if the update stays open for the delay after its last task, when nothing can make it fail any more.
 fn ends_with_delay(service: &Service) -> bool {
     let policy = update::policy(service);
-    policy.delay > policy.watch() && !is_automatic_rollback(service)
+    policy.delay > policy.watch() && !service.is_rolled_back_automatically()
 }
 
 /// Returns the end of the monitoring period of tasks that run since `started`.
-fn monitored_at(service: &Service, started: Timestamp, has_no_task: bool) -> Timestamp {
+fn monitored_at(view: &View, service: &Service, started: Timestamp, has_no_task: bool) -> Timestamp {
     let state = service.update_status.as_ref().map(|status| status.state);
     let monitor = match state == Some(UpdateState::RollbackCompleted) {
         true => service.spec.rollback_policy().watch(),
         false => update::policy(service).watch(),
     };
     match has_no_task && service.spec.mode.is_per_node() {
+        // Its tasks are about to be created, however short the period is.
+        true if view.nodes().any(|node| belongs_on(service, node)) => service.meta.updated_at.plus(PATIENCE),
         true => service.meta.updated_at.plus(monitor.min(TASKS_CREATED)),
         false if started.is_zero() => Timestamp::ZERO,
         false => started.plus(monitor),

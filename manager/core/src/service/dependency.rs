@@ -8,12 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::id::ServiceId;
-use swarm_types::service::{Dependency, DependencyCondition, Mode, Service, UpdateState};
+use swarm_types::service::{Dependency, DependencyCondition, Mode, Service, ServiceSpec, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use crate::orchestrator::dirty::is_dirty;
 use crate::store::{Event, Object, View};
+use crate::task::rules::has_succeeded;
+
+/// Version of the store in which a service gets the spec of its pending release: later than all others.
+pub(crate) const PENDING: u64 = u64::MAX;
 
 /// Returns the reason why the service's tasks may not start yet; none if they may.
 pub fn unmet(view: &View, service: &Service) -> Option<String> {
@@ -24,15 +28,27 @@ pub fn unmet(view: &View, service: &Service) -> Option<String> {
 
 /// Returns the first unmet dependency as text, whether or not the service has run before; none if all are met.
 pub fn not_ready(view: &View, service: &Service) -> Option<String> {
-    let open = service.spec.depends_on.iter().find(|dependency| !is_met(view, dependency));
-    let words = |dependency: &Dependency| match dependency.condition {
-        DependencyCondition::Running => format!("waits for service {} to run", dependency.service),
-        DependencyCondition::Completed => format!("waits for service {} to complete", dependency.service),
-    };
-    open.map(words)
+    open(view, &service.spec, service.spec_at).next().map(words)
 }
 
-fn is_met(view: &View, dependency: &Dependency) -> bool {
+/// Returns the dependencies of a spec that are not met. `spec_at`: the version of the store in which its service got it.
+pub(crate) fn open<'a>(
+    view: &'a View,
+    spec: &'a ServiceSpec,
+    spec_at: u64,
+) -> impl Iterator<Item = &'a Dependency> {
+    spec.depends_on.iter().filter(move |dependency| !is_met(view, dependency, spec_at))
+}
+
+/// Returns what a service waits for, as text that follows its name.
+pub(crate) fn words(dependency: &Dependency) -> String {
+    match dependency.condition {
+        DependencyCondition::Running => format!("waits for service {} to run", dependency.service),
+        DependencyCondition::Completed => format!("waits for service {} to complete", dependency.service),
+    }
+}
+
+fn is_met(view: &View, dependency: &Dependency, spec_at: u64) -> bool {
     let Some(other) = view.service_by_name(&dependency.service) else { return true };
     if other.has_open_release() {
         return false;
@@ -56,12 +72,19 @@ fn is_met(view: &View, dependency: &Dependency) -> bool {
         (DependencyCondition::Completed, Mode::Replicated { .. } | Mode::Global) => {
             current().any(|task| is_complete(task))
         }
-        (DependencyCondition::Running, mode) => {
-            let has_begun = |task: &Task| match mode.is_job() {
-                true => task.status.state >= TaskState::Running,
-                false => task.status.state == TaskState::Running,
-            };
-            !is_changing(other) && current().any(|task| has_begun(task))
+        (DependencyCondition::Running, Mode::ReplicatedJob { .. } | Mode::GlobalJob) => {
+            current().any(|task| task.status.state >= TaskState::Running)
+        }
+        (DependencyCondition::Running, Mode::Replicated { .. } | Mode::Global) => {
+            let runs = |task: &Task| task.status.state == TaskState::Running;
+            let has_run =
+                |task: &Task| has_succeeded(task) || is_complete(task) && task.spec.restart.is_periodic();
+            // Without a status, the update that replaces the old tasks has not begun yet. A spec of the same
+            // deploy may need the other service's new one.
+            let old_ones_serve = other.update_status.is_some()
+                && (!other.is_paused() || other.spec_at < spec_at)
+                && view.tasks_of_service(&other.id).any(|task| task.is_wanted() && runs(task));
+            !is_changing(other) && (old_ones_serve || current().any(|task| runs(task) || has_run(task)))
         }
     }
 }
@@ -180,8 +203,8 @@ mod tests {
         let db = world.service(service("db").image("db:1").build());
         let web = world.service(after("web", "web:1", "db", DependencyCondition::Running));
         world.settle(SECOND);
-        world.service(service("db").image("db:2").constraint("node.labels.disk==ssd").build());
         world.service(after("web", "web:2", "db", DependencyCondition::Running));
+        world.service(service("db").image("db:2").constraint("node.labels.disk==ssd").build());
         world.settle(SECOND);
         // No node fits `db:2`.
         assert_eq!((world.running(&db, "db:1"), world.running(&web, "web:1")), (1, 1));

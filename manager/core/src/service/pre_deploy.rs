@@ -209,8 +209,8 @@ fn obstacle(view: &View, service: &Service, spec: &ServiceSpec) -> Option<String
     if is_undoing || task::is_any_alive(view, &service.id) {
         return Some("the pre-deploy step is waiting for an earlier step to finish".into());
     }
-    let released = Service { spec: spec.clone(), ..Service::default() };
-    dependency::not_ready(view, &released).map(|why| format!("the pre-deploy step {why}"))
+    let open = dependency::open(view, spec, dependency::PENDING).next()?;
+    Some(format!("the pre-deploy step {}", dependency::words(open)))
 }
 
 /// Returns the new state of the run of `on_rollback`; none if it stays.

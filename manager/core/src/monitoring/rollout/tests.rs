@@ -152,3 +152,13 @@ fn an_automatic_rollback_is_reported_even_if_tasks_are_not_restarted() {
     world.service(once("crash"));
     assert_eq!((wait(&mut world, &id).0, world.running(&id, "image:1")), ("rolled_back", 3));
 }
+
+#[test]
+fn a_global_service_does_not_succeed_before_it_has_its_tasks() {
+    let mut world = Testbed::new(&["w1"]);
+    let spec = testing::service("agent").global().with(|spec, _| spec.update.monitor = SECOND / 10);
+    let id = world.service(spec.build());
+    world.now = world.now.plus(SECOND);
+    assert_eq!(rollout(&world, &id), Rollout::InProgress);
+    assert_eq!(wait(&mut world, &id).0, "succeeded");
+}

@@ -193,6 +193,11 @@ impl Progress {
         }
     }
 
+    /// True if a slot is still to be updated.
+    pub(crate) fn has_outdated(&self) -> bool {
+        !self.outdated.is_empty()
+    }
+
     /// Adds a slot that has no new task.
     fn add_outdated(&mut self, service: &Service, slot: Outdated, now: Timestamp) {
         self.total += 1;

@@ -1,0 +1,119 @@
+//! Held: whether a change waits for another service that cannot become ready.
+//!
+//! Reads:   a service, the services that it waits for, their tasks.
+//! Writes:  nothing.
+//! Never:   ends the wait: the change continues when the other service is repaired.
+//! Start:   [`failure`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarm_types::id::{ServiceId, TaskId};
+use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
+use swarm_types::service::{Service, ServiceSpec, UpdateState};
+use swarm_types::task::Task;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
+
+use super::{Since, of_tasks, stored};
+use crate::service::dependency;
+use crate::service::update::Progress;
+use crate::store::View;
+
+/// Returns the failure of a change whose wait for other services does not end unless a user acts.
+pub(super) fn failure(
+    view: &View,
+    service: &Service,
+    since: Since,
+    now: Timestamp,
+) -> Option<RolloutFailure> {
+    let mut search = Search { view, since, now, path: Vec::new(), seen: BTreeSet::new() };
+    let (message, task) = search.cause(service)?;
+    Some(RolloutFailure { cause: Cause::Dependency, task, attempts: 1, message })
+}
+
+struct Search<'a> {
+    view: &'a View,
+    since: Since,
+    now: Timestamp,
+    /// Services that wait for the present one.
+    path: Vec<ServiceId>,
+    seen: BTreeSet<ServiceId>,
+}
+
+impl Search<'_> {
+    /// Returns the reason why the service waits in vain, and the task that shows it.
+    fn cause(&mut self, service: &Service) -> Option<(String, TaskId)> {
+        self.path.push(service.id);
+        let found = awaited(self.view, service, self.now).into_iter().find_map(|(other, words)| {
+            let waits = format!("{} {words}", service.spec.annotations.name);
+            if self.path.contains(&other.id) {
+                return Some((format!("{waits}: remove one dependency of this cycle"), TaskId::default()));
+            }
+            if !self.seen.insert(other.id) {
+                return None;
+            }
+            let indirect = self.cause(other).map(|(why, task)| (format!("{waits}, and {why}"), task));
+            indirect.or_else(|| self.obstacle(other).map(|(why, task)| (format!("{waits}, but {why}"), task)))
+        });
+        self.path.pop();
+        found
+    }
+
+    /// Returns the reason why a service that waits for nothing does not become ready.
+    fn obstacle(&self, service: &Service) -> Option<(String, TaskId)> {
+        let (view, name) = (self.view, &service.spec.annotations.name);
+        // A release that was withdrawn says nothing about the spec that the service has now.
+        let counts = |rollout: &Rollout| match rollout {
+            Rollout::Failed(failure) => failure.cause == Cause::Paused || service.is_unreleased(),
+            Rollout::InProgress | Rollout::Succeeded => true,
+        };
+        let has_task = view.tasks_of_service(&service.id).any(|task| task.is_wanted() && task.is_live());
+        let why = match stored(view, service).filter(counts) {
+            Some(rollout) => rollout,
+            None => of_tasks(view, service, self.since, self.now).0,
+        };
+        let why = match why {
+            Rollout::Failed(failure) => {
+                return Some((format!("{name} has failed: {}", failure.message), failure.task));
+            }
+            Rollout::Succeeded if !has_task && service.is_scheduled() => {
+                format!("{name} has a schedule: run it with `swarmctl service run {name}`")
+            }
+            Rollout::Succeeded if !has_task => format!("{name} has no task, because no node is suitable"),
+            Rollout::Succeeded | Rollout::InProgress => return None,
+        };
+        Some((why, TaskId::default()))
+    }
+}
+
+/// Returns the services that hold back the change of this one, each with the text about the wait.
+fn awaited<'a>(view: &'a View, service: &'a Service, now: Timestamp) -> Vec<(&'a Arc<Service>, String)> {
+    let of = |spec: &'a ServiceSpec, spec_at| {
+        dependency::open(view, spec, spec_at)
+            .filter_map(|open| Some((view.service_by_name(&open.service)?, dependency::words(open))))
+    };
+    if let Some(pending) = service.pending.as_deref().filter(|pending| pending.is_open()) {
+        let is_due = pending.has_step && pending.run.state == RunState::Waiting;
+        let steps = pending.awaits.iter().filter_map(|id| view.service(id)).filter(|other| {
+            other.pending.as_ref().is_some_and(|theirs| theirs.run.state == RunState::Waiting)
+        });
+        let steps = steps.map(|other| {
+            (other, format!("waits for the pre-deploy step of {}", other.spec.annotations.name))
+        });
+        return if is_due { of(&pending.spec, dependency::PENDING).collect() } else { steps.collect() };
+    }
+    let update = service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating);
+    let is_held = |task: &Arc<Task>| {
+        task.is_wanted()
+            && task.status.state == TaskState::Pending
+            && task.status.reason == TaskReason::WaitsForService
+    };
+    let waits = of(&service.spec, service.spec_at).next().is_some()
+        && (view.tasks_of_service(&service.id).any(is_held)
+            || update
+                .is_some_and(|status| Progress::read(view, service, status.started_at, now).has_outdated()));
+    if waits { of(&service.spec, service.spec_at).collect() } else { Vec::new() }
+}
