@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
+use swarm_types::meta::REVISION_LABEL;
 use swarm_types::node::Node;
 use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::policy::{FailureAction, UpdatePolicy};
@@ -174,6 +175,11 @@ fn rest(progress: &Progress) -> Next {
 fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) -> Next {
     let Some(service) = plan.service(id).cloned() else { return Next::Nothing };
     if service.spec.mode.is_job() || service.is_scheduled() {
+        // A job has no tasks to replace: it runs again with the spec that it has returned to.
+        if let Some(status) = service.update_status.as_ref().filter(|_| is_rollback(&service)) {
+            let progress = Progress::read(plan, &service, status.started_at, ctx.now);
+            put_status(plan, &service, ended(&service, &progress, status.started_at, ctx.now));
+        }
         return Next::Nothing;
     }
     let status = service.update_status.clone();
@@ -315,8 +321,11 @@ fn fail(
     let back = service.spec.update.failure_action == FailureAction::Rollback && !is_rollback(service);
     if let (true, Some(previous)) = (back, service.rollback_spec()) {
         let mut spec = previous.clone();
-        // The number of replicas is not what failed.
-        spec.mode = service.spec.mode;
+        // The number of replicas is not what failed, but that in the file of a stack belongs to its deploy.
+        if spec.annotations.labels.get(REVISION_LABEL) == service.spec.annotations.labels.get(REVISION_LABEL)
+        {
+            spec.mode = service.spec.mode;
+        }
         let admitted = admission::admit(plan.draft_mut(), &service.id, &mut spec);
         match admitted.and_then(|()| stack_limit::check_rollback(plan.draft_mut(), service, &spec)) {
             Ok(()) => {
