@@ -7,6 +7,7 @@
 
 mod draft;
 mod event;
+pub(crate) mod handover;
 mod index;
 mod objects;
 #[allow(clippy::module_inception)]

@@ -68,7 +68,7 @@ pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -
         [false, true].into_iter().any(|is_restricted| before.contains(&Port { is_restricted, ..*port }))
     };
     let new = spec.endpoint.ports.iter().filter(|port| !had(port)).copied().collect::<Vec<_>>();
-    let reserved = |port| reserved(draft, port).or_else(|| domain::control::needs(draft, port));
+    let reserved = |port| reserved(draft, port).or_else(|| domain::control::needs(draft, id, spec, port));
     let ends_sites = || domain::port::refusal(draft, id, spec, &new);
     if let Some(why) = new.iter().find_map(reserved).or_else(ends_sites) {
         return Err(Denied::Precondition(why));

@@ -5,6 +5,8 @@
 //! Never:   applies only some of them.
 //! Start:   [`apply`].
 
+mod handover;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ use swarm_types::volume::VolumeSpec;
 use super::{Denied, data, in_sequence, network, resolve, service};
 use crate::context::Context;
 use crate::domain::label_domain;
-use crate::service::pre_deploy;
+use crate::service::{change, pre_deploy};
 use crate::store::Draft;
 use crate::volume;
 
@@ -78,11 +80,34 @@ pub struct Applied {
     pub changed: bool,
 }
 
-/// Runs the commands in order: each one sees the changes of those before it.
+/// Runs the commands in order: each one sees the changes of those before it. Ports and domains that one command gives up are
+/// free for all others.
 ///
 /// # Errors
 /// Returns the error of the first denied command. The draft must be discarded then.
 pub fn apply(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Result<Vec<Applied>, Denied> {
+    let start = draft.checkpoint();
+    let givers = handover::release(draft, commands);
+    let mut result = run_all(draft, commands, ctx);
+    let is_pending = |id| draft.service(id).is_some_and(|service| service.pending.is_some());
+    // A service keeps what it has until its release takes effect.
+    if givers.iter().any(is_pending) || !givers.is_empty() && result.is_err() && commands.iter().any(has_step)
+    {
+        draft.rollback(start);
+        result = run_all(draft, commands, ctx).map_err(|denied| {
+            Denied::Precondition(format!(
+                "{denied}. A port or domain cannot move to another service while a pre-deploy step runs: remove it \
+                 in one deploy, and add it in the next"
+            ))
+        });
+    }
+    let applied = result?;
+    label_domain::follow(draft);
+    crate::job::cronjob::follow(draft);
+    Ok(applied)
+}
+
+fn run_all(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Result<Vec<Applied>, Denied> {
     let one = |command: &Command| {
         let before = draft.len();
         let id = run(draft, command, ctx)?;
@@ -95,9 +120,11 @@ pub fn apply(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> 
     };
     let services: Vec<ServiceId> = commands.iter().zip(&applied).filter_map(service).collect();
     pre_deploy::control::join_deploy(draft, &services)?;
-    label_domain::follow(draft);
-    crate::job::cronjob::follow(draft);
     Ok(applied)
+}
+
+fn has_step(command: &Command) -> bool {
+    matches!(command, Command::CreateService(named) | Command::UpdateService { spec: named, .. } if named.spec.pre_deploy.is_some())
 }
 
 fn run(draft: &mut Draft, command: &Command, ctx: &mut Context<'_>) -> Result<String, Denied> {
@@ -122,6 +149,9 @@ fn run(draft: &mut Draft, command: &Command, ctx: &mut Context<'_>) -> Result<St
             let spec = named.resolved(draft)?;
             let current = unchanged(draft, id, *version)?;
             service::update_alone(draft, id, current, spec)?;
+            if let Some(retried) = draft.service(id).and_then(|service| change::retry(draft, service)) {
+                draft.put_service(retried);
+            }
             named.safeguards.add_to(draft, id);
             id.to_string()
         }
@@ -161,7 +191,9 @@ fn id_prefix(name: &str) -> String {
 fn unchanged(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<u64, Denied> {
     let base = draft.base().service(id).cloned().ok_or_else(|| Denied::not_found("service", id))?;
     in_sequence(base.meta.version, base.spec_at, version)?;
-    draft.put_service((*base).clone());
+    // Ports that it has handed over stay free.
+    let endpoint = draft.service(id).unwrap_or(&base).endpoint.clone();
+    draft.put_service(Service { endpoint, ..Service::clone(&base) });
     draft.service(id).map(|service| service.meta.version).ok_or_else(|| Denied::not_found("service", id))
 }
 
@@ -187,6 +219,9 @@ impl NamedNetworks {
         Ok(spec)
     }
 }
+
+#[cfg(test)]
+mod deploy_tests;
 
 #[cfg(test)]
 mod tests {

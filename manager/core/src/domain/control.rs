@@ -166,13 +166,16 @@ fn circle(starts: &[Domain], all: &[Domain]) -> Option<String> {
     })
 }
 
-/// Returns the reason why a service cannot publish the port: nodes serve domains there.
-pub(crate) fn needs(view: &View, port: &Port) -> Option<String> {
+/// Returns the reason why a service cannot publish the port: nodes serve domains there. `spec` is its new one.
+pub(crate) fn needs(view: &View, id: &ServiceId, spec: &ServiceSpec, port: &Port) -> Option<String> {
     if !is_port_of_domains(port) {
         return None;
     }
     // Domains from labels give way: Traefik reads them too.
-    let domain = |service: &Service| service.spec.domains.iter().find(|d| !d.is_from_label).cloned();
+    let domain = |service: &Service| {
+        let spec = if service.id == *id { spec } else { &service.spec };
+        spec.domains.iter().find(|d| !d.is_from_label).cloned()
+    };
     let (service, domain) = view.services().find_map(|service| Some((service, domain(service)?)))?;
     let name = &service.spec.annotations.name;
     Some(format!(

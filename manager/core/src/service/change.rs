@@ -5,11 +5,14 @@
 //! Never:   admits a spec.
 //! Start:   [`effect`], [`replace_spec`].
 
+use std::sync::Arc;
+
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
+use crate::monitoring::rollout;
 use crate::service::update::health;
 use crate::store::View;
 
@@ -109,6 +112,23 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
         }
         (Effect::Keep | Effect::Supersede | Effect::Amend | Effect::Reject, _) => {}
     }
+}
+
+/// Returns the service with new tasks due, if one has failed for good. The previous spec stays: this is no other release.
+pub(crate) fn retry(view: &View, service: &Service) -> Option<Service> {
+    if service.pending.is_some() || !rollout::has_given_up(view, service) {
+        return None;
+    }
+    let (mut retried, mut spec) = (service.clone(), service.spec.clone());
+    let task = Arc::make_mut(&mut spec.task);
+    task.force_update = task.force_update.wrapping_add(1);
+    set_spec(&mut retried, spec);
+    if let Some(migration) =
+        retried.migration.as_deref_mut().filter(|one| one.spec_version == service.spec_version)
+    {
+        migration.spec_version = retried.spec_version;
+    }
+    Some(retried)
 }
 
 /// Gives the service its previous spec, as it was admitted again. The replaced spec becomes the previous one.

@@ -21,6 +21,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
 use super::event::Object;
+use super::handover;
 use super::transaction::{Change, KeptVersions, Key, SpecSource, Transaction};
 use super::view::View;
 
@@ -218,7 +219,8 @@ impl Draft {
         true
     }
 
-    /// Returns the transaction: one change for each object, in an order in which each can be applied.
+    /// Returns the transaction: one change for each object, in an order in which each can be applied. The exception is a
+    /// [`handover`].
     pub fn into_transaction(self) -> Transaction {
         let Draft { view, now, changes, before, mut requires, base, level_for_stack_user: _ } = self;
         // By object, then in order: the first change has the original object, the last one the final one.
@@ -240,6 +242,7 @@ impl Draft {
             versions.push((*key, was.map_or(0, |was| was.meta().version)));
         }
         changed.sort_by_key(turn);
+        changed.splice(..0, handovers(&base, &changed));
         versions.extend(requires.into_iter().map(|key| (key, base.version_of(&key))));
         versions.sort_unstable();
         Transaction { at: now, requires: versions, changes: changed }
@@ -261,6 +264,21 @@ fn turn(change: &Change) -> u8 {
         | Change::PutData(_)
         | Change::PutVolume(_) => 3,
     }
+}
+
+/// Returns the changes by which services release the ports and domains that others take in these changes.
+fn handovers(base: &View, changes: &[Change]) -> Vec<Change> {
+    let written = changes.iter().filter_map(|change| match change {
+        Change::PutService(service, _) => Some(service),
+        _ => None,
+    });
+    let release = |next: &Arc<Service>| {
+        let holder = base.service(&next.id)?;
+        let others = written.clone().filter(|other| other.id != next.id).map(|other| &other.spec);
+        let released = handover::released(holder, Some(&next.spec), others)?;
+        Some(without_kept(Some(&Object::Service(holder.clone())), Arc::new(released)))
+    };
+    written.clone().filter_map(release).collect()
 }
 
 /// Makes equal specs share one `Arc`, so that copies do not pile up.

@@ -154,6 +154,7 @@ impl Store {
                 }
             }
         }
+        super::handover::merge_events(&mut events);
         self.view.version = version;
         self.view.newest_time = self.view.newest_time.max(at);
         Ok(events)

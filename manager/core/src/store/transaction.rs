@@ -137,6 +137,6 @@ pub struct Transaction {
     pub at: Timestamp,
     /// Versions that these objects must still have; 0 if the object must not exist.
     pub requires: Vec<(Key, u64)>,
-    /// One change for each object, in an order in which each can be applied.
+    /// Changes in an order in which each can be applied: one for each object, and two for a service that hands over a port or domain.
     pub changes: Vec<Change>,
 }
