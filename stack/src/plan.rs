@@ -2,11 +2,15 @@
 //!
 //! [`plan`] compares the specs of a stack with the state of the cluster. `compare` converts a service's new spec to the
 //! form in which managers store it, `fields` lists the differences of two specs with the key names of stack files,
-//! `removed` records removed objects for a rollback.
+//! `prune` selects what is removed, `removed` records that for a rollback, `refusal` finds changes that cannot be made, and
+//! `rollback` undoes a deploy.
 
 mod compare;
 mod fields;
+mod prune;
+mod refusal;
 pub mod removed;
+mod rollback;
 mod volume;
 
 use std::collections::BTreeSet;
@@ -14,12 +18,14 @@ use std::collections::BTreeSet;
 use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::meta::Labels;
 use swarm_types::network::{Network, NetworkSpec};
-use swarm_types::service::pre_deploy::RunState;
-use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::service::Service;
 use swarm_types::volume::{Volume, VolumeSpec};
 
-use crate::specs::{External, NAMESPACE_LABEL, REVISION_LABEL, StackService, StackSpec};
+use crate::specs::{External, NAMESPACE_LABEL, StackService, StackSpec};
 pub use fields::{Difference, differences};
+pub use prune::Needed;
+pub use refusal::refusals;
+pub use rollback::{Return, is_undone, last_deploy, revision, way_back};
 pub use volume::standby_note;
 
 /// State of the cluster: the objects of this stack and of others.
@@ -29,7 +35,10 @@ pub struct Cluster {
     pub volumes: Vec<Volume>,
     /// Newest version of each secret and config. Secrets have no content here.
     pub data: Vec<DataObject>,
+    /// Only those of the stack that the managers have rolled back need their `versions`.
     pub services: Vec<Service>,
+    /// Names of the services with a task that has failed and is not restarted.
+    pub given_up: BTreeSet<String>,
     /// Names of the secrets whose content differs from that in the stack's files.
     pub changed_secrets: BTreeSet<String>,
 }
@@ -43,6 +52,22 @@ pub struct Plan {
     pub notes: Vec<String>,
     /// Names of the services that need no change.
     pub unchanged: Vec<String>,
+    /// Objects that are no longer in the files, and stay because a rollback needs them.
+    pub kept: Vec<Needed>,
+    /// True if services get the number of a new deploy. Otherwise the steps at most finish the last one.
+    pub is_new_deploy: bool,
+}
+
+impl Plan {
+    /// True if the plan has removals that must wait for its pre-deploy steps: until then the services keep their specs, and a
+    /// failure must leave the stack whole.
+    pub fn defers_removals(&self) -> bool {
+        let has_pre_deploy = |step: &Step| match step {
+            Step::CreateService(new) | Step::UpdateService { new, .. } => new.spec.pre_deploy.is_some(),
+            _ => false,
+        };
+        self.steps.iter().any(has_pre_deploy) && self.steps.iter().any(Step::is_removal)
+    }
 }
 
 /// A change of the cluster.
@@ -78,12 +103,26 @@ pub enum Step {
         /// Differences between the two.
         differences: Vec<Difference>,
     },
+    /// Send the spec of a service again, which resumes its paused update and replaces tasks that have failed for good.
+    RetryService {
+        /// Existing service.
+        old: Box<Service>,
+        /// Its spec.
+        new: Box<StackService>,
+    },
     /// Remove a service that is no longer in the files.
     RemoveService(Box<Service>),
     /// Remove a secret or config that is no longer in the files.
     RemoveData(DataKind, String),
     /// Remove a network that is no longer in the files. It can be removed once no task uses it.
     RemoveNetwork(String),
+}
+
+impl Step {
+    /// True for a step that removes a service, a secret or a config.
+    pub fn is_removal(&self) -> bool {
+        matches!(self, Step::RemoveService(_) | Step::RemoveData(..))
+    }
 }
 
 impl Cluster {
@@ -141,90 +180,16 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
     for (kind, spec) in &stack.data {
         plan.steps.extend(data(*kind, spec, cluster));
     }
-    let record = removed::find(&stack.name, cluster);
-    let removed = record.map(|record| revision(&record.spec.annotations.labels)).unwrap_or_default();
-    let revision = last_revision(cluster.services_of(&stack.name)).max(removed) + 1;
-    services(stack, cluster, revision, &mut plan);
+    // They come first, so that they release what only one service can have.
+    let removals = if prune { prune::services(stack, cluster) } else { Vec::new() };
+    plan.is_new_deploy = !removals.is_empty();
+    plan.steps.extend(removals);
+    services(stack, cluster, &mut plan);
+    number(&mut plan, last_deploy(&stack.name, cluster));
     if prune {
-        plan.steps.extend(outdated(stack, cluster));
+        prune::objects(stack, cluster, &mut plan);
     }
     Ok(plan)
-}
-
-/// Returns the number of the last deploy that changed one of these services, even if it was rolled back since.
-pub fn last_revision<'a>(services: impl Iterator<Item = &'a Service>) -> u64 {
-    let specs = services.flat_map(|service| {
-        let pending = service.pending.as_ref().map(|pending| &pending.spec);
-        [Some(&service.spec), service.previous_spec.as_deref(), pending]
-    });
-    specs.flatten().map(|spec| revision(&spec.annotations.labels)).max().unwrap_or_default()
-}
-
-/// Returns the number of the deploy that created a spec.
-pub fn revision(labels: &Labels) -> u64 {
-    labels.get(REVISION_LABEL).and_then(|text| text.parse().ok()).unwrap_or_default()
-}
-
-/// Change that returns a service to its state before the last deploy.
-#[derive(Debug, Clone, Copy)]
-pub enum Return<'a> {
-    /// Roll back to the previous spec.
-    RollBack(&'a Service),
-    /// Remove the service: it did not exist.
-    Remove(&'a Service),
-}
-
-/// True if the services are as before their last deploy. `removed`: as for [`way_back`].
-pub fn is_undone(services: &[&Service], removed: Option<u64>) -> bool {
-    let last = last_revision(services.iter().copied()).max(removed.unwrap_or_default());
-    let is_changed = |service: &&Service| revision(&deployed_spec(service).annotations.labels) == last;
-    removed != Some(last) && (last == 0 || !services.iter().any(is_changed))
-}
-
-/// Returns the changes that undo the last deploy of a stack with these services. `removed`: number of the deploy whose
-/// removals can be undone.
-///
-/// # Errors
-/// The deploy is already undone, or a service was changed since, so that its previous spec is not the one from before
-/// the deploy. The error is a message for the user.
-pub fn way_back<'a>(
-    stack: &str,
-    services: &[&'a Service],
-    removed: Option<u64>,
-) -> Result<Vec<Return<'a>>, String> {
-    let last = last_revision(services.iter().copied()).max(removed.unwrap_or_default());
-    let of = |service: &Service| revision(&deployed_spec(service).annotations.labels);
-    let changed: Vec<&&Service> = services.iter().filter(|service| last > 0 && of(service) == last).collect();
-    if is_undone(services, removed) {
-        return Err(format!(
-            "stack {stack} is already in the state before its last deploy: there is nothing to roll back; \
-             deploy the files you want instead"
-        ));
-    }
-    if last == 1 {
-        return Err(format!(
-            "stack {stack} was deployed only once: there is nothing to roll back to; `stack rm` removes it"
-        ));
-    }
-    let step = |service: &&'a Service| match service.previous_spec.as_deref() {
-        _ if service.is_unreleased() => Ok(Return::Remove(service)),
-        // Cancels the pending release.
-        _ if revision(&service.spec.annotations.labels) < last => Ok(Return::RollBack(service)),
-        None => Ok(Return::Remove(service)),
-        Some(before) if revision(&before.annotations.labels) < last => Ok(Return::RollBack(service)),
-        Some(_) => Err(format!(
-            "service {} was changed since the last deploy: undo that first (`swarmctl service rollback`), \
-             or deploy the files you want instead",
-            service.spec.annotations.name
-        )),
-    };
-    changed.into_iter().map(step).collect()
-}
-
-/// Returns the spec that the last deploy of a service has requested, whether or not it has taken effect.
-fn deployed_spec(service: &Service) -> &ServiceSpec {
-    let pending = service.pending.as_deref().filter(|pending| pending.run.state != RunState::Cancelled);
-    pending.map_or(&service.spec, |pending| &pending.spec)
 }
 
 fn missing(external: &External, stack: &str, cluster: &Cluster) -> Option<String> {
@@ -316,7 +281,7 @@ fn is_changed(kind: DataKind, spec: &DataSpec, cluster: &Cluster) -> bool {
     }
 }
 
-fn services(stack: &StackSpec, cluster: &Cluster, revision: u64, plan: &mut Plan) {
+fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
     let changed = |(kind, spec): &&(DataKind, DataSpec)| is_changed(*kind, spec, cluster);
     let changed: BTreeSet<(DataKind, &str)> = stack
         .data
@@ -330,7 +295,7 @@ fn services(stack: &StackSpec, cluster: &Cluster, revision: u64, plan: &mut Plan
         let old =
             cluster.services_of(&stack.name).find(|old| old.spec.annotations.name.eq_ignore_ascii_case(name));
         let Some(old) = old else {
-            compare::set_revision(&mut new.spec, revision);
+            plan.is_new_deploy = true;
             plan.steps.push(Step::CreateService(Box::new(new)));
             continue;
         };
@@ -349,45 +314,37 @@ fn services(stack: &StackSpec, cluster: &Cluster, revision: u64, plan: &mut Plan
             new: "new content".into(),
         }));
         // The update repeats a release whose step has failed, or dismisses it.
-        if differences.is_empty() && stored == old.spec && old.pending.is_none() {
+        if !differences.is_empty() || stored != old.spec || old.pending.is_some() {
+            plan.is_new_deploy |= !changed.is_empty() || !repeats(&new, old, &stack.name, cluster);
+            plan.steps.push(Step::UpdateService {
+                old: Box::new(old.clone()),
+                new: Box::new(new),
+                differences,
+            });
+        } else if old.is_paused() || cluster.given_up.contains(name) {
+            new.spec.annotations.labels = stored.annotations.labels;
+            plan.steps.push(Step::RetryService { old: Box::new(old.clone()), new: Box::new(new) });
+        } else {
             plan.unchanged.push(name.clone());
-            continue;
         }
-        compare::set_revision(&mut new.spec, revision);
-        plan.steps.push(Step::UpdateService { old: Box::new(old.clone()), new: Box::new(new), differences });
     }
 }
 
-/// Returns the removals of the stack's objects that are no longer in the files. Networks come last, because services
-/// use them. External objects stay even if they have the stack's label, which a user who is limited to it must give them.
-fn outdated(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
-    let mut steps = Vec::new();
-    for old in cluster.services_of(&stack.name) {
-        let name = &old.spec.annotations.name;
-        if !stack.services.iter().any(|new| new.spec.annotations.name.eq_ignore_ascii_case(name)) {
-            steps.push(Step::RemoveService(Box::new(old.clone())));
+/// True if the last deploy requested the same spec, and the managers have rolled it back.
+fn repeats(new: &StackService, old: &Service, stack: &str, cluster: &Cluster) -> bool {
+    rollback::withdrawn(old).is_some_and(|spec| {
+        let attempted = Service { spec: spec.clone(), ..Service::default() };
+        revision(&spec.annotations.labels) == last_deploy(stack, cluster)
+            && compare::as_stored(new, &attempted, cluster) == *spec
+    })
+}
+
+/// Labels the new specs with the number of their deploy. `last`: that of the last one.
+fn number(plan: &mut Plan, last: u64) {
+    let number = last + u64::from(plan.is_new_deploy);
+    for step in &mut plan.steps {
+        if let Step::CreateService(new) | Step::UpdateService { new, .. } = step {
+            compare::set_revision(&mut new.spec, number);
         }
     }
-    for old in cluster.data.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
-        let name = &old.spec.annotations.name;
-        let is_external = stack.external.iter().any(|external| {
-            matches!(external, External::Data(kind, declared) if *kind == old.kind && declared.eq_ignore_ascii_case(name))
-        });
-        if !is_external
-            && !stack.data.iter().any(|(kind, new)| *kind == old.kind && new.annotations.name == *name)
-        {
-            steps.push(Step::RemoveData(old.kind, name.clone()));
-        }
-    }
-    for old in cluster.networks.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
-        let name = &old.spec.annotations.name;
-        let is_external = [name.clone(), old.id.to_string()].into_iter().any(|reference| {
-            stack.unused_networks.contains(&reference)
-                || stack.external.contains(&External::Network(reference))
-        });
-        if !is_external && !stack.networks.iter().any(|new| new.annotations.name == *name) {
-            steps.push(Step::RemoveNetwork(name.clone()));
-        }
-    }
-    steps
 }

@@ -84,6 +84,11 @@ const PROOFS: &[Proof] = &[
         run: |_, _| long_form("swarm_manager_core", &["no_four_steps"], &[]),
     },
     Proof {
+        name: "stacks",
+        about: "500 pairs of stack files, deployed over each other and rolled back",
+        run: |_, _| long_form("cluster", &["stacks::any_file"], &[("STACK_SEEDS", "500")]),
+    },
+    Proof {
         name: "sim/seeds",
         about: "5000 seeds of the simulator",
         run: |_, _| long_form("sim", &["seeds::nothing_breaks_on_any_seed"], &[("SIM_SEEDS", "5000")]),

@@ -1,13 +1,13 @@
-//! Record of the services and networks that a deploy removes, from which `stack rollback` restores them. It is stored
-//! in a config of the stack until the next deploy that changes something.
+//! Record of the services that a deploy removes, from which `stack rollback` restores them. It is stored in a config of
+//! the stack until the next deploy that changes a service.
 
 use std::collections::BTreeSet;
 
 use swarm_types::data::{DataKind, DataObject};
-use swarm_types::network::NetworkSpec;
 use swarm_types::service::Service;
 
-use super::{Cluster, Plan, Step, last_revision, revision};
+use super::prune::{Needed, needs, spare};
+use super::{Cluster, Plan, Step, last_deploy, revision};
 use crate::specs::StackService;
 
 pub use swarm_types::meta::{RESTORED_LABEL, removal_record as name};
@@ -24,13 +24,11 @@ pub enum Record {
     Written(Removed),
 }
 
-/// Objects that a deploy removes, with the specs to create them again.
+/// Services that a deploy removes, with the specs to create them again.
 #[derive(Debug, Clone, Default)]
 pub struct Removed {
     /// Number of the deploy.
     pub revision: u64,
-    /// Networks of the stack.
-    pub networks: Vec<NetworkSpec>,
     /// Services, with references to their current secrets and configs.
     pub services: Vec<StackService>,
 }
@@ -46,39 +44,22 @@ pub fn to_restore(record: &DataObject) -> Option<u64> {
     (!labels.contains_key(RESTORED_LABEL)).then(|| revision(labels))
 }
 
-/// Records the services and networks that a plan removes. Secrets and configs of removed services are kept as long as
-/// the services can be restored, because the content of a secret cannot be read and stored elsewhere. `kept` contains
-/// those of services that earlier deploys removed.
-pub fn keep(plan: &mut Plan, stack: &str, cluster: &Cluster, kept: &BTreeSet<(DataKind, String)>) -> Record {
-    let old = find(stack, cluster);
+/// Records the services that a plan removes. Their secrets, configs and networks stay as long as they can be restored.
+/// `recorded` contains those of the services in the present record.
+pub fn keep(plan: &mut Plan, stack: &str, cluster: &Cluster, recorded: &BTreeSet<Needed>) -> Record {
     let own = name(stack);
     plan.steps.retain(|step| !matches!(step, Step::RemoveData(DataKind::Config, name) if *name == own));
-    let removed: Vec<&Service> = plan.steps.iter().filter_map(removed_service).collect();
-    let stays = |step: &Step, names: &BTreeSet<(DataKind, String)>| match step {
-        Step::RemoveData(kind, name) => names.contains(&(*kind, name.clone())),
-        _ => false,
-    };
-    if removed.is_empty() {
-        if plan.steps.iter().all(|step| stays(step, kept)) {
-            plan.steps.clear();
-            return Record::Unchanged;
-        }
-        return if old.is_some() { Record::Removed } else { Record::Unchanged };
+    if !plan.is_new_deploy {
+        spare(plan, recorded);
+        return Record::Unchanged;
     }
-    let is_removed = |network: &NetworkSpec| {
-        let name = &network.annotations.name;
-        plan.steps.iter().any(|step| matches!(step, Step::RemoveNetwork(gone) if gone == name))
-    };
-    let networks = cluster.networks.iter().map(|network| &network.spec).filter(|spec| is_removed(spec));
-    let before = old.map(|old| revision(&old.spec.annotations.labels)).unwrap_or_default();
-    let record = Removed {
-        revision: last_revision(cluster.services_of(stack)).max(before) + 1,
-        networks: networks.cloned().collect(),
-        services: removed.iter().map(|service| as_new(service, cluster)).collect(),
-    };
-    let used: BTreeSet<_> = record.services.iter().flat_map(|service| data_of(&service.spec)).collect();
-    plan.steps.retain(|step| !stays(step, &used));
-    Record::Written(record)
+    let removed = plan.steps.iter().filter_map(removed_service);
+    let services: Vec<StackService> = removed.map(|service| as_new(service, cluster)).collect();
+    if services.is_empty() {
+        return if find(stack, cluster).is_some() { Record::Removed } else { Record::Unchanged };
+    }
+    spare(plan, &services.iter().flat_map(|service| needs(&service.spec, cluster)).collect());
+    Record::Written(Removed { revision: last_deploy(stack, cluster) + 1, services })
 }
 
 fn removed_service(step: &Step) -> Option<&Service> {
@@ -86,12 +67,6 @@ fn removed_service(step: &Step) -> Option<&Service> {
         Step::RemoveService(service) => Some(service),
         _ => None,
     }
-}
-
-/// Returns the names of the secrets and configs that a service uses.
-pub fn data_of(spec: &swarm_types::service::ServiceSpec) -> impl Iterator<Item = (DataKind, String)> {
-    let certificates = spec.certificates.values().map(|secret| (DataKind::Secret, secret.clone()));
-    spec.task.container.data.iter().map(|data| (data.kind, data.name.clone())).chain(certificates)
 }
 
 fn as_new(service: &Service, cluster: &Cluster) -> StackService {

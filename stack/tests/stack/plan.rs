@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use swarm_stack::StackSpec;
 use swarm_stack::plan::removed::{self, RESTORED_LABEL, Record};
-use swarm_stack::plan::{Cluster, Difference, Plan, Return, Step, plan, way_back};
+use swarm_stack::plan::{Cluster, Difference, Needed, Plan, Return, Step, plan, refusals, way_back};
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::network::Network;
 use swarm_types::service::{Mode, Service};
@@ -56,6 +56,7 @@ fn deploy(cluster: &mut Cluster, stack: &StackSpec) -> Plan {
                 let service = cluster.services.iter_mut().find(same).expect("it is there");
                 service.previous_spec = Some(Box::new(std::mem::replace(&mut service.spec, spec)));
             }
+            Step::RetryService { .. } => {}
             Step::RemoveService(old) => {
                 cluster.services.retain(|service| service.spec.annotations.name != old.spec.annotations.name);
             }
@@ -115,6 +116,7 @@ fn steps(plan: &Plan) -> Vec<String> {
         Step::CreateService(new) => format!("+{}", new.spec.annotations.name),
         Step::UpdateVolume(spec, differences) => changed(&spec.annotations.name, differences),
         Step::UpdateService { old, differences, .. } => changed(&old.spec.annotations.name, differences),
+        Step::RetryService { old, .. } => format!("!{}", old.spec.annotations.name),
         Step::RemoveService(old) => format!("-{}", old.spec.annotations.name),
         Step::RemoveData(_, name) | Step::RemoveNetwork(name) => format!("-{name}"),
     };
@@ -367,12 +369,11 @@ fn a_stack_returns_to_what_it_was_before_its_last_deploy() {
     let mut cluster = Cluster::default();
     deploy(&mut cluster, &shop(SHOP));
     let way = |cluster: &Cluster| {
-        let services: Vec<&Service> = cluster.services_of("shop").collect();
         let step = |step: Return<'_>| match step {
             Return::RollBack(service) => format!("<{}", service.spec.annotations.name),
             Return::Remove(service) => format!("-{}", service.spec.annotations.name),
         };
-        way_back("shop", &services, None).map(|way| way.into_iter().map(step).collect::<Vec<_>>().join(" "))
+        way_back("shop", cluster).map(|way| way.into_iter().map(step).collect::<Vec<_>>().join(" "))
     };
     assert!(way(&cluster).unwrap_err().contains("deployed only once"));
     let more = SHOP.replace("db:1}", "db:2}\n  cache: {image: c}");
@@ -393,13 +394,12 @@ fn what_a_deploy_removes_is_kept_until_the_next_change() {
     let less = "services: {db: {image: db:1}}";
     let mut pruned = plan(&shop(less), &cluster, true).unwrap();
     let record = removed::keep(&mut pruned, "shop", &cluster, &Default::default());
-    // The secret and the config of the service are kept, because it could not be restored without them.
-    assert_eq!(steps(&pruned), ["-shop_web", "-shop_front"]);
+    // The secret, the config and the network of the service are kept, because it could not be restored without them.
+    assert_eq!(steps(&pruned), ["-shop_web"]);
     let Record::Written(kept) = record else { panic!("{record:?}") };
     assert_eq!((kept.revision, kept.services[0].networks.clone()), (2, vec!["shop_front".to_owned()]));
-    let used: BTreeSet<_> = removed::data_of(&kept.services[0].spec).collect();
+    let used: BTreeSet<Needed> = pruned.kept.into_iter().collect();
     cluster.services.retain(|service| service.spec.annotations.name != "shop_web");
-    cluster.networks.retain(|network| network.spec.annotations.name != "shop_front");
     let mut spec = DataSpec::default();
     spec.annotations.name = removed::name("shop");
     for (label, value) in [("com.docker.stack.namespace", "shop"), ("swarmd.stack.revision", "2")] {
@@ -414,11 +414,10 @@ fn what_a_deploy_removes_is_kept_until_the_next_change() {
     assert!(matches!(next(less, &cluster), (steps, Record::Unchanged) if steps.is_empty()));
     let (then, record) = next("services: {db: {image: db:2}}", &cluster);
     assert!(matches!(record, Record::Removed));
-    assert_eq!(then[1..], ["-shop_key", "-shop_site"]);
+    assert_eq!(then[1..], ["-shop_key", "-shop_site", "-shop_front"]);
     // Only the removals of this deploy can be undone, and only once.
-    let services: Vec<&Service> = cluster.services_of("shop").collect();
     let found = removed::find("shop", &cluster).unwrap();
-    assert!(way_back("shop", &services, removed::to_restore(found)).unwrap().is_empty());
+    assert!(way_back("shop", &cluster).unwrap().is_empty());
     let mut undone = found.clone();
     undone.spec.annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
     assert_eq!(removed::to_restore(&undone), None);
@@ -475,4 +474,38 @@ fn a_prune_keeps_the_certificate_of_a_removed_service() {
     assert!(removes_key(&pruned));
     removed::keep(&mut pruned, "shop", &cluster, &BTreeSet::new());
     assert!(!removes_key(&pruned));
+}
+
+#[test]
+fn a_prune_keeps_the_last_spec_that_worked_as_long_as_a_later_one_has_not() {
+    let file = |name: &str| {
+        stack(&format!(
+            "services: {{web: {{image: x, configs: [{name}]}}}}\nconfigs: {{{name}: {{content: text}}}}\n"
+        ))
+    };
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &file("one"));
+    deploy(&mut cluster, &file("two"));
+    let kept = |cluster: &Cluster| {
+        plan(&file("three"), cluster, true).unwrap().kept.iter().map(Needed::to_string).collect::<Vec<_>>()
+    };
+    assert_eq!(kept(&cluster), ["config shop_two"]);
+    cluster.services[0].is_unproven = true;
+    assert_eq!(kept(&cluster), ["config shop_one", "config shop_two"]);
+}
+
+#[test]
+fn a_refusal_names_its_remedy() {
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &stack("services: {web: {image: x, ports: ['8080:80']}}"));
+    let refused = |service: &str, prune: bool| {
+        let next = stack(&format!("services: {{{service}}}"));
+        refusals(&next, &cluster, &plan(&next, &cluster, prune).unwrap()).join("\n")
+    };
+    let renamed = "site: {image: x, ports: ['8080:80']}";
+    assert_eq!(refused(renamed, true), "");
+    assert!(refused(renamed, false).ends_with("add --prune to remove it"));
+    let with_step = renamed.replace("image: x", "image: x, x-pre_deploy: {command: up}");
+    assert!(refused(&with_step, true).contains("`swarmctl service rm shop_web`"));
+    assert!(refused("web: {image: x, deploy: {mode: global}}", true).contains("rename it in the files"));
 }

@@ -18,6 +18,7 @@ mod released;
 mod rights;
 mod roles;
 mod security;
+mod stacks;
 mod stored;
 mod user_namespaces;
 mod volume_backup;

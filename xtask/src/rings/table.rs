@@ -55,6 +55,7 @@ const SLOW: &[(&str, &[&str])] = &[
         "roles::a_manager_goes_on_alone",
         "roles::a_manager_that_was_demoted",
         "roles::quorum_is_not_given_away",
+        "stacks::any_file",
         "volume_backup::a_volume_is_restored_when",
         "writes::a_manager_that_was_away",
         "writes::without_a_quorum",

@@ -44,12 +44,14 @@ pub(super) fn wire(step: &Step) -> Change {
         Step::CreateService(service) => {
             Change::CreateService(CreateServiceRequest { spec: Some(with_names(service)) })
         }
-        Step::UpdateService { old, new, differences: _ } => Change::UpdateService(UpdateServiceRequest {
-            service_id: old.id.to_string(),
-            version: old.meta.version,
-            spec: Some(with_names(new)),
-            rollback: false,
-        }),
+        Step::UpdateService { old, new, differences: _ } | Step::RetryService { old, new } => {
+            Change::UpdateService(UpdateServiceRequest {
+                service_id: old.id.to_string(),
+                version: old.meta.version,
+                spec: Some(with_names(new)),
+                rollback: false,
+            })
+        }
         Step::RemoveService(service) => {
             Change::RemoveService(RemoveServiceRequest { reference: service.id.to_string() })
         }
@@ -82,6 +84,7 @@ pub(super) fn words(step: &Step) -> (&'static str, String) {
         }
         Step::CreateService(service) => ("Creating", format!("service {}", service.spec.annotations.name)),
         Step::UpdateService { old, .. } => ("Updating", format!("service {}", old.spec.annotations.name)),
+        Step::RetryService { old, .. } => ("Retrying", format!("service {}", old.spec.annotations.name)),
         Step::RemoveService(service) => ("Removing", format!("service {}", service.spec.annotations.name)),
         Step::RemoveData(kind, name) => ("Removing", format!("{} {name}", kind.as_str())),
         Step::RemoveNetwork(name) => ("Removing", format!("network {name}")),
@@ -96,6 +99,14 @@ pub(super) fn in_detail(step: &Step) -> String {
         | Step::UpdateVolume(_, differences) => ("~", differences),
         Step::CreateNetwork(_) | Step::CreateVolume(_) | Step::CreateData(..) | Step::CreateService(_) => {
             ("+", &[])
+        }
+        Step::RetryService { old, .. } => {
+            let what = if old.is_paused() {
+                "resume its paused update"
+            } else {
+                "run it again, because it has failed"
+            };
+            return format!("~ {}: {what}\n", words(step).1);
         }
         Step::RemoveService(_) | Step::RemoveData(..) | Step::RemoveNetwork(_) => ("-", &[]),
     };

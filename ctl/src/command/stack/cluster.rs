@@ -1,13 +1,20 @@
 //! Reads the state of the cluster, for comparison with a stack's files.
 
+use std::sync::Arc;
+
 use swarm_proto::v1::{
-    DataKind as WireKind, ListDataRequest, ListNetworksRequest, ListServicesRequest, ListVolumesRequest,
+    DataKind as WireKind, GetServiceHistoryRequest, GetServiceRequest, ListDataRequest, ListNetworksRequest,
+    ListServicesRequest, ListVolumesRequest,
 };
-use swarm_stack::plan::Cluster;
+use swarm_stack::plan::{Cluster, is_of};
 use swarm_types::data::DataObject;
 use swarm_types::network::Network;
 use swarm_types::service::Service;
+use swarm_types::service::rollout::{Cause, Rollout};
+use swarm_types::service::version::ServiceVersion;
+use swarm_types::task::policy::RestartCondition;
 use swarm_types::volume::Volume;
+use tonic::Code;
 
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
@@ -31,8 +38,53 @@ pub(super) async fn read(client: &Client) -> Outcome<Cluster> {
         services: all::<_, Service>(
             services.into_inner().services.into_iter().filter_map(|entry| entry.service),
         )?,
-        changed_secrets: Default::default(),
+        ..Cluster::default()
     })
+}
+
+/// Reads the cluster like [`read`], and what has become of the last deploy of a stack.
+pub(super) async fn read_with_results(stack: &str, client: &Client) -> Outcome<Cluster> {
+    let mut cluster = read(client).await?;
+    let own = cluster.services.iter_mut().filter(|service| is_of(&service.spec.annotations.labels, stack));
+    let results = own.map(|service| async move {
+        if service.is_rolled_back_automatically() {
+            service.versions = versions(service, client).await?;
+        }
+        Outcome::Ok(has_given_up(service, client).await?.then(|| service.spec.annotations.name.clone()))
+    });
+    cluster.given_up = futures::future::try_join_all(results).await?.into_iter().flatten().collect();
+    Ok(cluster)
+}
+
+/// Returns the versions of a service; none if the managers are too old to keep them.
+async fn versions(service: &Service, client: &Client) -> Outcome<Vec<Arc<ServiceVersion>>> {
+    let request = GetServiceHistoryRequest { reference: service.id.to_string() };
+    let entries = match client.control().get_service_history(request).await {
+        Ok(answer) => answer.into_inner().versions,
+        Err(e)
+            if matches!(
+                e.code(),
+                Code::Unimplemented | Code::PermissionDenied | Code::FailedPrecondition
+            ) =>
+        {
+            Vec::new()
+        }
+        Err(e) => return Err(e.into()),
+    };
+    let versions = all::<_, ServiceVersion>(entries.into_iter().filter_map(|entry| entry.version))?;
+    Ok(versions.into_iter().map(Arc::new).collect())
+}
+
+/// True if a task of the service has failed, and its restart policy allows no other one.
+async fn has_given_up(service: &Service, client: &Client) -> Outcome<bool> {
+    let policy = &service.spec.task.restart;
+    if policy.condition != RestartCondition::None && policy.max_attempts == 0 {
+        return Ok(false);
+    }
+    let request = GetServiceRequest { reference: service.id.to_string() };
+    let entry = client.control().get_service(request).await?.into_inner().entry;
+    let rollout = entry.and_then(|entry| Rollout::try_from(entry.rollout?).ok());
+    Ok(matches!(rollout, Some(Rollout::Failed(failure)) if failure.cause == Cause::NotRestarted))
 }
 
 fn all<W, T: TryFrom<W, Error = swarm_proto::convert::Malformed>>(

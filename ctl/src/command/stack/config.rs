@@ -143,7 +143,7 @@ mod tests {
         std::fs::write(&file, text).unwrap();
         let args = Line::try_parse_from(["config", "-c", file.to_str().unwrap()]).unwrap().args;
         assert!(args.result().unwrap().contains("key.txt"));
-        let refused = args.files.stack("shop", true);
+        let refused = args.files.stack("shop");
         assert!(matches!(refused, Err(Failure::Refused(why)) if why.ends_with("1 error")));
     }
 

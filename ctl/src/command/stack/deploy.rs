@@ -23,7 +23,8 @@ use crate::system::SystemClock;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Changes are applied atomically. The command waits until all services run, and fails if one does not; the\n\
-             stack stays deployed. Unchanged services are not restarted, but must be running too.\n\
+             stack stays deployed. Unchanged services are not restarted, but must be running too: a paused update is resumed,\n\
+             and a failed job runs again.\n\
              \n\
              Examples:\n\
              \x20 swarmctl stack deploy -c compose.yaml shop\n\
@@ -35,7 +36,7 @@ pub(crate) struct Args {
     files: FileFlags,
     #[command(flatten)]
     wait: WaitFlags,
-    /// Remove services, networks, secrets and configs of the stack that are no longer in its files; volumes are kept
+    /// Remove services, networks, secrets and configs of the stack that are no longer in its files; volumes and what a rollback needs are kept
     #[arg(long)]
     prune: bool,
     /// Query the registry to resolve image tags to digests: always, only for changed images, or never
@@ -56,7 +57,7 @@ pub(crate) struct Args {
 
 impl Args {
     pub(super) fn read(&self) -> Outcome<StackSpec> {
-        self.files.stack(&self.stack, self.wait.quiet)
+        self.files.stack(&self.stack)
     }
 }
 
@@ -92,11 +93,14 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
 /// Applies the changes. Returns the services to wait for.
 async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<Followed>> {
     let plan = &prepared.plan;
+    if !prepared.refusals.is_empty() {
+        return Err(Failure::Refused(prepared.refusals.join("\n")));
+    }
     // Networks are removed later, when their tasks have stopped.
     let mut steps: Vec<&Step> =
         plan.steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_))).collect();
-    let defers = deferred::has_removals(plan);
-    steps.retain(|step| !(defers && deferred::is_removal(step)));
+    let defers = plan.defers_removals();
+    steps.retain(|step| !(defers && step.is_removal()));
     let record = prepared.record.clone().filter(|_| !defers);
     // The record comes last, so that it never lists a removal that has not happened.
     let changes =
@@ -105,13 +109,9 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         true => Default::default(),
         false => change::apply(client, changes(), args.dry_run).await?,
     };
-    if args.wait.quiet {
-        output::warnings(&answer.access_warnings);
-    } else {
-        output::warnings(&prepared.warnings);
-        output::warnings(&answer.warnings);
-        plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
-    }
+    output::warnings(&prepared.warnings);
+    output::warnings(&answer.warnings);
+    plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     if args.dry_run {
         if !args.format.is_given() {
             output::text(&in_detail(plan));
@@ -134,12 +134,14 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         }
         if plan.steps.is_empty() {
             output::line(&format!("Stack {} is up to date", args.stack));
+        } else {
+            plan.kept.iter().for_each(|kept| output::line(&format!("Keeping {kept} for a rollback")));
         }
     }
     let follow = |(step, id): (&&Step, String)| {
         let (spec, wait) = match step {
             Step::CreateService(service) => (&service.spec, Wait { is_new: true, ..Wait::default() }),
-            Step::UpdateService { old, new, .. } => {
+            Step::UpdateService { old, new, .. } | Step::RetryService { old, new } => {
                 (&new.spec, Wait { before: old.update_status.clone(), ..Wait::default() })
             }
             _ => return None,

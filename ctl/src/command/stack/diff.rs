@@ -34,7 +34,7 @@ pub(crate) struct Args {
 
 impl Args {
     pub(super) fn read(&self) -> Outcome<StackSpec> {
-        self.files.stack(&self.stack, false)
+        self.files.stack(&self.stack)
     }
 }
 
@@ -42,8 +42,10 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
     let prepared = prepare(stack, args.resolve_image, true, client).await?;
     prepared.plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     output::text(&in_detail(&prepared.plan));
+    output::warnings(&prepared.refusals);
     output::warnings(&access_warnings(&prepared.plan, client).await);
-    match args.exit_code && !prepared.plan.steps.is_empty() {
+    let differs = prepared.plan.steps.iter().any(|step| !matches!(step, Step::RetryService { .. }));
+    match args.exit_code && differs {
         true => Err(Failure::Exit(1)),
         false => Ok(()),
     }

@@ -50,9 +50,9 @@ impl FileFlags {
     }
 
     /// Returns the specs of the stack `name`. Prints all errors with file and line.
-    pub(super) fn stack(&self, name: &str, quiet: bool) -> Outcome<StackSpec> {
+    pub(super) fn stack(&self, name: &str) -> Outcome<StackSpec> {
         swarm_stack::valid_name(name).map_err(Failure::Refused)?;
-        Ok(self.checked(Some(name), quiet)?.spec)
+        Ok(self.checked(Some(name), false)?.spec)
     }
 
     /// Reads the files and checks all that can be checked without the cluster. Prints warnings, and all errors with file

@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::{DataKind as WireKind, UpdateDataRequest, cluster_change::Change};
 use swarm_stack::StackSpec;
-use swarm_stack::plan::{Cluster, Plan, plan, removed};
+use swarm_stack::plan::{Cluster, Plan, plan, refusals, removed};
 use swarm_types::data::DataKind;
 use swarm_types::service::Service;
 
@@ -20,6 +20,8 @@ pub(super) struct Prepared {
     /// Stores what the plan removes, so that a rollback can restore it.
     pub(super) record: Option<Change>,
     pub(super) warnings: Vec<String>,
+    /// Reasons why the plan cannot be applied.
+    pub(super) refusals: Vec<String>,
 }
 
 pub(super) async fn prepare(
@@ -28,21 +30,22 @@ pub(super) async fn prepare(
     prune: bool,
     client: &Client,
 ) -> Outcome<Prepared> {
-    let mut cluster = cluster::read(client).await?;
+    let mut cluster = cluster::read_with_results(&stack.name, client).await?;
     level::check(client, new_settings(stack, &cluster)).await?;
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();
     let warnings = images::pin(&mut stack, &cluster, resolve, client).await;
     let mut plan = plan(&stack, &cluster, prune).map_err(|missing| Failure::Refused(missing.join("\n")))?;
-    let kept = record::data(&stack.name, &cluster);
-    let removed = removed::keep(&mut plan, &stack.name, &cluster, &kept);
+    let recorded = record::needs(&stack.name, &cluster);
+    let removed = removed::keep(&mut plan, &stack.name, &cluster, &recorded);
+    let refusals = refusals(&stack, &cluster, &plan);
     let record = record::change(&removed, &stack.name, &cluster).unwrap_or_else(|why| {
         plan.notes.push(why);
         None
     });
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
-    Ok(Prepared { plan, unchanged, record, warnings })
+    Ok(Prepared { plan, unchanged, record, warnings, refusals })
 }
 
 /// Returns the settings that the stack adds to its services and volumes.

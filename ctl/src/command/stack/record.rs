@@ -10,8 +10,8 @@ use swarm_proto::v1::{
     ApplyRequest, ClusterChange, CreateDataRequest, CreateNetworkRequest, CreateServiceRequest,
     DataKind as WireKind, RemoveDataRequest, UpdateDataRequest, cluster_change::Change,
 };
-use swarm_stack::plan::Cluster;
 use swarm_stack::plan::removed::{self, RESTORED_LABEL, Record, Removed};
+use swarm_stack::plan::{Cluster, Needed};
 use swarm_stack::{NAMESPACE_LABEL, REVISION_LABEL};
 use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::meta::{Annotations, Labels};
@@ -23,27 +23,35 @@ pub(super) fn to_restore(stack: &str, cluster: &Cluster) -> Option<(u64, Vec<Cha
     let record = removed::find(stack, cluster)?;
     let revision = removed::to_restore(record)?;
     let request = ApplyRequest::decode(record.spec.content.0.as_ref()).ok()?;
-    Some((revision, request.changes.into_iter().filter_map(|change| change.change).collect()))
+    // Earlier releases record the networks, but leave them if the deploy fails.
+    let is_done = |change: &Change| {
+        let Change::CreateNetwork(CreateNetworkRequest { spec: Some(spec) }) = change else { return false };
+        let name = spec.annotations.as_ref().map(|annotations| &annotations.name);
+        cluster.networks.iter().any(|network| name == Some(&network.spec.annotations.name))
+    };
+    let changes = request.changes.into_iter().filter_map(|change| change.change);
+    Some((revision, changes.filter(|change| !is_done(change)).collect()))
 }
 
-/// Returns the names of the secrets and configs that the restored services need.
-pub(super) fn data(stack: &str, cluster: &Cluster) -> BTreeSet<(DataKind, String)> {
+/// Returns the secrets, configs and networks that the restored services need.
+pub(super) fn needs(stack: &str, cluster: &Cluster) -> BTreeSet<Needed> {
     let (_, changes) = to_restore(stack, cluster).unwrap_or_default();
     let specs = changes.into_iter().filter_map(|change| match change {
         Change::CreateService(request) => request.spec,
         _ => None,
     });
     let name = |data: swarm_proto::v1::DataReference| match data.kind() {
-        WireKind::Secret => (DataKind::Secret, data.name),
-        WireKind::Config => (DataKind::Config, data.name),
+        WireKind::Secret => Needed::Data(DataKind::Secret, data.name),
+        WireKind::Config => Needed::Data(DataKind::Config, data.name),
     };
-    let mut names = BTreeSet::new();
+    let mut needed = BTreeSet::new();
     for spec in specs {
-        names.extend(spec.certificates.into_values().map(|secret| (DataKind::Secret, secret)));
-        let container = spec.task.and_then(|task| task.container).unwrap_or_default();
-        names.extend(container.data.into_iter().map(name));
+        needed.extend(spec.certificates.into_values().map(|secret| Needed::Data(DataKind::Secret, secret)));
+        let task = spec.task.unwrap_or_default();
+        needed.extend(task.networks.into_iter().map(|attachment| Needed::Network(attachment.network_id)));
+        needed.extend(task.container.unwrap_or_default().data.into_iter().map(name));
     }
-    names
+    needed
 }
 
 /// Returns the change of this config in a deploy, or `None` if it stays unchanged.
@@ -61,11 +69,22 @@ pub(super) fn change(record: &Record, stack: &str, cluster: &Cluster) -> Result<
             "the removed objects are too large to record: `stack rollback` will not restore them".into()
         );
     }
-    let labels = Labels::from([
+    Ok(Some(put(stack, cluster, removed.revision, content, false)))
+}
+
+/// Records that a deploy is undone. If it has only added services, nothing else shows that after their removal.
+pub(super) fn undone(stack: &str, cluster: &Cluster, revision: u64) -> Change {
+    put(stack, cluster, revision, request(&Removed::default()).encode_to_vec(), true)
+}
+
+fn put(stack: &str, cluster: &Cluster, revision: u64, content: Vec<u8>, is_restored: bool) -> Change {
+    let (reference, kind) = (removed::name(stack), WireKind::Config.into());
+    let mut labels = Labels::from([
         (NAMESPACE_LABEL.to_owned(), stack.to_owned()),
-        (REVISION_LABEL.to_owned(), removed.revision.to_string()),
+        (REVISION_LABEL.to_owned(), revision.to_string()),
     ]);
-    Ok(Some(match removed::find(stack, cluster) {
+    labels.extend(is_restored.then(|| (RESTORED_LABEL.to_owned(), "true".to_owned())));
+    match removed::find(stack, cluster) {
         Some(_) => Change::UpdateData(UpdateDataRequest {
             kind,
             reference,
@@ -78,7 +97,7 @@ pub(super) fn change(record: &Record, stack: &str, cluster: &Cluster) -> Result<
             let spec = DataSpec { annotations, content: Content::from(content), is_template: false };
             Change::CreateData(CreateDataRequest { kind, spec: Some((&spec).into()) })
         }
-    }))
+    }
 }
 
 /// Marks the removed objects as restored.
@@ -93,13 +112,10 @@ pub(super) fn restored(stack: &str) -> Change {
 }
 
 fn request(removed: &Removed) -> ApplyRequest {
-    let networks = removed.networks.iter();
-    let networks =
-        networks.map(|spec| Change::CreateNetwork(CreateNetworkRequest { spec: Some(spec.into()) }));
     let services = removed.services.iter();
     let services = services.map(|service| {
         Change::CreateService(CreateServiceRequest { spec: Some(change::with_names(service)) })
     });
-    let changes = networks.chain(services).map(|change| ClusterChange { change: Some(change) });
+    let changes = services.map(|change| ClusterChange { change: Some(change) });
     ApplyRequest { changes: changes.collect(), ..ApplyRequest::default() }
 }

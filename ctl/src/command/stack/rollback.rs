@@ -3,7 +3,7 @@
 use swarm_proto::v1::{
     AppliedChange, CreateServiceRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
 };
-use swarm_stack::plan::{Return, is_undone, last_revision, way_back};
+use swarm_stack::plan::{Return, is_undone, last_deploy, way_back};
 use swarm_types::service::Service;
 
 use super::cluster::{self, nothing_found};
@@ -42,35 +42,28 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
-    let cluster = cluster::read(client).await?;
+    let cluster = cluster::read_with_results(&args.stack, client).await?;
     let services: Vec<_> = cluster.services_of(&args.stack).collect();
     let unfinished = data::unfinished(&args.stack, &cluster.volumes).filter(|_| args.data);
     let restored = record::to_restore(&args.stack, &cluster).filter(|_| unfinished.is_none());
     if services.is_empty() && restored.is_none() && unfinished.is_none() {
         return Err(nothing_found(&args.stack));
     }
-    let removed = restored.as_ref().map(|(revision, _)| *revision);
-    let way = match unfinished.is_some() || (args.data && is_undone(&services, removed)) {
+    let way = match unfinished.is_some() || (args.data && is_undone(&args.stack, &cluster)) {
         // An earlier rollback, perhaps by the managers, has left the data as the release made it.
         true => Vec::new(),
-        false => way_back(&args.stack, &services, removed).map_err(Failure::Refused)?,
+        false => way_back(&args.stack, &cluster).map_err(Failure::Refused)?,
     };
-    let last = last_revision(services.iter().copied()).max(removed.unwrap_or_default());
+    let last = last_deploy(&args.stack, &cluster);
     let restored = restored.filter(|(revision, _)| *revision >= last);
     let restored = restored.map(|(_, changes)| changes).unwrap_or_default();
-    let changes = way.iter().map(|step| match step {
-        Return::RollBack(service) => Change::UpdateService(UpdateServiceRequest {
-            service_id: service.id.to_string(),
-            version: service.meta.version,
-            spec: None,
-            rollback: true,
-        }),
-        Return::Remove(service) => {
-            Change::RemoveService(RemoveServiceRequest { reference: service.id.to_string() })
-        }
-    });
+    let changes = way.iter().map(wire);
     let returned = changes.len();
-    let note = (!restored.is_empty()).then(|| record::restored(&args.stack));
+    let only_removes = !way.is_empty() && way.iter().all(|step| matches!(step, Return::Remove(_)));
+    let note = match restored.is_empty() {
+        true => only_removes.then(|| record::undone(&args.stack, &cluster, last)),
+        false => Some(record::restored(&args.stack)),
+    };
     let changes = changes.chain(restored.iter().cloned()).chain(note).collect();
     let last = unfinished.unwrap_or(last);
     let Some(applied) = apply(args, last, changes, client).await? else { return Ok(()) };
@@ -111,6 +104,20 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     }
 }
 
+fn wire(step: &Return<'_>) -> Change {
+    match step {
+        Return::RollBack(service) => Change::UpdateService(UpdateServiceRequest {
+            service_id: service.id.to_string(),
+            version: service.meta.version,
+            spec: None,
+            rollback: true,
+        }),
+        Return::Remove(service) => {
+            Change::RemoveService(RemoveServiceRequest { reference: service.id.to_string() })
+        }
+    }
+}
+
 /// Makes the changes that undo the deploy with this number. Returns none after a dry run.
 async fn apply(
     args: &Args,
@@ -134,7 +141,7 @@ async fn apply(
     }
     if !args.dry_run {
         let answer = change::apply(client, changes, false).await?;
-        output::warnings(&answer.access_warnings);
+        output::warnings(&answer.warnings);
         return Ok(Some(answer.changes));
     }
     if !changes.is_empty() {

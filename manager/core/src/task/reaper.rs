@@ -12,8 +12,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_types::data::DataKind;
 use swarm_types::defaults;
 use swarm_types::id::{DataId, NodeId, ServiceId};
+use swarm_types::meta::{RESTORED_LABEL, STACK_LABEL, removal_record};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
@@ -52,8 +54,8 @@ impl ControlLoop for Reaper {
 
     fn observe(&mut self, event: &Event) {
         if !self.superseded.is_empty() {
-            // A service may have a new spec, or a task was deleted.
-            self.let_go |= matches!(event.latest(), Object::Service(_))
+            // A service may have a new spec, a stack another record of removals, or a task was deleted.
+            self.let_go |= matches!(event.latest(), Object::Service(_) | Object::Data(_))
                 || matches!(event, Event::Deleted(Object::Task(_)));
         }
         match event {
@@ -158,13 +160,25 @@ impl Reaper {
                 self.let_go = true;
                 return false;
             }
-            if !used.contains(&id) {
+            if !used.contains(&id) && !is_kept_for_stack(plan, &id) {
                 self.superseded.remove(&id);
                 plan.delete_data(&id, Reason::HistoryFull);
             }
         }
         true
     }
+}
+
+/// True if a service that `stack rollback` can recreate may have had this version.
+fn is_kept_for_stack(view: &View, id: &DataId) -> bool {
+    let Some(data) = view.data_object(id) else { return false };
+    let stack = data.spec.annotations.labels.get(STACK_LABEL);
+    let record = stack.and_then(|stack| view.data_by_name(DataKind::Config, &removal_record(stack)));
+    record.is_some_and(|record| {
+        record.spec.annotations.name != data.spec.annotations.name
+            && !record.spec.annotations.labels.contains_key(RESTORED_LABEL)
+            && data.meta.version <= record.meta.version
+    })
 }
 
 /// Tasks of a slot that may be deleted.

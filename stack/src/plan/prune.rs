@@ -1,0 +1,113 @@
+//! Objects of a stack that are no longer in its files. Those that a rollback needs stay until a later prune.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use swarm_types::data::DataKind;
+use swarm_types::service::{Service, ServiceSpec, UpdateState};
+
+use super::{Cluster, Plan, Step, is_of};
+use crate::specs::{External, StackSpec};
+
+/// An object without which a service cannot have a spec.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Needed {
+    /// A secret or config, by name.
+    Data(DataKind, String),
+    /// A network, by name.
+    Network(String),
+}
+
+impl fmt::Display for Needed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Needed::Data(kind, name) => write!(f, "{} {name}", kind.as_str()),
+            Needed::Network(name) => write!(f, "network {name}"),
+        }
+    }
+}
+
+/// Returns the objects that a stored spec needs.
+pub(super) fn needs<'a>(spec: &'a ServiceSpec, cluster: &'a Cluster) -> impl Iterator<Item = Needed> {
+    let data = spec.task.container.data.iter().map(|data| Needed::Data(data.kind, data.name.clone()));
+    let certificates =
+        spec.certificates.values().map(|secret| Needed::Data(DataKind::Secret, secret.clone()));
+    let networks = cluster
+        .networks
+        .iter()
+        .filter(|network| spec.task.networks.iter().any(|own| own.network == network.id));
+    data.chain(certificates)
+        .chain(networks.map(|network| Needed::Network(network.spec.annotations.name.clone())))
+}
+
+/// Takes the removals of these objects out of a plan.
+pub(super) fn spare(plan: &mut Plan, needed: &BTreeSet<Needed>) {
+    plan.steps.retain(|step| {
+        let object = match step {
+            Step::RemoveData(kind, name) => Needed::Data(*kind, name.clone()),
+            Step::RemoveNetwork(name) => Needed::Network(name.clone()),
+            _ => return true,
+        };
+        plan.kept.extend(needed.get(&object).cloned());
+        !needed.contains(&object)
+    });
+}
+
+/// Returns the services of the stack that are no longer in the files.
+pub(super) fn leftovers<'a>(stack: &'a StackSpec, cluster: &'a Cluster) -> impl Iterator<Item = &'a Service> {
+    cluster.services_of(&stack.name).filter(|old| {
+        let name = &old.spec.annotations.name;
+        !stack.services.iter().any(|new| new.spec.annotations.name.eq_ignore_ascii_case(name))
+    })
+}
+
+/// Returns the removals of services.
+pub(super) fn services(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
+    leftovers(stack, cluster).map(|old| Step::RemoveService(Box::new(old.clone()))).collect()
+}
+
+/// Adds the removals of secrets, configs and networks to a plan that has the steps of the services. External objects stay even if
+/// they have the stack's label, which a user who is limited to it must give them.
+pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
+    for old in cluster.data.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
+        let name = &old.spec.annotations.name;
+        let is_external = stack.external.iter().any(|external| {
+            matches!(external, External::Data(kind, declared) if *kind == old.kind && declared.eq_ignore_ascii_case(name))
+        });
+        if !is_external
+            && !stack.data.iter().any(|(kind, new)| *kind == old.kind && new.annotations.name == *name)
+        {
+            plan.steps.push(Step::RemoveData(old.kind, name.clone()));
+        }
+    }
+    for old in cluster.networks.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
+        let name = &old.spec.annotations.name;
+        let is_external = [name.clone(), old.id.to_string()].into_iter().any(|reference| {
+            stack.unused_networks.contains(&reference)
+                || stack.external.contains(&External::Network(reference))
+        });
+        if !is_external && !stack.networks.iter().any(|new| new.annotations.name == *name) {
+            plan.steps.push(Step::RemoveNetwork(name.clone()));
+        }
+    }
+    let specs = cluster.services_of(&stack.name).flat_map(|service| rollback_specs(service, plan));
+    let needed = specs.flatten().flat_map(|spec| needs(spec, cluster)).collect();
+    spare(plan, &needed);
+}
+
+/// Returns the specs to which a service may return after a plan.
+fn rollback_specs<'a>(service: &'a Service, plan: &Plan) -> [Option<&'a ServiceSpec>; 2] {
+    let is_it = |other: &Service| other.spec.annotations.name == service.spec.annotations.name;
+    // Managers keep the previous spec as long as the present one has not worked.
+    let is_on_trial = service.is_unproven
+        || service.is_paused()
+        || service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let of_step = plan.steps.iter().find_map(|step| match step {
+        Step::RemoveService(old) if is_it(old) => Some([None, None]),
+        Step::UpdateService { old, .. } if is_it(old) => {
+            Some([Some(&service.spec), service.rollback_spec().filter(|_| is_on_trial)])
+        }
+        _ => None,
+    });
+    of_step.unwrap_or([None, service.rollback_spec()])
+}
