@@ -207,9 +207,21 @@ fn a_dependency_that_serves_during_its_paused_update_holds_back_only_the_same_de
     deploy(&mut world, &[&db("db:1"), &after("web", "web:1", "db")]).unwrap();
     deploy(&mut world, &[&db("bad"), &after("web", "web:2", "db")]).unwrap();
     assert!(result(&world, "web").starts_with("dependency: "), "{}", result(&world, "web"));
-    deploy(&mut world, &[&db("bad"), &after("web", "web:3", "db")]).unwrap();
-    assert!(stored(&world, "db").is_paused());
-    assert_eq!(result(&world, "web"), "succeeded");
+    // The deploy resumes the update, at any moment between two attempts of its broken task.
+    for delay in 0..6 {
+        let mut world = world.clone();
+        world.settle(Duration::from_secs(delay));
+        let commands = [put(&world, &db("bad")), put(&world, &after("web", "web:3", "db"))];
+        commit(&mut world, &commands).unwrap();
+        let end = world.now.plus(MINUTE);
+        while result(&world, "web") == "in_progress" && world.now < end {
+            if !world.pass() && !world.agents() {
+                world.now = world.now.plus(Duration::from_secs(1));
+            }
+        }
+        assert!(stored(&world, "db").is_paused());
+        assert_eq!(result(&world, "web"), "succeeded");
+    }
 }
 
 #[test]

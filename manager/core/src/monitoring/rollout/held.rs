@@ -13,6 +13,7 @@ use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
 use swarm_types::task::Task;
+use swarm_types::task::policy::FailureAction;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
@@ -76,6 +77,7 @@ impl Search<'_> {
             None => of_tasks(view, service, self.since, self.now).0,
         };
         let why = match why {
+            Rollout::Failed(failure) if is_about_to_stop(service, &failure) => return None,
             Rollout::Failed(failure) => {
                 return Some((format!("{name} has failed: {}", failure.message), failure.task));
             }
@@ -87,6 +89,18 @@ impl Search<'_> {
         };
         Some((why, TaskId::default()))
     }
+}
+
+/// True if the next failure of a task pauses the update or rolls it back. Its old tasks may count as ready then.
+fn is_about_to_stop(service: &Service, failure: &RolloutFailure) -> bool {
+    let policy = &service.spec.update;
+    let is_updating =
+        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let is_repeated = failure.cause == Cause::TasksFail && failure.attempts > 1;
+    is_updating
+        && is_repeated
+        && policy.failure_action != FailureAction::Continue
+        && policy.max_failure_permille == 0
 }
 
 /// Returns the services that hold back the change of this one, each with the text about the wait.
