@@ -18731,6 +18731,9 @@ pub struct TaskEndpoint {
     /// Ports on which the task listens instead of the targets of its service's ingress ports and domains; 0: it has none.
     #[prost(btree_map = "uint32, uint32", tag = "11")]
     pub targets: ::prost::alloc::collections::BTreeMap<u32, u32>,
+    /// Host name that the user has chosen, in lower case.
+    #[prost(string, tag = "12")]
+    pub hostname: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceEndpoint {
@@ -18752,6 +18755,9 @@ pub struct ServiceEndpoint {
     pub ports: ::prost::alloc::vec::Vec<Port>,
     #[prost(message, repeated, tag = "9")]
     pub domains: ::prost::alloc::vec::Vec<Domain>,
+    /// Name of the service's stack.
+    #[prost(string, tag = "10")]
+    pub stack: ::prost::alloc::string::String,
     /// Sources of the ports, in the form of the service's labels `swarm.from.PORT`.
     #[prost(btree_map = "string, string", tag = "165")]
     pub sources: ::prost::alloc::collections::BTreeMap<

@@ -180,7 +180,7 @@ async fn try_pair(cluster: &Cluster, seed: u64) -> &'static str {
     if is_broken {
         second.break_one(&mut random);
     }
-    let port = 10_000 + seed % 1000 * file::PORTS;
+    let port = 10_000 + usize::try_from(seed % 1000).unwrap() * file::PORTS;
     let (a, b) = (first.text(port), second.text(port));
     let mut stack = Stack::new(cluster, format!("s{seed}"));
     let deployed = stack.deploy(&a, "--prune").await;
@@ -317,4 +317,17 @@ async fn a_repeated_deploy_finishes_the_job_and_a_quiet_one_warns() {
     stack.run("service scale -q shop_web=0").await.unwrap();
     let output = stack.deploy(&file("web:2", "ends:1"), "--quiet").await.unwrap();
     assert!(output.starts_with("Note: service shop_web keeps its number of replicas, 0"), "{output}");
+}
+
+#[tokio::test]
+async fn nodes_get_the_stack_and_the_host_names_of_its_tasks() {
+    let cluster = cluster().await;
+    let file = "services: {queue: {image: 'queue:1', hostname: 'Queue-{{.Task.Slot}}', deploy: {update_config: {monitor: 50ms}}}}";
+    Stack::new(&cluster, "shop".into()).deploy(file, "--quiet").await.unwrap();
+    let sets = cluster.hosts.iter().map(|host| host.executor.fake_networks().set().borrow().clone());
+    let mut networks = sets.flat_map(|set| set.networks.clone().into_values());
+    let network = networks.find(|entry| entry.network.name == "shop_default").unwrap();
+    let (task, service) =
+        (network.endpoints.values().next().unwrap(), network.services.values().next().unwrap());
+    assert_eq!((task.hostname.as_str(), service.stack.as_str()), ("queue-1", "shop"));
 }

@@ -138,6 +138,8 @@ pub struct TaskEndpoint {
     pub service: ServiceId,
     /// Name of the task (`web.3`).
     pub name: String,
+    /// Host name that the user has chosen, in lower case; empty: none, and on the ingress network.
+    pub hostname: String,
     /// Addresses of the task on this network.
     pub addrs: Vec<IpAddr>,
     /// True if the task runs and is not being stopped: new connections and DNS answers include it.
@@ -168,6 +170,8 @@ pub struct ServiceEndpoint {
     pub service: ServiceId,
     /// Name of the service.
     pub name: String,
+    /// Name of its stack, whose tasks prefer it to other services with the same name or alias; empty: none.
+    pub stack: String,
     /// See [`crate::network::AttachmentSpec::aliases`].
     pub aliases: Vec<String>,
     /// Addresses to which the name resolves.

@@ -7,8 +7,10 @@ use super::error::{Evaluated, Reason};
 use super::function::{joined, usage};
 use super::value::Value;
 use super::{Template, TemplateError};
-use crate::id::ServiceId;
+use crate::id::{NodeId, ServiceId};
 use crate::meta::Annotations;
+use crate::task::Task;
+use crate::task::placement::Platform;
 
 /// Most steps for a setting of a task: as many as the longest variable of Linux has bytes.
 const SETTING: usize = 1 << 17;
@@ -43,6 +45,26 @@ pub struct Fields<'a> {
     pub platform: &'a [(&'a str, &'a str)],
     /// `.Task`.
     pub task: &'a [(&'a str, &'a str)],
+}
+
+/// Calls `render` with the values of a task on a node.
+pub fn with_fields<T>(
+    task: &Task,
+    node: &NodeId,
+    hostname: &str,
+    platform: &Platform,
+    render: impl FnOnce(&Fields<'_>) -> T,
+) -> T {
+    // The node id makes names with the slot unique in a global service too, as in Docker.
+    let slot = if task.slot == 0 { node.to_string() } else { task.slot.to_string() };
+    let name = task.full_name();
+    render(&Fields {
+        service: task.service.as_str(),
+        annotations: Some(&task.service_annotations),
+        node: &[("ID", node.as_str()), ("Hostname", hostname)],
+        platform: &[("Architecture", platform.architecture.as_str()), ("OS", platform.os.as_str())],
+        task: &[("ID", task.id.as_str()), ("Name", name.as_str()), ("Slot", slot.as_str())],
+    })
 }
 
 impl Fields<'_> {

@@ -59,16 +59,7 @@ pub fn expand_content<'a>(
 }
 
 fn with_fields<T>(task: &Task, node: &NodeFacts, render: impl FnOnce(&Fields<'_>) -> T) -> T {
-    // The node id makes names with the slot unique in a global service too, as in Docker.
-    let slot = if task.slot == 0 { node.id.to_string() } else { task.slot.to_string() };
-    let name = task.full_name();
-    render(&Fields {
-        service: task.service.as_str(),
-        annotations: Some(&task.service_annotations),
-        node: &[("ID", node.id.as_str()), ("Hostname", node.hostname.as_str())],
-        platform: &[("Architecture", node.platform.architecture.as_str()), ("OS", node.platform.os.as_str())],
-        task: &[("ID", task.id.as_str()), ("Name", name.as_str()), ("Slot", slot.as_str())],
-    })
+    template::with_fields(task, &node.id, &node.hostname, &node.platform, render)
 }
 
 #[cfg(test)]

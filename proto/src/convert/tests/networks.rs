@@ -95,6 +95,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
         node: "n".into(),
         service: "s".into(),
         name: "web.3".into(),
+        hostname: "shop".into(),
         addrs: vec!["10.1.0.5".parse().unwrap()],
         serving: true,
         starting: true,
@@ -105,6 +106,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
     let service = ServiceEndpoint {
         service: "s".into(),
         name: "web".into(),
+        stack: "shop".into(),
         aliases: vec!["w".into()],
         mode: EndpointMode::Dnsrr,
         balance: Balance::Sticky,

@@ -7,7 +7,7 @@ use swarm_types::id::IdSource;
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 /// Number of published ports that a stack may use.
-pub(super) const PORTS: u64 = 3;
+pub(super) const PORTS: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -22,12 +22,12 @@ enum Kind {
 struct Service {
     kind: Kind,
     /// Tag of its image; none: its tasks cannot start.
-    release: Option<u64>,
-    replicas: u64,
-    network: Option<u64>,
+    release: Option<usize>,
+    replicas: usize,
+    network: Option<usize>,
     config: Option<usize>,
     secret: Option<usize>,
-    port: Option<u64>,
+    port: Option<usize>,
     /// Counts only if the file has that service. True: it must complete, if it ends at all.
     depends_on: Option<(&'static str, bool)>,
     rolls_back: bool,
@@ -38,11 +38,15 @@ struct Service {
 pub(super) struct File {
     services: BTreeMap<&'static str, Service>,
     /// Contents of the configs and secrets, by their number.
-    contents: [u64; 2],
+    contents: [usize; 2],
 }
 
-fn maybe(random: &mut IdSource, count: u64) -> Option<u64> {
-    Some(random.below(count + 1)).filter(|number| *number < count)
+fn pick(random: &mut IdSource, count: usize) -> usize {
+    random.below(count as u64).try_into().unwrap()
+}
+
+fn maybe(random: &mut IdSource, count: usize) -> Option<usize> {
+    Some(pick(random, count + 1)).filter(|number| *number < count)
 }
 
 impl Kind {
@@ -64,15 +68,15 @@ impl Service {
     fn new(random: &mut IdSource, at: usize) -> Service {
         let kinds = [Kind::Server, Kind::Server, Kind::Global, Kind::Job, Kind::OneShot];
         Service {
-            kind: kinds[random.below(5) as usize],
-            release: Some(random.below(2)),
-            replicas: 1 + random.below(2),
+            kind: kinds[pick(random, 5)],
+            release: Some(pick(random, 2)),
+            replicas: 1 + pick(random, 2),
             network: maybe(random, 2),
-            config: maybe(random, 2).map(|number| number as usize),
-            secret: maybe(random, 2).map(|number| number as usize),
+            config: maybe(random, 2),
+            secret: maybe(random, 2),
             port: None,
-            depends_on: maybe(random, at as u64).map(|other| (NAMES[other as usize], random.below(2) == 0)),
-            rolls_back: random.below(2) == 0,
+            depends_on: maybe(random, at).map(|other| (NAMES[other], pick(random, 2) == 0)),
+            rolls_back: pick(random, 2) == 0,
         }
     }
 }
@@ -87,7 +91,7 @@ impl File {
         let mut services = BTreeMap::new();
         for (at, name) in NAMES.into_iter().enumerate() {
             let new = Service::new(random, at);
-            let service = match (self.services.get(name), random.below(24)) {
+            let service = match (self.services.get(name), pick(random, 24)) {
                 (_, 0..6) if at + 1 < NAMES.len() || !services.is_empty() => continue,
                 (Some(old), 6..12) => old.clone(),
                 (Some(old), 12..23) => Service { kind: old.kind, ..new },
@@ -95,17 +99,17 @@ impl File {
             };
             services.insert(name, service);
         }
-        let mut free: Vec<u64> = (0..PORTS).collect();
+        let mut free: Vec<usize> = (0..PORTS).collect();
         for service in services.values_mut().filter(|service| !service.kind.ends()) {
-            service.port = maybe(random, free.len() as u64).map(|at| free.remove(at as usize));
+            service.port = maybe(random, free.len()).map(|at| free.remove(at));
         }
         services.values_mut().filter(|service| service.kind.ends()).for_each(|service| service.port = None);
-        File { services, contents: self.contents.map(|content| content + random.below(3) / 2) }
+        File { services, contents: self.contents.map(|content| content + pick(random, 3) / 2) }
     }
 
     /// Gives one service an image that cannot start.
     pub(super) fn break_one(&mut self, random: &mut IdSource) {
-        let at = random.below(self.services.len() as u64) as usize;
+        let at = pick(random, self.services.len());
         self.services.values_mut().nth(at).unwrap().release = None;
     }
 
@@ -117,7 +121,7 @@ impl File {
 
     /// Returns the file as JSON, which is YAML too. Its secrets are the variables `CONTENT_0` and so on. Secrets and configs have
     /// their content in a label as well, because that of a secret cannot be read.
-    pub(super) fn text(&self, first_port: u64) -> String {
+    pub(super) fn text(&self, first_port: usize) -> String {
         let mut file = json!({"services": {}, "networks": {}, "configs": {}, "secrets": {}});
         for (name, service) in &self.services {
             let mut entry = self.entry(service);

@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 
 use super::{NetworkPart, ServiceEndpoint, TaskEndpoint};
+use crate::meta::STACK_LABEL;
 use crate::network::Network;
 use crate::network::port_source::PortSources;
 use crate::node::{Node, NodeState};
 use crate::service::Service;
 use crate::task::Task;
 use crate::task::state::TaskState;
+use crate::template::task as template;
 
 impl NetworkPart {
     /// Returns the settings of a network.
@@ -46,6 +48,7 @@ impl ServiceEndpoint {
         Self::is_on(service, network).then(|| Self {
             service: service.id,
             name: service.spec.annotations.name.clone(),
+            stack: service.spec.annotations.labels.get(STACK_LABEL).cloned().unwrap_or_default(),
             aliases: attachment.map(|spec| spec.aliases.clone()).unwrap_or_default(),
             mode: service.spec.endpoint.mode,
             balance: service.spec.endpoint.balance,
@@ -59,6 +62,18 @@ impl ServiceEndpoint {
             domains: if network.spec.ingress { service.spec.domains.clone() } else { Vec::new() },
         })
     }
+}
+
+/// Returns the host name in the spec of a task. It is empty if its template has an error, with which the task does not start.
+fn hostname(task: &Task, node: &Node) -> String {
+    let text = &task.spec.container.hostname;
+    if !text.contains("{{") {
+        return text.to_ascii_lowercase();
+    }
+    let render =
+        |fields: &template::Fields<'_>| template::setting(text, fields).map(|name| name.to_ascii_lowercase());
+    template::with_fields(task, &node.id, &node.description.hostname, &node.description.platform, render)
+        .unwrap_or_default()
 }
 
 impl TaskEndpoint {
@@ -84,6 +99,7 @@ impl TaskEndpoint {
             node: task.node,
             service: task.service,
             name: task.name(),
+            hostname: if network.spec.ingress { String::new() } else { hostname(task, node) },
             addrs: task.addrs_on(attachment).to_vec(),
             serving: task.status.state == TaskState::Running
                 && task.is_wanted()

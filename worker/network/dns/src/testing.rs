@@ -45,6 +45,7 @@ pub fn service(set: &mut NetworkSet, network: NetworkId, name: &str, aliases: &[
     let endpoint = ServiceEndpoint {
         service: ServiceId::new(name),
         name: name.into(),
+        stack: String::new(),
         aliases: aliases.iter().map(|alias| (*alias).into()).collect(),
         mode: if vips.is_empty() { EndpointMode::Dnsrr } else { EndpointMode::Vip },
         balance: Balance::Random,
@@ -63,6 +64,24 @@ pub fn publish(set: &mut NetworkSet, ingress: NetworkId, name: &str, ports: &[Po
     change(set, NetworkChange::PutService(ingress, Arc::new(endpoint)));
 }
 
+/// Puts a service into a stack.
+pub fn in_stack(set: &mut NetworkSet, network: NetworkId, name: &str, stack: &str) {
+    let endpoint = ServiceEndpoint::clone(&set.networks[&network].services[&ServiceId::new(name)]);
+    change(
+        set,
+        NetworkChange::PutService(network, Arc::new(ServiceEndpoint { stack: stack.into(), ..endpoint })),
+    );
+}
+
+/// Gives a task a host name.
+pub fn hostname(set: &mut NetworkSet, network: NetworkId, task: TaskId, name: &str) {
+    let endpoint = TaskEndpoint::clone(&set.networks[&network].endpoints[&task]);
+    change(
+        set,
+        NetworkChange::PutEndpoint(network, Arc::new(TaskEndpoint { hostname: name.into(), ..endpoint })),
+    );
+}
+
 /// Adds or changes a serving task of a service. Its id is `<slot as four digits><service>xxx…`.
 pub fn task(
     set: &mut NetworkSet,
@@ -77,6 +96,7 @@ pub fn task(
         node: NodeId::new("node"),
         service: ServiceId::new(service),
         name: format!("{service}.{slot}"),
+        hostname: String::new(),
         addrs: addrs(addresses),
         serving: true,
         starting: false,

@@ -132,14 +132,15 @@ impl Views {
 
     /// True for a name of the cluster that is followed by one of `domains`. Clients try such names when the name
     /// alone has no address (yet), and a wildcard record of the domain would answer. False if a service with the
-    /// first label of the name has addresses: the name may then be a host of the domain.
+    /// first label of the name has addresses: the name may then be a host of the domain. The same holds for a `hostname`.
     pub(crate) fn is_ours_in(&self, asker: Asker, query: &Query, domains: &[String]) -> bool {
         let Some(name) = text(&query.name) else { return false };
         let zones = self.zones_of(asker.listener, asker.source);
         let own = self.service_at(&zones, asker);
         let is_ours = |name: &str| {
             zones.iter().any(|zone| match zone.find(name, own) {
-                Some(Found::Services { all_tasks: true, .. } | Found::Tasks(_) | Found::Missing) => true,
+                Some(Found::Services { all_tasks: true, .. } | Found::Missing) => true,
+                Some(Found::Tasks(tasks)) => tasks.iter().all(|task| task.hostname != name),
                 Some(found @ Found::Services { .. }) => zone.addrs(&found).is_empty(),
                 Some(Found::Empty) | None => false,
             })
@@ -183,7 +184,7 @@ impl Views {
         [&**here].into_iter().chain(others.map(|(_, zone)| &**zone)).collect()
     }
 
-    /// Returns the answer of the first network that has the name; none if it is not a name of the cluster. `own`
+    /// Returns the answer of the first network that has the name, preferably in the stack of the querying task; none if it is not a name of the cluster. `own`
     /// is the service of the querying task.
     fn look(
         &self,
@@ -208,7 +209,12 @@ impl Views {
         // An exact match on any network takes precedence over one with dashes for underscores.
         let exact = zones.iter().map(|zone| (zone, zone.find(host, own)));
         let alike = zones.iter().map(|zone| (zone, zone.find_alike(host, own)));
-        for (zone, found) in exact.chain(alike) {
+        let stack = own.and_then(|own| zones.iter().find_map(|zone| zone.stack_of(own)));
+        let in_stack = zones.iter().filter_map(|zone| {
+            let stack = stack?;
+            Some((zone, zone.of_stack(zone.find(host, own)?, stack)))
+        });
+        for (zone, found) in in_stack.chain(exact).chain(alike) {
             match found {
                 Some(Found::Missing) => missing = Some(Answer::NoName),
                 Some(found) => {

@@ -6,16 +6,18 @@
 //! | `web`, an alias of it | the service's virtual addresses; with dnsrr, its serving tasks |
 //! | `tasks.web` | its serving tasks |
 //! | `web.3`, `web.3.<task id>`, the task's id or the first 12 characters of it | that task |
+//! | a `hostname` | the tasks that have it |
 //! | any of these and `.<network>` | the same |
 //!
 //! Clients that accept valid host names only cannot look up `shop_api`: it is also found as `shop-api`, and the
 //! other way round, if no service has the exact name ([`Zone::find_alike`]).
 //!
 //! The names are the same as in Docker. If several services share a name or an alias, it resolves to the addresses
-//! of all. Only serving tasks have names. For a task of the same service, `tasks.web` and the names of single
+//! of all, unless some are in the stack of the querying task ([`Zone::of_stack`]). Only serving tasks have names. For a task of the same service, `tasks.web` and the names of single
 //! tasks include starting tasks too: members of a database cluster have to find each other before any of them is
 //! ready. The ingress network has no names: its tasks do not reach each other.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,6 +37,7 @@ pub struct Zone {
     /// Names with dashes for underscores.
     dashed: Names,
     tasks: BTreeMap<TaskId, Arc<TaskEndpoint>>,
+    hostnames: HashMap<String, Vec<Arc<TaskEndpoint>>>,
     owners: HashMap<IpAddr, Owner>,
 }
 
@@ -68,7 +71,7 @@ pub enum Found<'a> {
     /// Services that have the name.
     Services {
         /// Indexes of the services in this zone.
-        services: &'a [usize],
+        services: Cow<'a, [usize]>,
         /// True for `tasks.<service>`: resolves to the tasks, whatever the endpoint mode.
         all_tasks: bool,
         /// Service of the querying task.
@@ -106,6 +109,7 @@ impl Zone {
             dashed: Names { suffix: dashed(&suffix), services: HashMap::new() },
             exact: Names { suffix, services: HashMap::new() },
             tasks: entry.endpoints.clone(),
+            hostnames: HashMap::new(),
             owners: HashMap::with_capacity(entry.endpoints.len()),
         };
         for endpoint in entry.services.values() {
@@ -113,6 +117,9 @@ impl Zone {
         }
         for task in entry.endpoints.values() {
             zone.owners.extend(task.addrs.iter().map(|addr| (*addr, Owner::Task(task.task))));
+            if !task.hostname.is_empty() {
+                zone.hostnames.entry(task.hostname.clone()).or_default().push(task.clone());
+            }
             let Some(named) = zone.by_id.get(&task.service).map(|at| &mut zone.services[*at]) else {
                 continue;
             };
@@ -170,16 +177,16 @@ impl Zone {
 
     fn here<'a>(&'a self, names: &'a Names, name: &str, own: Option<ServiceId>) -> Option<Found<'a>> {
         if let Some(services) = names.services.get(name) {
-            return Some(Found::Services { services, all_tasks: false, own });
+            return Some(Found::Services { services: Cow::Borrowed(services), all_tasks: false, own });
         }
         if let Some(services) = name.strip_prefix("tasks.").and_then(|name| names.services.get(name)) {
-            return Some(Found::Services { services, all_tasks: true, own });
+            return Some(Found::Services { services: Cow::Borrowed(services), all_tasks: true, own });
         }
         let tasks = self.tasks_called(names, name, own);
         (!tasks.is_empty()).then_some(Found::Tasks(tasks))
     }
 
-    /// Finds tasks by their name, their container's name or their id.
+    /// Finds tasks by their host name, their name, their container's name or their id.
     fn tasks_called<'a>(
         &'a self,
         names: &Names,
@@ -187,6 +194,9 @@ impl Zone {
         own: Option<ServiceId>,
     ) -> Vec<&'a TaskEndpoint> {
         let has_names = |task: &&TaskEndpoint| task.serving || (task.starting && own == Some(task.service));
+        if let Some(tasks) = self.hostnames.get(name) {
+            return tasks.iter().map(|task| &**task).filter(has_names).collect();
+        }
         let Some((service, _)) = name.split_once('.') else {
             // the container's host name, unless the user has set another one
             let is_id = name.len() == 12 || name.len() == 25;
@@ -206,6 +216,28 @@ impl Zone {
         }
         let tasks = services.iter().flat_map(|at| self.services[*at].tasks(own));
         tasks.filter(|task| is_called(task, name)).collect()
+    }
+
+    /// Returns the stack of a service on this network; none if it has none.
+    pub fn stack_of(&self, service: ServiceId) -> Option<&str> {
+        let stack = &self.services[*self.by_id.get(&service)?].endpoint.stack;
+        (!stack.is_empty()).then_some(stack)
+    }
+
+    /// Returns the part of a result that belongs to a stack; none if that is empty.
+    pub fn of_stack<'a>(&'a self, found: Found<'a>, stack: &str) -> Option<Found<'a>> {
+        match found {
+            Found::Services { services, all_tasks, own } => {
+                let is_in = |at: &usize| self.services[*at].endpoint.stack == stack;
+                let services: Vec<usize> = services.iter().copied().filter(is_in).collect();
+                (!services.is_empty()).then(|| Found::Services { services: services.into(), all_tasks, own })
+            }
+            Found::Tasks(mut tasks) => {
+                tasks.retain(|task| self.stack_of(task.service) == Some(stack));
+                (!tasks.is_empty()).then_some(Found::Tasks(tasks))
+            }
+            Found::Empty | Found::Missing => None,
+        }
     }
 
     fn has_names_below(&self, names: &Names, name: &str) -> bool {

@@ -66,6 +66,7 @@ fn named(task: TaskId, place: &Attachment) -> Option<(ServiceId, Arc<ServiceEndp
     let endpoint = ServiceEndpoint {
         service,
         name: name.clone(),
+        stack: String::new(),
         aliases: aliases.to_vec(),
         mode: EndpointMode::Vip,
         balance: Balance::Random,

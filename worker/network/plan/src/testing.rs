@@ -94,6 +94,7 @@ impl World {
         let mut service = ServiceEndpoint {
             service: ServiceId::new(name),
             name: name.into(),
+            stack: String::new(),
             aliases: Vec::new(),
             mode: EndpointMode::Vip,
             balance: Balance::Random,
@@ -121,6 +122,7 @@ impl World {
                 node,
                 service,
                 name,
+                hostname: String::new(),
                 addrs: addrs.clone(),
                 serving: true,
                 starting: false,

@@ -3,7 +3,9 @@ use std::str::FromStr;
 use swarm_types::network::endpoint::{Port, PublishMode};
 
 use super::*;
-use crate::testing::{change_network, network, publish, service, serving, starting, task};
+use crate::testing::{
+    change_network, hostname, in_stack, network, publish, service, serving, starting, task,
+};
 
 struct Scene {
     set: NetworkSet,
@@ -77,6 +79,10 @@ impl Scene {
         ))
     }
 
+    fn resolve(&self, name: &str) -> String {
+        self.ask(name, "A")
+    }
+
     fn ask(&self, name: &str, kind: &str) -> String {
         self.ask_at(self.front, "10.1.0.50", name, kind)
     }
@@ -98,7 +104,7 @@ fn shown(answer: Answer) -> String {
 fn who_has_the_name_itself_goes_before_who_has_one_like_it() {
     let mut scene = scene();
     service(&mut scene.set, scene.front, "shop_api", &[], &["10.1.1.7"]);
-    assert_eq!(scene.ask("shop-api.", "A"), "10.1.1.7");
+    assert_eq!(scene.resolve("shop-api."), "10.1.1.7");
     assert_eq!(scene.ask("_8080._tcp.shop-api.", "A"), "NoName", "it has no such port");
     service(&mut scene.set, scene.back, "shop-api", &[], &["10.2.1.7"]);
     assert_eq!(
@@ -259,4 +265,34 @@ fn names_of_ours_are_not_asked_for_in_the_domains_of_the_host() {
         let query = Query::query(Name::from_ascii(name).unwrap(), RecordType::A);
         assert_eq!(world.is_ours_in(asker, &query, &domains), is_ours, "{name}");
     }
+}
+
+#[test]
+fn a_name_resolves_in_the_stack_of_the_caller_first() {
+    let mut scene = scene();
+    let (front, back) = (scene.front, scene.back);
+    for (network, name, vip, stack) in [
+        (front, "staging_api", "10.1.1.7", "staging"),
+        (front, "test_api", "10.1.1.8", "test"),
+        (back, "prod_api", "10.2.1.7", "prod"),
+    ] {
+        service(&mut scene.set, network, name, &["api"], &[vip]);
+        in_stack(&mut scene.set, network, name, stack);
+    }
+    service(&mut scene.set, front, "call", &[], &[]);
+    for (stack, expected) in [("prod", "10.2.1.7"), ("test", "10.1.1.8"), ("other", "10.1.1.7, 10.1.1.8")] {
+        in_stack(&mut scene.set, front, "call", stack);
+        assert_eq!(scene.resolve("api."), expected, "{stack}");
+        assert_eq!(scene.resolve("staging_api."), "10.1.1.7", "{stack}");
+    }
+}
+
+#[test]
+fn a_host_name_resolves_to_its_tasks_while_they_serve() {
+    let mut scene = scene();
+    let db = task(&mut scene.set, scene.back, "db", 1, &["10.2.0.21"]);
+    hostname(&mut scene.set, scene.back, db, "pg-main");
+    assert_eq!(["PG-main.", "pg-main.back."].map(|name| scene.resolve(name)), ["10.2.0.21"; 2]);
+    starting(&mut scene.set, scene.back, db);
+    assert_eq!(scene.resolve("pg-main."), "Forward");
 }

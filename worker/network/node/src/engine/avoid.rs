@@ -107,6 +107,7 @@ mod tests {
             node,
             service,
             name,
+            hostname: String::new(),
             addrs: Vec::new(),
             serving: true,
             starting: false,

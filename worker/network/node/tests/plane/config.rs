@@ -33,6 +33,7 @@ fn tasks_have_the_nodes_own_device_and_addresses() {
                 node: "n1".into(),
                 service: "web".into(),
                 name: format!("web.{id}"),
+                hostname: String::new(),
                 addrs: vec![],
                 serving: true,
                 starting: false,

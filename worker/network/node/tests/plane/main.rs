@@ -137,6 +137,7 @@ fn add(set: &mut NetworkSet, id: &str, service: &str, last: u8) {
             node: "n1".into(),
             service: service.into(),
             name: format!("{service}.1"),
+            hostname: String::new(),
             addrs: vec![addr.into()],
             serving: true,
             starting: false,
@@ -151,6 +152,7 @@ fn add(set: &mut NetworkSet, id: &str, service: &str, last: u8) {
         let service = ServiceEndpoint {
             service: service.into(),
             name: service.into(),
+            stack: String::new(),
             aliases: vec![],
             mode: EndpointMode::Vip,
             balance: Balance::Random,

@@ -67,6 +67,7 @@ async fn answer(
                 node: "n1".into(),
                 service,
                 name: name.clone(),
+                hostname: String::new(),
                 addrs,
                 serving: true,
                 starting: false,
@@ -82,6 +83,7 @@ async fn answer(
             let service = ServiceEndpoint {
                 service,
                 name,
+                stack: String::new(),
                 aliases,
                 mode,
                 balance,

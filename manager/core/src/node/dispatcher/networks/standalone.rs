@@ -60,6 +60,7 @@ fn as_service(node: NodeId, id: TaskId, place: &StandalonePlace) -> (TaskEndpoin
             node,
             service,
             name: name.clone(),
+            hostname: String::new(),
             addrs,
             serving: true,
             starting: false,
@@ -70,6 +71,7 @@ fn as_service(node: NodeId, id: TaskId, place: &StandalonePlace) -> (TaskEndpoin
         ServiceEndpoint {
             service,
             name,
+            stack: String::new(),
             aliases: place.aliases.clone(),
             mode: EndpointMode::Dnsrr,
             balance: Balance::Random,
