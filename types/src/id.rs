@@ -137,6 +137,14 @@ ids! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed(pub u64);
 
+/// Minimum length of the beginning of an id. A shorter one could be a name that the user means, such as `db`.
+pub const MIN_PREFIX: usize = 4;
+
+/// True if `reference` stands for an object by the beginning of its id.
+pub fn is_prefix(reference: &str, id: &str) -> bool {
+    reference.len() >= MIN_PREFIX && id.starts_with(reference)
+}
+
 /// Pseudo-random generator for ids and other numbers: the same seed yields the same sequence.
 ///
 /// Not for secrets: keys and tokens come from the operating system's generator.

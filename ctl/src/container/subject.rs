@@ -20,9 +20,6 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Shortest prefix of an id that stands for a task, as for containers in Docker's API.
-const SHORTEST_PREFIX: usize = 4;
-
 /// Returns the id of the running task `name`, if `failure` is that Docker's API has no container of this name. That API
 /// accepts the ids of tasks, but not names such as `web.3`. Otherwise returns `failure`.
 pub(crate) async fn task_instead(api: &DockerApi, name: &str, failure: Failure) -> Outcome<String> {
@@ -30,8 +27,5 @@ pub(crate) async fn task_instead(api: &DockerApi, name: &str, failure: Failure) 
         return Err(failure);
     }
     let Ok(client) = Client::to(api.target()).await else { return Err(failure) };
-    match Box::pin(task::running(&client, name)).await {
-        Ok(task) if name.len() >= SHORTEST_PREFIX || task.name.starts_with(name) => Ok(task.id),
-        _ => Err(failure),
-    }
+    Box::pin(task::running(&client, name)).await.map(|task| task.id).or(Err(failure))
 }

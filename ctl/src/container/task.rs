@@ -3,6 +3,7 @@
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::GetTaskRequest;
 use swarm_types::container::health::HealthState;
+use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
@@ -71,8 +72,7 @@ fn named<'a>(
     if let Some(task) = of_name.max_by_key(|task| (task.is_wanted(), task.meta.created_at, task.id)) {
         return Ok(Some(task));
     }
-    let mut of_id =
-        tasks.iter().filter(|task| !reference.is_empty() && task.id.as_str().starts_with(reference));
+    let mut of_id = tasks.iter().filter(|task| is_prefix(reference, task.id.as_str()));
     match (of_id.next(), of_id.next()) {
         (Some(_), Some(_)) => {
             Err(Failure::Refused(format!("`{reference}` matches multiple tasks: use a longer ID prefix")))
@@ -148,18 +148,18 @@ mod tests {
     #[test]
     fn a_name_means_the_run_of_now() {
         let tasks = [
-            task("abc", 1, TaskState::Failed),
-            task("abd", 1, TaskState::Running),
-            task("xyz", 2, TaskState::Running),
+            task("abcd1", 1, TaskState::Failed),
+            task("abcd2", 1, TaskState::Running),
+            task("dbxyz", 2, TaskState::Running),
         ];
         let find = |reference| {
             named(&tasks, reference, &Task::name)
                 .map(|task| task.map(|task| task.id.to_string()))
                 .map_err(|e| e.to_string())
         };
-        assert_eq!(find("web.1"), Ok(Some("abd".into())));
-        assert_eq!(find("x"), Ok(Some("xyz".into())));
-        assert_eq!((find("web.3"), find("abc"), find("")), (Ok(None), Ok(None), Ok(None)));
-        assert!(find("ab").unwrap_err().contains("multiple"));
+        assert_eq!(find("web.1"), Ok(Some("abcd2".into())));
+        assert_eq!((find("dbxy"), find("db")), (Ok(Some("dbxyz".into())), Ok(None)));
+        assert_eq!((find("web.3"), find("abcd1"), find("")), (Ok(None), Ok(None), Ok(None)));
+        assert!(find("abcd").unwrap_err().contains("multiple"));
     }
 }

@@ -1,6 +1,7 @@
 //! Compares names of images.
 
 use swarm_proto::v1;
+use swarm_types::id::is_prefix;
 use swarm_types::image::name::ImageName;
 
 use crate::pattern;
@@ -43,7 +44,7 @@ pub fn is_same(one: &str, other: &str) -> bool {
 pub fn is_named(image: &v1::ImageInfo, reference: &str) -> bool {
     let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
     let wanted = reference.strip_prefix("sha256:").unwrap_or(reference);
-    let is_id = wanted.len() >= 4 && id.starts_with(wanted);
+    let is_id = is_prefix(wanted, id);
     is_id || image.tags.iter().chain(&image.digests).any(|name| is_same(name, reference))
 }
 

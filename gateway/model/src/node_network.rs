@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use swarm_types::id::NetworkId;
+use swarm_types::id::is_prefix;
 use swarm_types::network::Network;
 use swarm_types::network::node_network::{bridge, is_of_node};
 
@@ -10,8 +11,6 @@ use crate::request::Refused;
 
 /// Length of the ids that Docker generates.
 const DIGITS: usize = 64;
-/// Shortest beginning of an id that finds a network.
-const SHORTEST: usize = 4;
 
 /// Returns the id of a network in Docker's API. The ids of a node's networks are shorter than Docker's, so their digits
 /// are repeated.
@@ -34,10 +33,7 @@ pub fn named<'a>(networks: &'a [Network], reference: &str) -> Option<&'a Network
 /// # Errors
 /// The ids of several networks begin with them.
 pub fn beginning<'a>(networks: &'a [Network], digits: &str) -> Result<Option<&'a Network>, Refused> {
-    if digits.len() < SHORTEST {
-        return Ok(None);
-    }
-    let mut found = networks.iter().filter(|network| shown_id(network.id).starts_with(digits));
+    let mut found = networks.iter().filter(|network| is_prefix(digits, &shown_id(network.id)));
     match (found.next(), found.count()) {
         (Some(_), others) if others > 0 => {
             let text =

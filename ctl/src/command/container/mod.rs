@@ -82,7 +82,7 @@ pub(super) async fn are_standalone(names: &[&str], globals: &Globals) -> bool {
     let Ok(client) = Client::connect(globals).await else { return false };
     let known = client.standalone_containers(globals).await;
     let is_it = |name: &str, (id, own): &(String, String)| {
-        own == name || id == name || (name.len() >= 4 && id.starts_with(name))
+        own == name || id == name || swarm_types::id::is_prefix(name, id)
     };
     let mut found =
         names.iter().filter(|name| known.iter().any(|container| is_it(name, container))).peekable();

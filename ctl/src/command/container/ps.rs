@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, LIST, Listed};
 use swarm_types::id::TaskId;
+use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
@@ -115,7 +116,7 @@ fn age(task: &Task) -> (Timestamp, String, TaskId) {
 fn find(tasks: &[Task], nodes: &BTreeMap<String, String>, wanted: &str) -> Outcome<usize> {
     let is_it = |task: &Task| {
         [task_name(task, nodes, false), task.full_name()].iter().any(|name| name == wanted)
-            || (wanted.len() >= 4 && task.id.as_str().starts_with(wanted))
+            || is_prefix(wanted, task.id.as_str())
     };
     tasks.iter().position(is_it).ok_or_else(|| Failure::Refused(format!("no such task: {wanted}")))
 }

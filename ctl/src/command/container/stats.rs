@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::json;
 use swarm_proto::v1::{GetUsageRequest, GetUsageResponse, TaskUsage};
+use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
@@ -154,7 +155,7 @@ fn is_meant(task: &Task, nodes: &BTreeMap<String, String>, reference: &str) -> b
         || node == Some(reference)
         || [task.id.as_str(), task.service.as_str(), task.node.as_str()]
             .iter()
-            .any(|id| id.starts_with(reference))
+            .any(|id| is_prefix(reference, id))
 }
 
 async fn ask(client: &Client, node: &str) -> Result<GetUsageResponse, String> {

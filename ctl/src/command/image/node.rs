@@ -3,6 +3,7 @@
 use futures::future::join_all;
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{GetImageRequest, GetImageResponse, ListNodesRequest};
+use swarm_types::id::is_prefix;
 use swarm_types::node::{Node, NodeState, Role};
 use tonic::Status;
 
@@ -67,7 +68,7 @@ pub(crate) async fn chosen(client: &Client, nodes: &Nodes) -> Outcome<Vec<Ready>
     }
     let find = |wanted: &String| {
         let named = all.iter().find(|(_, ready)| ready.name == *wanted || ready.id == *wanted);
-        let found = named.or_else(|| all.iter().find(|(_, ready)| ready.id.starts_with(wanted)));
+        let found = named.or_else(|| all.iter().find(|(_, ready)| is_prefix(wanted, &ready.id)));
         let missing = || Failure::Refused(format!("node {wanted} is not in the swarm, or is not ready"));
         found.map(|(_, ready)| ready.clone()).ok_or_else(missing)
     };

@@ -7,6 +7,7 @@ mod rules;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
 use swarm_types::id::NodeId;
+use swarm_types::id::is_prefix;
 use swarm_types::network::endpoint::Protocol;
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::Node;
@@ -96,7 +97,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 /// Returns the id of the node with this id, name or prefix of an id.
 fn pick(nodes: &[Node], reference: &str) -> Outcome<NodeId> {
     let exact = nodes.iter().find(|n| n.id.as_str() == reference || n.display_name() == reference);
-    let mut like = nodes.iter().filter(|n| n.id.as_str().starts_with(reference));
+    let mut like = nodes.iter().filter(|n| is_prefix(reference, n.id.as_str()));
     match (exact, like.next(), like.next()) {
         (Some(node), ..) | (None, Some(node), None) => Ok(node.id),
         (None, Some(_), Some(_)) => Err(Failure::Refused(format!("multiple nodes match {reference}…"))),
@@ -140,9 +141,10 @@ mod tests {
 
     #[test]
     fn entries_are_named_in_three_ways() {
-        let nodes = [swarm_types::testing::node("abc"), swarm_types::testing::node("abd")];
-        assert_eq!(pick(&nodes, "abc").unwrap().as_str(), "abc");
-        assert!(pick(&nodes, "ab").unwrap_err().to_string().contains("multiple"));
+        let nodes = [swarm_types::testing::node("abcd1"), swarm_types::testing::node("abcd2")];
+        assert_eq!(pick(&nodes, "abcd1").unwrap().as_str(), "abcd1");
+        assert!(pick(&nodes, "abcd").unwrap_err().to_string().contains("multiple"));
+        assert_eq!(pick(&nodes[..1], "ab").unwrap_err().to_string(), "node ab not found");
         assert_eq!(pick(&nodes, "x").unwrap_err().to_string(), "node x not found");
     }
 }

@@ -7,6 +7,7 @@ use swarm_gateway_model::request::standalone::DEVICE;
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
+use swarm_types::id::is_prefix;
 use swarm_types::network::AttachmentSpec;
 use swarm_types::network::node_network::{bridge, is_of_node};
 use swarm_types::standalone::{link_local, mac_address};
@@ -18,9 +19,6 @@ use crate::call::Call;
 use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
 use crate::reply::{self, Reply};
-
-/// Shortest beginning of an id that finds a network.
-const SHORTEST: usize = 4;
 
 /// A network that a standalone container can join.
 pub(super) struct Joinable {
@@ -171,9 +169,7 @@ async fn gone(
     is_forced: bool,
 ) -> Outcome<Option<NetworkId>> {
     let places = || found.task.spec.networks.iter().map(|place| place.network);
-    let is_it = |id: &NetworkId| {
-        id.as_str() == reference || (reference.len() >= SHORTEST && shown_id(*id).starts_with(reference))
-    };
+    let is_it = |id: &NetworkId| id.as_str() == reference || is_prefix(reference, &shown_id(*id));
     if let Some(id) = places().find(is_it) {
         return Ok(Some(id));
     }

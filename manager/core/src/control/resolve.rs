@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use swarm_types::data::{DataKind, DataObject};
+use swarm_types::id::MIN_PREFIX;
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
@@ -20,9 +21,6 @@ use swarm_types::volume::Volume;
 
 use super::Denied;
 use crate::store::{SlotKey, View};
-
-/// Minimum length of the beginning of an id.
-pub const MIN_PREFIX: usize = 4;
 
 /// Finds a service. Names of services ignore case.
 ///

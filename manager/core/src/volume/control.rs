@@ -274,8 +274,7 @@ pub fn holder(view: &View, volume: &Volume, reference: &str) -> Result<NodeId, D
     let found = resolve::node(view, reference).map(|node| node.id);
     let Err(Denied::NotFound { .. }) = &found else { return found };
     let mut holders = volume.copies.keys().chain(&volume.nodes);
-    let is_meant =
-        |node: &&NodeId| reference.len() >= resolve::MIN_PREFIX && node.as_str().starts_with(reference);
+    let is_meant = |node: &&NodeId| swarm_types::id::is_prefix(reference, node.as_str());
     holders.find(is_meant).copied().map_or(found, Ok)
 }
 

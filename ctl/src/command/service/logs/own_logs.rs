@@ -3,6 +3,7 @@
 use futures::StreamExt;
 use futures::stream::{self, select_all};
 use swarm_proto::v1::{LogOptions, ReadLogRequest};
+use swarm_types::id::is_prefix;
 
 use super::{LogFlags, Prefixes, prefix, print};
 use crate::client::{Client, Tasks};
@@ -15,7 +16,7 @@ pub(super) async fn show(args: &LogFlags, reference: &str, own: Tasks, client: &
     tasks.retain(|task| {
         task.service_annotations.name == reference
             || task.name() == reference
-            || task.id.as_str().starts_with(reference)
+            || is_prefix(reference, task.id.as_str())
     });
     if tasks.is_empty() {
         return Err(Failure::NotFound(format!(
