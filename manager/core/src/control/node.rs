@@ -78,7 +78,15 @@ fn may_demote(draft: &mut Draft, node: &Node, members: &[Member]) -> Result<(), 
         && !keeps_quorum(&group, own.raft_id)
     {
         let text = "can't remove member from the raft: this would result in a loss of quorum";
-        return Err(Denied::Precondition(text.into()));
+        let votes = |id: &NodeId| group.iter().any(|member| member.node == *id && member.votes);
+        let joining = managers.iter().find(|id| !votes(id)).and_then(|id| draft.node(id));
+        return Err(Denied::Precondition(match joining {
+            Some(other) => format!(
+                "{text}; {} is still joining the managers: try again in a moment",
+                other.display_name()
+            ),
+            None => text.into(),
+        }));
     }
     // Of two demotions at once, neither may rely on the other's node.
     for id in managers {

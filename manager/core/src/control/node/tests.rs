@@ -89,6 +89,16 @@ fn a_demotion_keeps_the_quorum() {
 }
 
 #[test]
+fn a_demotion_names_the_successor_that_is_still_joining() {
+    let mut draft = Draft::new(world(2), Timestamp(2000));
+    let denied = set(&mut draft, "m1", demote, &members(&[true])).unwrap_err();
+    assert!(
+        denied.to_string().ends_with("m2 is still joining the managers: try again in a moment"),
+        "{denied}"
+    );
+}
+
+#[test]
 fn two_demotions_at_once_cannot_both_pass() {
     let view = world(2);
     let mut store = Store::restore(1, Timestamp(1), crate::store::records(&view).map(|r| r.object));
