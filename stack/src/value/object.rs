@@ -2,6 +2,7 @@
 
 use super::{Context, Key, Support, Value};
 use crate::extension::{self, Extension};
+use crate::model::Project;
 use crate::node::{Entry, Kind, Map, Node, quoted};
 
 /// Declares a mapping: a struct, with the type and the effect in a cluster for each key.
@@ -132,12 +133,31 @@ pub(crate) fn normalize(node: &mut Node, keys: &[Key], context: &mut Context<'_>
 
 /// Returns the error message for an unknown key.
 fn unknown(name: &str, keys: &[Key], path: &[String]) -> String {
-    match nearest(name, keys.iter().map(|key| key.name).chain(Extension::names_at(path))) {
+    let near =
+        || nearest(name, keys.iter().map(|key| key.name).chain(Extension::names_at(path))).map(str::to_owned);
+    // From the top of its section, such as a service.
+    let elsewhere = || {
+        let section = Project::KEYS.iter().find(|key| Some(key.name) == path.first().map(String::as_str))?;
+        place_of(name, section.keys)
+            .map(|place| format!("{}.{}.{place}", section.name, path.get(1).map_or("NAME", String::as_str)))
+    };
+    match place_of(name, keys).or_else(near).or_else(elsewhere) {
         Some(near) => format!("unknown key {}: did you mean `{near}`?", quoted(name)),
         None => {
             format!("unknown key {}: remove it, or call it `x-…` if it is for another program", quoted(name))
         }
     }
+}
+
+/// Returns the shortest path to a key with this name, such as `deploy.replicas`. Keys that have an effect are preferred.
+fn place_of(name: &str, keys: &[Key]) -> Option<String> {
+    if keys.iter().any(|key| key.name == name) {
+        return Some(name.to_owned());
+    }
+    let below = keys.iter().filter_map(|key| Some((key, place_of(name, key.keys)?)));
+    let rank =
+        |(key, rest): &(&Key, String)| (!matches!(key.support, Support::Used(_)), rest.matches('.').count());
+    below.min_by_key(rank).map(|(key, rest)| format!("{}.{rest}", key.name))
 }
 
 /// Returns the name with the smallest edit distance, if that is small enough for a typing error.

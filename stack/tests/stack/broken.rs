@@ -181,3 +181,14 @@ fn no_key_panics() {
         }
     }
 }
+
+#[test]
+fn a_key_at_the_wrong_level_gets_its_place() {
+    let machine = Machine::new(
+        "services:\n  web:\n    image: x\n    replicas: 2\n    deploy: {constraints: [], environment: {}}\n",
+    );
+    let errors = machine.errors();
+    for place in ["deploy.replicas", "placement.constraints", "services.web.environment"] {
+        assert!(errors.contains(&format!("did you mean `{place}`?")), "{errors}");
+    }
+}
