@@ -65,8 +65,8 @@ async fn service_of(daemon: &Daemon, name: &str) -> Option<String> {
 
 fn commands_for(service: &str) -> String {
     format!(
-        "`service update --force {service}` restarts its tasks, `service scale {service}=0` stops them, \
-         `service rm {service}` removes them"
+        "`service restart {service}` (with Docker: `service update --force {service}`) restarts its tasks, \
+         `service scale {service}=0` stops them, `service rm {service}` removes them"
     )
 }
 
