@@ -120,6 +120,11 @@ impl Client {
         Ok(Client { channel, stale: false, target: Arc::default(), worker: Arc::default() })
     }
 
+    /// True if the certificate of this client is limited to stacks.
+    pub(crate) fn is_limited(&self) -> bool {
+        own_certificate::rights(&self.target).is_some_and(|rights| rights.is_limited())
+    }
+
     /// Returns a client for possibly outdated answers, which need no leader.
     pub(crate) fn stale(&self) -> Client {
         Client { stale: true, ..self.clone() }

@@ -46,6 +46,11 @@ pub(crate) async fn attend(target: &Target) -> Outcome {
     Ok(())
 }
 
+/// Returns the rights in the certificate for `target`; none if it has none.
+pub(crate) fn rights(target: &Target) -> Option<Rights> {
+    Own::read(&target.credentials).map(|own| own.rights)
+}
+
 async fn request(target: &Target, csr: Vec<u8>) -> Result<IssueAdminCertificateResponse, String> {
     let client = Client::open(target).await.map_err(|e| e.to_string())?;
     let request = RenewAdminCertificateRequest { csr: csr.into() };

@@ -41,6 +41,8 @@ pub struct Cluster {
     pub given_up: BTreeSet<String>,
     /// Names of the secrets whose content differs from that in the stack's files.
     pub changed_secrets: BTreeSet<String>,
+    /// True if the user is limited to stacks, and sees only their objects.
+    pub is_limited: bool,
 }
 
 /// Changes of a deploy, in this order.
@@ -208,6 +210,12 @@ fn missing(external: &External, stack: &str, cluster: &Cluster) -> Option<String
     // Such a user can use no other names.
     let label = match name.starts_with(&format!("{stack}_")) {
         true => format!("; a user who is limited to stacks must add `--label {NAMESPACE_LABEL}={stack}`"),
+        false if cluster.is_limited && !is_there => {
+            return Some(format!(
+                "{noun} {name:?} is declared as external, but could not be found: your certificate is limited to \
+                 stacks, and cannot use objects outside of them; have an admin deploy this stack, or remove it from the files"
+            ));
+        }
         false => String::new(),
     };
     (!is_there).then(|| {
@@ -302,7 +310,7 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
         plan.notes.extend(compare::keep_replicas(&mut new.spec, &old.spec));
         compare::keep_restarts(&mut new.spec, &old.spec);
         compare::keep_pinned(&mut new.spec, &old.spec);
-        compare::keep_userns(&mut new.spec, &old.spec);
+        compare::keep_userns(&mut new.spec, &old.spec, cluster.is_limited);
         let stored = compare::as_stored(&new, old, cluster);
         let mut differences = differences(&old.spec, &stored, &cluster.networks);
         let data = stored.task.container.data.iter();

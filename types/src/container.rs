@@ -3,6 +3,7 @@
 //! Files in reading order: `mount.rs`, `volume.rs`, `tmpfs.rs`, `setting.rs`, `signal.rs`, `health.rs`, `cdi.rs`,
 //! `security_label.rs`, `user_namespace.rs`.
 
+mod capability;
 pub mod cdi;
 pub mod health;
 mod mount;
@@ -12,6 +13,8 @@ pub mod signal;
 pub mod tmpfs;
 pub mod user_namespace;
 pub mod volume;
+
+pub use capability::{DEFAULT_CAPABILITIES, is_default_capability};
 
 pub use mount::{Follow, Mount, MountKind, Propagation, VolumeMount};
 

@@ -42,12 +42,14 @@ pub(super) fn keep_restarts(new: &mut ServiceSpec, old: &ServiceSpec) {
     }
 }
 
-/// Keeps the user namespace that managers have chosen, unless the files choose the host's or have ceased to.
-pub(super) fn keep_userns(new: &mut ServiceSpec, old: &ServiceSpec) {
+/// Keeps the user namespace that managers have chosen, unless the files choose the host's or have ceased to. A user who
+/// `is_limited` to stacks keeps the host's too: it is an admin's exemption.
+pub(super) fn keep_userns(new: &mut ServiceSpec, old: &ServiceSpec, is_limited: bool) {
     let is_host =
         new.task.container.privileges.userns == Userns::Host || has_host_label(&new.annotations.labels);
     Arc::make_mut(&mut new.task).container.privileges.userns = match old.task.container.privileges.userns {
         _ if is_host => Userns::Host,
+        Userns::Host if is_limited => Userns::Host,
         // Managers replace it with the setting of the cluster.
         Userns::Host | Userns::Private => Userns::Private,
         Userns::Required => Userns::Required,

@@ -509,3 +509,14 @@ fn a_refusal_names_its_remedy() {
     assert!(refused(&with_step, true).contains("`swarmctl service rm shop_web`"));
     assert!(refused("web: {image: x, deploy: {mode: global}}", true).contains("rename it in the files"));
 }
+
+#[test]
+fn a_limited_user_keeps_an_exemption_and_learns_why_a_network_is_missing() {
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &stack("services: {db: {image: db:1, userns_mode: host}}"));
+    cluster.is_limited = true;
+    assert_eq!(steps(&plan(&stack("services: {db: {image: db:1}}"), &cluster, false).unwrap()), [""; 0]);
+    let text = "services: {db: {image: db:1, networks: [proxy]}}\nnetworks: {proxy: {external: true}}\n";
+    let missing = plan(&stack(text), &cluster, false).unwrap_err();
+    assert!(missing[0].contains("your certificate is limited to stacks"), "{missing:?}");
+}

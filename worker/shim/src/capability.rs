@@ -1,22 +1,6 @@
 //! Capabilities: converts names to bits, and contains the default set of a container.
 
-/// Docker's default capabilities.
-pub const DEFAULT: &[&str] = &[
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_FSETID",
-    "CAP_FOWNER",
-    "CAP_MKNOD",
-    "CAP_NET_RAW",
-    "CAP_SETGID",
-    "CAP_SETUID",
-    "CAP_SETFCAP",
-    "CAP_SETPCAP",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_SYS_CHROOT",
-    "CAP_KILL",
-    "CAP_AUDIT_WRITE",
-];
+pub use swarm_types::container::DEFAULT_CAPABILITIES as DEFAULT;
 
 /// Every capability, in the kernel's order: the index is the number.
 const NAMES: &[&str] = &[

@@ -31,6 +31,7 @@ pub(super) async fn prepare(
     client: &Client,
 ) -> Outcome<Prepared> {
     let mut cluster = cluster::read_with_results(&stack.name, client).await?;
+    cluster.is_limited = client.is_limited();
     level::check(client, new_settings(stack, &cluster)).await?;
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();

@@ -104,7 +104,7 @@ pub fn mark(draft: &mut Draft) {
             let has_new_step = spec.pre_deploy.is_some()
                 && known().chain(running.map(AsRef::as_ref)).all(|old| old.pre_deploy != spec.pre_deploy);
             if has_new_step || !is_restart && running.is_none_or(|old| old.task != spec.task) {
-                user_namespace::require(draft, spec);
+                user_namespace::require(draft, stored, spec);
             }
         }
         draft.put_service(new);
@@ -183,7 +183,9 @@ pub fn check_rollback(draft: &Draft, service: &Service, previous: &ServiceSpec) 
     let taken = domain_rule::name(&after, &rights, old, previous)
         .or_else(|| domain_rule::port(&after, &rights, old, &previous.endpoint.ports))
         .or_else(|| added.find_map(|domain| allow_list::domain(&after, &rights, domain)))
-        .or_else(|| forbidden(&after, &rights, &previous.task).filter(|_| has_other_data));
+        .or_else(|| {
+            forbidden(&after, &rights, &previous.annotations.name, &previous.task).filter(|_| has_other_data)
+        });
     let others = draft.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
     let mut followed =
         others.filter(|other| after.service(&other.id).is_some_and(|now| now.spec != other.spec));

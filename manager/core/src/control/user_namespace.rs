@@ -8,12 +8,16 @@
 use std::sync::Arc;
 
 use swarm_types::container::user_namespace::{USERNS_LABEL, Userns, has_host_label};
+use swarm_types::container::{Mount, MountKind};
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::TaskSpec;
 use swarm_types::valid::invalid;
 
 use super::Denied;
 use crate::store::View;
+
+/// Values of the volume option `type` with which a user namespace can work.
+const MAPPABLE: [&str; 6] = ["", "none", "tmpfs", "ext4", "xfs", "btrfs"];
 
 /// Sets the user namespace in an admitted spec: the host's if the user has chosen it, else that of the cluster's setting
 /// if the tasks are new or replaced anyway, else that of `before`.
@@ -75,7 +79,9 @@ fn of_new_tasks(view: &View, before: Option<&ServiceSpec>, spec: &ServiceSpec, s
         || before.into_iter().chain(newest).any(|spec| userns(spec) == Userns::Required);
     let keeps_running =
         before.is_some_and(|before| userns(before) != Userns::Host && is_restart(&before.task, &spec.task));
-    match was_required || cluster.spec.user_namespaces_required == Some(true) && !keeps_running {
+    match was_required && !has_foreign_owners(before, spec)
+        || cluster.spec.user_namespaces_required == Some(true) && !keeps_running
+    {
         true => Userns::Required,
         false => Userns::Private,
     }
@@ -91,11 +97,29 @@ pub(super) fn is_restart(old: &TaskSpec, new: &TaskSpec) -> bool {
     same == *old
 }
 
-/// Lets the tasks of a spec start only with a user namespace, where those are on.
-pub(super) fn require(view: &View, spec: &mut ServiceSpec) {
-    if view.cluster().is_some_and(|cluster| cluster.has_user_namespaces()) && userns(spec) != Userns::Host {
+/// Lets the tasks of a spec start only with a user namespace, where those are on. `before`: the stored spec.
+pub(super) fn require(view: &View, before: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
+    let is_on = view.cluster().is_some_and(|cluster| cluster.has_user_namespaces());
+    if is_on && userns(spec) != Userns::Host && !has_foreign_owners(before, spec) {
         set(spec, Userns::Required);
     }
+}
+
+/// True if the spec mounts a volume whose owners the kernel may be unable to map, so that a requirement would leave the service
+/// down. Only admins can give a volume options. A directory may be on any file system, so it counts only if the service already
+/// has it without a requirement.
+fn has_foreign_owners(before: Option<&ServiceSpec>, spec: &ServiceSpec) -> bool {
+    let before = before.filter(|before| userns(before) != Userns::Required);
+    spec.task.container.mounts.iter().any(|mount| {
+        let MountKind::Volume(volume) = &mount.kind else { return false };
+        let is_mappable = volume.options.get("type").is_none_or(|kind| MAPPABLE.contains(&kind.as_str()));
+        let is_same = |old: &Mount| {
+            old.source == mount.source
+                && matches!(&old.kind, MountKind::Volume(old) if old.options == volume.options)
+        };
+        let is_kept = before.is_some_and(|before| before.task.container.mounts.iter().any(is_same));
+        !is_mappable || !volume.options.is_empty() && is_kept
+    })
 }
 
 fn userns(spec: &ServiceSpec) -> Userns {

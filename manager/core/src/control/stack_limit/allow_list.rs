@@ -12,6 +12,7 @@ use swarm_types::container::security_label::LabelOptions;
 use swarm_types::container::user_namespace::{USERNS_LABEL, Userns};
 use swarm_types::container::{
     ContainerNetwork, ContainerSpec, LogDriver, Mount, MountKind, Privileges, VolumeMount,
+    is_default_capability,
 };
 use swarm_types::data::{DataKind, DataSpec};
 use swarm_types::domain::Domain;
@@ -33,8 +34,9 @@ use crate::allocator::subnet::address_pools;
 use crate::domain::{certificate, label_domain};
 use crate::store::{Draft, View};
 
-/// Beginnings of the labels that swarmd defines. Traefik's have their rows in `traefik::word`.
-const RESERVED: [&str; 2] = ["swarm.", "swarmd."];
+/// Beginning of the labels that swarmd may define later. Other programs use `swarm.` too, so only those with a row are ours.
+/// Traefik's have their rows in `traefik::word`.
+const RESERVED: &str = "swarmd.";
 /// Reserved labels, each with true if the user may set it. A key that ends with a dot stands for all that begin so.
 const LABELS: [(&str, bool); 10] = [
     (port_source::LABEL_PREFIX, true),
@@ -76,9 +78,10 @@ fn label(rights: &Rights, old: Option<&Labels>, new: &Labels) -> Option<String> 
         let row = LABELS.iter().find(|(row, _)| *row == key || row.ends_with('.') && key.starts_with(row));
         let is_kept = old.is_some_and(|old| old.get(key) == Some(value));
         match row {
+            Some((USERNS_LABEL, _)) => is_kept,
             Some((_, is_allowed)) => *is_allowed,
             None if key == STACK_LABEL => is_kept || rights.owns(new),
-            None => is_kept || !RESERVED.iter().any(|start| key.starts_with(start)),
+            None => is_kept || !key.starts_with(RESERVED),
         }
     };
     new.iter().find(|(key, value)| !is_allowed(key, value)).map(|(key, _)| format!("the label {key}"))
@@ -92,7 +95,7 @@ pub(super) fn service(
     new: &ServiceSpec,
 ) -> Option<String> {
     let ServiceSpec {
-        annotations: Annotations { name: _, labels },
+        annotations: Annotations { name, labels },
         task,
         mode: _,
         schedule: _,
@@ -110,7 +113,12 @@ pub(super) fn service(
     let is_foreign =
         |secret: &&String| !is_visible(draft, rights, Kind::Data(DataKind::Secret), secret).unwrap_or(false);
     let mut changed = domains.iter().filter(|domain| old.is_none_or(|old| !old.domains.contains(domain)));
-    forbidden(draft, rights, task)
+    let mut task = TaskSpec::clone(task);
+    // An admin's exemption stays.
+    if old.is_some_and(|old| old.task.container.privileges.userns == Userns::Host) {
+        task.container.privileges.userns = Userns::Unset;
+    }
+    forbidden(draft, rights, name, &task)
         .or_else(|| label(rights, old.map(|old| &old.annotations.labels), labels))
         .or_else(|| label(rights, old.map(|old| &old.task.container.labels), &task.container.labels))
         .or_else(|| certificates.values().find(is_foreign).map(|name| outside("secret", name)))
@@ -148,8 +156,8 @@ fn outside(kind: &str, name: &str) -> String {
     format!("the {kind} {name} from outside of its stack")
 }
 
-/// Returns a setting with which tasks reach their node, or something outside of the user's stacks.
-pub fn forbidden(view: &View, rights: &Rights, task: &TaskSpec) -> Option<String> {
+/// Returns a setting with which tasks reach their node, or something outside of the user's stacks. `service`: the name of theirs.
+pub fn forbidden(view: &View, rights: &Rights, service: &str, task: &TaskSpec) -> Option<String> {
     let TaskSpec {
         container: spec,
         resources: _,
@@ -168,14 +176,14 @@ pub fn forbidden(view: &View, rights: &Rights, task: &TaskSpec) -> Option<String
         let annotations = &view.network(network)?.spec.annotations;
         (!rights.owns(&annotations.labels)).then(|| outside("network", &annotations.name))
     };
-    container(view, rights, spec)
+    container(view, rights, service, spec)
         .or_else(|| {
             first([(*standalone != StandaloneSettings::default(), "settings of standalone containers")])
         })
         .or_else(|| networks.iter().find_map(attachment))
 }
 
-fn container(view: &View, rights: &Rights, spec: &ContainerSpec) -> Option<String> {
+fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) -> Option<String> {
     let ContainerSpec {
         image: _,
         entrypoint: _,
@@ -223,7 +231,7 @@ fn container(view: &View, rights: &Rights, spec: &ContainerSpec) -> Option<Strin
     privileges(granted)
         .or_else(|| first(settings))
         .or_else(|| log_option.map(|key| format!("the log option {key}")))
-        .or_else(|| mounts.iter().find_map(|one| mount(view, rights, one)))
+        .or_else(|| mounts.iter().find_map(|one| mount(view, rights, service, one)))
         .or_else(|| file.map(|file| outside(file.kind.as_str(), &file.spec.annotations.name)))
 }
 
@@ -246,14 +254,14 @@ fn privileges(privileges: &Privileges) -> Option<String> {
     };
     first([
         (*privileged, "all privileges"),
-        (!cap_add.is_empty(), "added capabilities"),
+        (!cap_add.iter().all(|name| is_default_capability(name)), "added capabilities"),
         (!devices.is_empty(), "host devices"),
         (*no_seccomp || *labels != LabelOptions::default(), "its own security options"),
         (*host_pid || *host_ipc || host_userns, "a host namespace"),
     ])
 }
 
-fn mount(view: &View, rights: &Rights, mount: &Mount) -> Option<String> {
+fn mount(view: &View, rights: &Rights, service: &str, mount: &Mount) -> Option<String> {
     let Mount { kind, source, target: _, read_only: _ } = mount;
     let VolumeMount {
         no_copy: _,
@@ -280,7 +288,11 @@ fn mount(view: &View, rights: &Rights, mount: &Mount) -> Option<String> {
             return None;
         }
         Some(_) => false,
-        None => options.is_empty() && is_local(driver) && is_own_name(view, rights, source),
+        None => {
+            options.is_empty()
+                && is_local(driver)
+                && is_own_name(view, rights, &source.replace(' ', "").replace("{{.Service.Name}}", service))
+        }
     };
     match may_mount {
         true => label(rights, None, labels),
@@ -295,7 +307,7 @@ fn is_local(driver: &str) -> bool {
 /// True for an anonymous volume, and for a name or template that can only stand for volumes of the user's stacks.
 fn is_own_name(view: &View, rights: &Rights, name: &str) -> bool {
     let fixed = name.split("{{").next().unwrap_or_default();
-    let rest = PLACEHOLDERS.iter().fold(name.replace(' ', ""), |rest, known| rest.replace(*known, ""));
+    let rest = PLACEHOLDERS.iter().fold(name.to_owned(), |rest, known| rest.replace(*known, ""));
     let may_be_meant = |other: &&Arc<Volume>| other.spec.annotations.name.starts_with(fixed);
     name.is_empty()
         || (rights.owns_name(fixed)

@@ -232,7 +232,8 @@ enum Command {
 }
 
 fn command() -> impl Strategy<Value = Command> {
-    let labels = vec![certificate::LABEL, label_domain::LABEL, registry_login::REPOSITORY_LABEL, "swarm.new"];
+    let labels =
+        vec![certificate::LABEL, label_domain::LABEL, registry_login::REPOSITORY_LABEL, "swarmd.new"];
     prop_oneof![
         4 => (any::<[bool; OWN.len()]>(), prop::option::weighted(0.4, 0..FOREIGN.len()))
             .prop_map(|(own, foreign)| Command::Deploy(own, foreign)),
@@ -400,6 +401,52 @@ fn the_port_of_an_authentication_service_is_not_free() {
             ..Default::default()
         });
         assert_eq!(world.deploy(true, web).is_ok(), is_allowed, "{published}");
+    }
+}
+
+#[test]
+fn an_exemption_survives_the_deploys_of_the_user() {
+    let with = |userns: Userns, image: &str| {
+        let mut web = spec("shop", "web", []);
+        let container = &mut Arc::make_mut(&mut web.task).container;
+        (container.privileges.userns, container.image) = (userns, image.into());
+        web
+    };
+    let mut world = World::new();
+    world.deploy(true, with(Userns::Unset, "a")).unwrap();
+    assert!(world.deploy(true, with(Userns::Host, "a")).unwrap_err().contains("a host namespace"));
+    world.deploy(false, with(Userns::Host, "a")).unwrap();
+    for (sent, image) in [(Userns::Host, "b"), (Userns::Unset, "c")] {
+        world.deploy(true, with(sent, image)).unwrap();
+        assert_eq!(world.userns("shop_web"), Some(Userns::Host));
+    }
+}
+
+#[test]
+fn a_volume_of_an_admin_that_may_rule_a_namespace_out_lifts_the_requirement() {
+    use swarm_types::container::{Mount, MountKind, VolumeMount};
+    let with = |kind: &str, image: &str| {
+        let options =
+            [("type", kind), ("device", "/data")].map(|(key, value)| (key.into(), value.into())).into();
+        let kind = MountKind::Volume(VolumeMount { options, ..VolumeMount::default() });
+        let mut web = spec("shop", "web", []);
+        let container = &mut Arc::make_mut(&mut web.task).container;
+        container.mounts =
+            vec![Mount { kind, source: "shop_data".into(), target: "/data".into(), read_only: false }];
+        container.image = image.into();
+        web
+    };
+    for (kind, is_new, expected) in
+        [("ramfs", true, Userns::Private), ("ext4", false, Userns::Private), ("ext4", true, Userns::Required)]
+    {
+        let mut world = World::new();
+        assert!(world.deploy(true, with(kind, "a")).unwrap_err().contains("may not have"));
+        world.deploy(false, with(kind, "a")).unwrap();
+        if is_new {
+            world.remove(false, "shop_web").unwrap();
+        }
+        world.deploy(true, with(kind, "b")).unwrap();
+        assert_eq!(world.userns("shop_web"), Some(expected), "{kind}, {is_new}");
     }
 }
 

@@ -102,6 +102,19 @@ fn a_service_gets_nothing_of_the_host() {
 }
 
 #[test]
+fn settings_that_grant_nothing_are_allowed() {
+    let adding =
+        |name: &'static str| created(|task| task.container.privileges.cap_add.push(name.into())).is_empty();
+    assert_eq!(["net_bind_service", "CAP_CHOWN", "MKNOD", "ALL"].map(adding), [true, true, false, false]);
+    let labeled = |key: &'static str| {
+        created(|task| drop(task.container.labels.insert(key.into(), "1".into()))).is_empty()
+    };
+    assert_eq!(["swarm.autoscaler", "swarm.registry", "swarmd.later"].map(labeled), [true, false, false]);
+    let volume = MountKind::Volume(VolumeMount::default());
+    assert_eq!(mounted("{{ .Service.Name }}-{{.Task.Slot}}", volume), "");
+}
+
+#[test]
 fn a_service_gets_nothing_of_another_stack() {
     let may_mount = |name: &str| mounted(name, MountKind::Volume(VolumeMount::default())).is_empty();
     assert_eq!(["", "shop_data", "shop_{{ .Task.Slot }}"].map(may_mount), [true; 3]);

@@ -176,7 +176,9 @@ impl Scope {
         let task = id.parse::<TaskId>().ok().and_then(|id| view.task(&id));
         let task = task.filter(|task| self.rights.owns(&task.service_annotations.labels));
         let task = task.ok_or_else(|| missing(Kind::Task, id))?;
-        match stack_limit::forbidden(&view, &self.rights, &task.spec).filter(|_| right == Right::Exec) {
+        match stack_limit::forbidden(&view, &self.rights, &task.service_annotations.name, &task.spec)
+            .filter(|_| right == Right::Exec)
+        {
             Some(setting) => Err(beyond(
                 &self.rights,
                 &format!("access to task {} is denied: it has {setting}", task.name()),
