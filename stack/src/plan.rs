@@ -105,7 +105,7 @@ pub enum Step {
         /// Differences between the two.
         differences: Vec<Difference>,
     },
-    /// Send the spec of a service again, which resumes its paused update and replaces tasks that have failed for good.
+    /// Send the spec of a service again, which resumes its paused update and replaces tasks that have failed permanently.
     RetryService {
         /// Existing service.
         old: Box<Service>,

@@ -235,7 +235,7 @@ async fn any_file_follows_any_other_and_can_be_undone() {
     let (from, to) = wanted.split_once("..").unwrap_or(("0", &wanted));
     let seeds = from.parse::<u64>().unwrap()..to.parse().unwrap();
     let cluster = cluster().await;
-    // Each failure prints its commands; the other pairs go on.
+    // Each failure prints its commands; the other pairs continue.
     let pair = |seed| {
         AssertUnwindSafe(try_pair(&cluster, seed)).catch_unwind().map(move |result| result.or(Err(seed)))
     };

@@ -114,7 +114,7 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
     }
 }
 
-/// Returns the service with new tasks due, if one has failed for good. The previous spec stays: this is no other release.
+/// Returns the service with new tasks due, if one has failed permanently. The previous spec stays: this is not a new release.
 pub(crate) fn retry(view: &View, service: &Service) -> Option<Service> {
     if service.pending.is_some() || !rollout::has_given_up(view, service) {
         return None;

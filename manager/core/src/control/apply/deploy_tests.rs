@@ -159,7 +159,7 @@ fn a_port_that_its_service_still_needs_is_refused() {
 }
 
 #[test]
-fn the_same_spec_runs_again_only_what_has_failed_for_good() {
+fn the_same_spec_runs_again_only_what_has_failed_permanently() {
     for mode in [Mode::ReplicatedJob { completions: 1, concurrent: 1 }, Mode::Replicated { replicas: 1 }] {
         let (mut world, spec) = (world(), once("bad", mode));
         deploy(&mut world, &[&spec]).unwrap();
