@@ -106,5 +106,5 @@ fn best_of(ranks: impl Iterator<Item = Rank>, fitting: usize) -> Option<(usize, 
 }
 
 fn may_be_on(spec: &TaskSpec, needs: &Needs, group: &GroupKey, info: &NodeInfo) -> bool {
-    check(spec, needs, &group.service, info).is_none() && needs.suits_company(info.node().map(|node| &**node))
+    check(spec, needs, &group.service, info).is_none() && needs.suits_company(info)
 }

@@ -20,6 +20,7 @@ use swarm_types::volume::{self, VolumeMove};
 use super::advice::{minute, state};
 use super::cache;
 use super::filter::FilterReason;
+use super::node_info::NodeInfo;
 use super::volume::{Company, Home, home};
 use crate::control::encryption::encrypts;
 use crate::store::View;
@@ -175,14 +176,16 @@ impl Needs {
         }
     }
 
-    /// Removes the other services, so that only the task itself counts.
-    pub(super) fn alone(self) -> Needs {
-        Needs { company: None, ..self }
+    /// Requires less for the other services. Returns false if only the task itself counts already.
+    pub(super) fn relax(&mut self) -> bool {
+        let Some(company) = self.company.take() else { return false };
+        self.company = company.relaxed();
+        true
     }
 
     /// False if services that share a new volume with the task could not be on the node.
-    pub(super) fn suits_company(&self, node: Option<&Node>) -> bool {
-        self.company.as_ref().is_none_or(|company| node.is_some_and(|node| company.may_be_on(node)))
+    pub(super) fn suits_company(&self, info: &NodeInfo) -> bool {
+        self.company.as_ref().is_none_or(|company| company.may_be_on(info))
     }
 
     /// True if some of the volumes have data, and the node has the newest data of all those; also if the node has the

@@ -47,8 +47,7 @@ pub(super) fn find(
         needs = needs.with_company(view);
     }
     let mut nodes = choose(table, spec, &needs, key, count, now);
-    if nodes.is_empty() && decides {
-        needs = needs.alone();
+    while nodes.is_empty() && needs.relax() {
         nodes = choose(table, spec, &needs, key, count, now);
     }
     Placement { is_first: decides && !nodes.is_empty(), needs, nodes }

@@ -2,7 +2,7 @@
 //!
 //! Reads:   a volume, the tasks on the nodes that have had it, services that share volumes.
 //! Writes:  nothing.
-//! Never:   checks the free resources of a node.
+//! Never:   reserves resources for tasks that are not placed yet.
 //! Start:   [`home`], [`Company`].
 //!
 //! The rules are in `docs/volumes.md`. In short: the data is where a task last used it; a new volume is created where
@@ -12,13 +12,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::NodeId;
-use swarm_types::node::Node;
-use swarm_types::service::Service;
+use swarm_types::service::{Mode, Service};
 use swarm_types::task::TaskSpec;
+use swarm_types::task::resources::Resources;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::volume::Volume;
 
 use super::filter;
+use super::node_info::NodeInfo;
 use crate::store::View;
 use crate::volume::standby::restored;
 
@@ -31,7 +32,7 @@ pub(super) enum Home {
     On(BTreeSet<NodeId>),
     /// All nodes but these, which have older copies: the volume was started empty again.
     NotOn(BTreeSet<NodeId>),
-    /// No node: several have data, and the release that placed it did not record which copy is the newest; or the
+    /// No node: several have data, and there is no record of which copy is the newest; or the
     /// volume may have failed over after the backup from which the cluster was restored.
     Unknown(BTreeSet<NodeId>),
 }
@@ -88,7 +89,9 @@ fn is_of_nodes(view: &View, name: &str) -> bool {
 /// data will be for all, so it is placed on a node that suits the others as well.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Company {
-    specs: Vec<Arc<TaskSpec>>,
+    services: Vec<Arc<Service>>,
+    /// True if a node must have room for all their tasks.
+    needs_room: bool,
     /// Nodes that already have their data; only used if there is exactly one.
     homes: BTreeSet<NodeId>,
 }
@@ -97,19 +100,19 @@ impl Company {
     /// Collects the services that use one of the volumes `names`, or a volume of a service found in this way.
     pub(super) fn of(view: &View, mut names: BTreeSet<String>) -> Company {
         let mut others: Vec<&Arc<Service>> = view.services().filter(|s| is_bound(s)).collect();
-        let mut specs = Vec::new();
+        let mut services = Vec::new();
         loop {
-            let before = specs.len();
+            let before = services.len();
             others.retain(|service| {
                 let own: Vec<String> = bound(service).collect();
                 let is_one = own.iter().any(|name| names.contains(name));
                 if is_one {
                     names.extend(own);
-                    specs.push(service.spec.task.clone());
+                    services.push(Arc::clone(service));
                 }
                 !is_one
             });
-            if specs.len() == before {
+            if services.len() == before {
                 break;
             }
         }
@@ -119,13 +122,43 @@ impl Company {
                 Home::On(nodes) if nodes.len() == 1 => nodes.first().copied(),
                 Home::On(_) | Home::Anywhere | Home::NotOn(_) | Home::Unknown(_) => None,
             });
-        Company { homes: homes.collect(), specs }
+        Company { homes: homes.collect(), services, needs_room: true }
+    }
+
+    /// Returns the next weaker requirement, for a task that has found no node; none if only the task itself is left to count.
+    pub(super) fn relaxed(self) -> Option<Company> {
+        self.needs_room.then_some(Company { needs_room: false, ..self })
     }
 
     /// True if the other services could run on the node as well.
-    pub(super) fn may_be_on(&self, node: &Node) -> bool {
+    pub(super) fn may_be_on(&self, info: &NodeInfo) -> bool {
+        let Some(node) = info.node() else { return false };
         let is_home = self.homes.len() != 1 || self.homes.contains(&node.id);
-        is_home && self.specs.iter().all(|spec| filter::placement(spec, node).is_none())
+        is_home
+            && self.services.iter().all(|service| filter::placement(&service.spec.task, node).is_none())
+            && (!self.needs_room || self.fits(info))
+    }
+
+    /// True if the node has room for the tasks that it does not have yet.
+    fn fits(&self, info: &NodeInfo) -> bool {
+        let mut wanted = Resources::default();
+        for service in &self.services {
+            let tasks = match service.spec.mode {
+                Mode::Replicated { replicas } => replicas,
+                Mode::ReplicatedJob { completions, concurrent } => completions.min(concurrent),
+                Mode::Global | Mode::GlobalJob => 1,
+            };
+            let missing = tasks.saturating_sub(info.tasks_of(&service.id).into());
+            if missing > 0 && filter::check_totals(&service.spec.task, &service.id, info).is_some() {
+                return false;
+            }
+            let each = service.spec.task.resources.reservations;
+            wanted = wanted.plus(Resources {
+                nano_cpus: each.nano_cpus.saturating_mul(missing),
+                memory_bytes: each.memory_bytes.saturating_mul(missing),
+            });
+        }
+        info.free().covers(wanted)
     }
 }
 

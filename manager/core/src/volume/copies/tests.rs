@@ -164,6 +164,23 @@ fn tasks_that_share_a_new_volume_start_together() {
 }
 
 #[test]
+fn services_that_share_a_new_volume_get_a_node_with_room_for_all() {
+    // Nodes have 4 CPUs, and `a` is preferred because it has fewer tasks.
+    for (replicas, constraint, expected) in [(2, "node.role==worker", "bbb"), (9, "node.hostname==b", "bbbb")]
+    {
+        let mut world = Testbed::new(&["a", "b"]);
+        world.service(service("big").reserve(2, 0).constraint("node.hostname==a").build());
+        world.service(service("small").replicas(5).constraint("node.hostname==b").build());
+        world.settle(HOUR);
+        let sharing = |name| with_volume(name, "files", Follow::Require).reserve(1, 0);
+        let app = world.service(sharing("app").build());
+        let worker = world.service(sharing("worker").replicas(replicas).constraint(constraint).build());
+        world.settle(HOUR);
+        assert_eq!([places(&world, &app), places(&world, &worker)].concat().concat(), expected);
+    }
+}
+
+#[test]
 fn services_that_are_linked_by_volumes_start_together() {
     let mut world = Testbed::new(&["a", "b", "c"]);
     let mut both = with_volume("backup", "one", Follow::Require).build();
