@@ -392,6 +392,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn files_that_tasks_wrote_without_the_options_of_their_volume_stay_in_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(Noon)).unwrap();
+        let mut mount = VolumeMount { generation: 5, ..VolumeMount::default() };
+        fs::write(volumes.ready("data", &mount, "").await.unwrap().join("x"), "").unwrap();
+        mount.options.insert("type".into(), "nfs".into());
+        assert_eq!(volumes.outdated("data", &mount).unwrap(), None);
+        assert!(volumes.ready("data", &mount, "").await.unwrap().join("x").exists());
+    }
+
+    #[tokio::test]
     async fn volumes_are_made_once_and_go_with_their_containers() {
         let dir = tempfile::tempdir().unwrap();
         let open = || Volumes::open(dir.path().join("volumes"), "/none".into(), Arc::new(Noon)).unwrap();

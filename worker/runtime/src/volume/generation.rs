@@ -58,8 +58,9 @@ impl Volumes {
         if takes_options && !is_empty(&self.data(name)) {
             let path = self.data(name);
             let path = path.display();
-            if record.generation.is_none() {
-                // The first releases did not mount the volume for `docker run`. Their data is used as it is.
+            if record.generation.is_none_or(|generation| generation == mount.generation) {
+                // Earlier releases did not mount this volume for `docker run`, or if its name was a template. Their data is
+                // used as it is.
                 tracing::warn!(volume.name = name, %path, "volume not mounted: move the files of an older release away, then remove the volume here");
                 return Ok(record);
             }

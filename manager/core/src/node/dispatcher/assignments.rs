@@ -22,6 +22,7 @@ use swarm_types::container::{CONTAINER_LEVEL, Mount, MountKind};
 use swarm_types::data::{DataObject, DataReference};
 use swarm_types::id::{DataId, NodeId, SessionId, TaskId};
 use swarm_types::network::port_source::{self, PortSources};
+use swarm_types::node::NodeDescription;
 use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::task::placement::Constraint;
 use swarm_types::task::state::TaskState;
@@ -34,6 +35,8 @@ use crate::store::{Event, Object, View};
 
 /// Feature level of the first release whose nodes keep the data of a volume that a restored cluster creates again.
 const KEEPS_DATA_LEVEL: u32 = 4;
+/// Feature level of the first release whose nodes do not mount over the files that tasks wrote without the volume's options.
+const KEEPS_FILES_LEVEL: u32 = 5;
 
 /// A message for one session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -243,7 +246,7 @@ impl Assignments {
 /// Returns a task as its node gets it. A node that was downgraded after the task was scheduled would ignore its newer settings,
 /// such as a required user namespace. It is to end the task instead of starting it, and the restart policy replaces it.
 fn as_sent(view: &View, level: Option<u32>, task: Arc<Task>) -> Arc<Task> {
-    let mut task = with_generations(view, level, task);
+    let mut task = with_generations(view, level, with_options(view, level, task));
     let needs_lease = |mount: &Mount| matches!(&mount.kind, MountKind::Volume(volume) if volume.needs_lease);
     let needed = |spec: &TaskSpec| {
         let of_volumes =
@@ -306,6 +309,33 @@ fn generation_for(view: &View, node: &NodeId, level: Option<u32>, name: &str) ->
     if would_delete && !is_removed { 0 } else { generation }
 }
 
+/// Adds the options of the volumes whose names are templates. Other mounts have them from the service's spec.
+fn with_options(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc<Task> {
+    let node = view.node(&task.node).filter(|_| level.is_none_or(|level| level >= KEEPS_FILES_LEVEL));
+    let Some(NodeDescription { hostname, platform, .. }) = node.map(|node| &node.description) else {
+        return task;
+    };
+    for at in 0..task.spec.container.mounts.len() {
+        let Mount { kind: MountKind::Volume(volume), source, .. } = &task.spec.container.mounts[at] else {
+            continue;
+        };
+        if !volume.options.is_empty() || !source.contains("{{") {
+            continue;
+        }
+        let name = template::with_fields(&task, &task.node, hostname, platform, |all| {
+            template::setting(source, all)
+        });
+        let known = name.ok().and_then(|name| view.volume_by_name(&name));
+        if let Some(known) = known.filter(|known| !known.spec.options.is_empty())
+            && let MountKind::Volume(volume) =
+                &mut Arc::make_mut(&mut Arc::make_mut(&mut task).spec).container.mounts[at].kind
+        {
+            volume.options.clone_from(&known.spec.options);
+        }
+    }
+    task
+}
+
 /// Adds the generations of its volumes to a task: they show a node which data should have been removed while it was
 /// away. Also sets whether the volumes need reflinks and leases.
 fn with_generations(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc<Task> {
@@ -348,6 +378,32 @@ mod tests {
 
     use super::*;
     use crate::store::Draft;
+
+    #[test]
+    fn a_mount_whose_name_is_a_template_gets_the_options_of_its_volume() {
+        let mut draft = Draft::new(View::default(), Timestamp(1));
+        draft.put_node(testing::node("n"));
+        for name in ["data-1", "data-n"] {
+            let mut volume = Volume { id: name.into(), ..Volume::default() };
+            volume.spec.annotations.name = name.into();
+            volume.spec.options.insert("device".into(), format!("/{name}"));
+            draft.put_volume(volume);
+        }
+        for (source, slot, level, expected) in [
+            ("data-{{.Task.Slot}}", 1, CONTAINER_LEVEL, Some("/data-1")),
+            ("data-{{.Task.Slot}}", 2, CONTAINER_LEVEL, None),
+            ("data-{{.Node.Hostname}}", 0, CONTAINER_LEVEL, Some("/data-n")),
+            ("data-{{.Task.Slot}}", 1, KEEPS_FILES_LEVEL - 1, None),
+        ] {
+            let mut task = Task { id: "t".into(), node: "n".into(), slot, ..Task::default() };
+            let kind = MountKind::Volume(VolumeMount::default());
+            let mount = Mount { kind, source: source.into(), target: "/data".into(), read_only: false };
+            Arc::make_mut(&mut task.spec).container.mounts.push(mount);
+            let sent = as_sent(&draft, Some(level), Arc::new(task));
+            let MountKind::Volume(volume) = &sent.spec.container.mounts[0].kind else { panic!("a volume") };
+            assert_eq!(volume.options.get("device").map(String::as_str), expected, "{source} {slot} {level}");
+        }
+    }
 
     #[test]
     fn a_downgraded_node_does_not_start_a_task_that_it_does_not_support() {
