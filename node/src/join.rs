@@ -12,6 +12,7 @@ use swarm_proto::v1;
 use swarm_sys::error::chain;
 use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::time::Clock;
+use swarm_types::volume::HeldVolume;
 use tonic::Code;
 use tonic::transport::Channel;
 use v1::ca_client::CaClient;
@@ -100,6 +101,7 @@ pub(crate) struct Application {
     pub(crate) token: String,
     pub(crate) availability: v1::Availability,
     pub(crate) hostname: String,
+    pub(crate) volumes: Vec<HeldVolume>,
     /// The same key for all attempts, by which the managers recognise repeated requests.
     pub(crate) key: NodeKey,
 }
@@ -127,13 +129,14 @@ pub(crate) async fn join(
         (addr, true) => JoinError::OtherCluster { addr, source },
         (addr, false) => JoinError::Connect { addr, source },
     })?;
-    let key = wish.key.clone();
+    let Application { key, volumes, .. } = wish.clone();
     let request = v1::JoinClusterRequest {
         token: wish.token.clone(),
         csr: key.request()?.into(),
         availability: wish.availability.into(),
         hostname: wish.hostname.clone(),
         level: swarm_proto::level::CURRENT,
+        volumes: volumes.iter().map(Into::into).collect(),
     };
     let answer = CaClient::new(channel).join_cluster(request).await.map_err(JoinError::Refused)?.into_inner();
     let root = pin.root().ok_or(JoinError::NoRoot)?;

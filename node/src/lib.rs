@@ -14,6 +14,7 @@ mod connection_limit;
 mod docker_api;
 mod entropy;
 mod executor;
+mod held_volumes;
 mod host_check;
 mod info;
 mod join;

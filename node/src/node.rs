@@ -209,6 +209,7 @@ impl Node {
             description: self.describe_as_manager().await,
             availability: place.availability.into(),
             membership: ManagerMembership { raft_id: 1, addr: place.advertise.to_string() },
+            volumes: crate::held_volumes::list(&*self.machine.executor).await,
         };
         let start = Start::Found(Box::new(founding));
         Ok((self.start_first(credentials, (node, cluster), &place, start).await?, worker_token))

@@ -32,7 +32,7 @@ pub struct Volume {
     /// volumes.
     pub nodes: BTreeSet<NodeId>,
     /// Generation of the volume. Of two volumes with the same name, the later one has the higher generation, so that
-    /// nodes recognize data of a removed volume. 0: created by an older manager.
+    /// nodes recognize data of a removed volume. 0: created by an older manager, or with data from several machines.
     pub generation: u64,
     /// Copies by node that tasks of replicated services used and could write to. Copies of global services are not
     /// included: each belongs to its node, and none is newer than another.
@@ -67,6 +67,19 @@ pub struct VolumeCopy {
     /// End of that task, or the last use of the copy from which this one was made; zero: it has not ended, or the end is
     /// unknown.
     pub ended_at: Timestamp,
+}
+
+/// Data of a volume that a machine has when it creates or joins a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct HeldVolume {
+    /// Name and labels.
+    pub annotations: Annotations,
+    /// Container that used the data last; empty: unknown.
+    pub task: TaskId,
+    /// Last time at which the data may have changed, by the clock of the machine.
+    pub written_at: Timestamp,
+    /// True if the data is on a mounted file system.
+    pub has_options: bool,
 }
 
 /// Move of a volume's data between two nodes.

@@ -5,12 +5,13 @@
 //! Never:   touches data.
 //! Start:   [`control`], [`copies`].
 //!
-//! Files in reading order: `control.rs`, `copies.rs`, `shared.rs`, `left.rs`, `moving.rs`, `snapshot.rs`, `backup.rs`,
+//! Files in reading order: `control.rs`, `copies.rs`, `held.rs`, `shared.rs`, `left.rs`, `moving.rs`, `snapshot.rs`, `backup.rs`,
 //! `stack_data.rs`, `survey.rs`, `standby.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
 
 pub mod backup;
 pub mod control;
 pub mod copies;
+pub(crate) mod held;
 pub mod left;
 pub mod moving;
 pub(crate) mod shared;

@@ -102,7 +102,7 @@ pub enum ManagerError {
     Answer(String),
 }
 
-/// Largest message to the certificate authority; a certificate request with a token is much smaller.
+/// Largest message to the certificate authority; nodes limit the volumes in a request to join accordingly.
 const MAX_CA_MESSAGE_BYTES: usize = 64 << 10;
 /// Time for which a joining manager waits until it may vote.
 const VOTE_PATIENCE: Duration = Duration::from_secs(10);

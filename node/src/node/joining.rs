@@ -70,6 +70,7 @@ impl Node {
             token: request.token.clone(),
             availability,
             hostname: self.machine.hostname.clone(),
+            volumes: crate::held_volumes::list(&*self.machine.executor).await,
             key: NodeKey::generate().map_err(|e| Status::internal(chain(&e)))?,
         };
         *phase = Phase::Pending(pending.clone());

@@ -2,9 +2,10 @@
 
 use swarm_types::data::{Content, DataKind, DataObject, DataReference, DataSpec};
 use swarm_types::id::{NodeId, TaskId};
+use swarm_types::meta::Annotations;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::backup::VolumeBackups;
-use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
+use swarm_types::volume::{HeldVolume, MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
 
 use super::standby::{failover_in, failover_out, standby_in, standby_out};
 use super::volume_snapshot::{deploy_in, deploy_out};
@@ -152,6 +153,29 @@ impl TryFrom<v1::VolumeSpec> for VolumeSpec {
             snapshots: s.snapshots,
             standby: s.standby,
         })
+    }
+}
+
+impl From<&HeldVolume> for v1::HeldVolume {
+    fn from(held: &HeldVolume) -> Self {
+        v1::HeldVolume {
+            name: held.annotations.name.clone(),
+            labels: held.annotations.labels.clone(),
+            task_id: held.task.to_string(),
+            written_at_ms: held.written_at.0,
+            has_options: held.has_options,
+        }
+    }
+}
+
+impl From<v1::HeldVolume> for HeldVolume {
+    fn from(held: v1::HeldVolume) -> Self {
+        HeldVolume {
+            annotations: Annotations { name: held.name, labels: held.labels },
+            task: held.task_id.parse().unwrap_or_default(),
+            written_at: Timestamp(held.written_at_ms),
+            has_options: held.has_options,
+        }
     }
 }
 

@@ -21173,7 +21173,7 @@ pub struct GetRootCertificateResponse {
     #[prost(string, tag = "1")]
     pub root_cert_pem: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinClusterRequest {
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
@@ -21187,6 +21187,27 @@ pub struct JoinClusterRequest {
     /// Feature level of the sender. 0: release 0.2.0 or earlier.
     #[prost(uint32, tag = "420")]
     pub level: u32,
+    /// Volumes of tasks from an earlier membership, in this cluster or another one.
+    #[prost(message, repeated, tag = "810")]
+    pub volumes: ::prost::alloc::vec::Vec<HeldVolume>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeldVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Container that used the data last; empty: unknown.
+    #[prost(string, tag = "3")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub written_at_ms: u64,
+    /// The data is on a mounted file system.
+    #[prost(bool, tag = "5")]
+    pub has_options: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinClusterResponse {

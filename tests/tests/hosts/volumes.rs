@@ -24,6 +24,46 @@ fn volumes_of_services() {
     hosts.end();
 }
 
+#[test]
+fn data_is_found_after_a_node_joins_again() {
+    let hosts = Hosts::up(1, 1);
+    let create = |name: &str, flags: &str| {
+        let flags = format!("--name {name} --mount source={name},target=/data {flags}");
+        hosts.ok("m1", &format!("service create -q {flags} {RUN}"));
+        hosts.until_running("m1", name, 1).remove(0)
+    };
+    let has_data = |name: &str| hosts.ctl("m1", &format!("exec {name} cat /data/f")).out == name;
+    let join =
+        || hosts.ok("w1", &format!("join --token {} {}", hosts.token("m1", "worker"), hosts.address("m1")));
+    for host in ["m1", "w1"] {
+        let name = format!("db-{host}");
+        write(&hosts, &create(&name, &format!("--constraint node.hostname=={host}")), "/data/f", &name);
+    }
+    hosts.ok("w1", "leave");
+    hosts.until_node("m1", "w1", "Status", "Down");
+    until("check names the service", || hosts.ctl("m1", "check").out.contains("swarmctl why db-w1"));
+    join();
+    until("the service continues with its data", || has_data("db-w1"));
+
+    hosts.ok("w1", "leave");
+    hosts.ok("m1", "leave --force");
+    hosts.init("m1", "");
+    join();
+    // Without the reports, the tasks would go to the node that has fewer tasks.
+    hosts.ok(
+        "m1",
+        &format!("service create -q --name other --replicas 2 --constraint node.hostname==w1 {RUN}"),
+    );
+    create("db-w1", "");
+    hosts.ok(
+        "m1",
+        "service update -q --constraint-rm node.hostname==w1 --constraint-add node.hostname==m1 other",
+    );
+    create("db-m1", "");
+    assert!(has_data("db-w1") && has_data("db-m1"));
+    hosts.end();
+}
+
 fn mounts(h: &Hosts) {
     h.ok(
         "m2",

@@ -1,7 +1,7 @@
 //! Cluster: its creation, nodes that join, its settings and tokens.
 //!
 //! Reads:   the cluster, nodes.
-//! Writes:  Cluster; new nodes, and the first ingress network.
+//! Writes:  Cluster; new nodes with their volumes, and the first ingress network.
 //! Never:   generates keys or tokens: the caller passes them in.
 //! Start:   [`found`], [`join`].
 
@@ -11,10 +11,12 @@ use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::node::{Availability, ManagerMembership, Node, NodeDescription, NodeSpec, NodeStatus, Role};
 use swarm_types::valid;
+use swarm_types::volume::HeldVolume;
 
 use super::{Denied, in_sequence};
 use crate::allocator::subnet;
 use crate::store::Draft;
+use crate::volume::held;
 
 /// Initial content of a cluster.
 #[derive(Debug, Clone, Default)]
@@ -39,6 +41,8 @@ pub struct Founding {
     pub availability: Availability,
     /// Raft membership of the first node.
     pub membership: ManagerMembership,
+    /// Data on the first node's machine.
+    pub volumes: Vec<HeldVolume>,
 }
 
 /// Creates the first objects: the cluster, its first node, and the ingress network.
@@ -66,6 +70,7 @@ pub fn found(draft: &mut Draft, founding: Founding) -> Result<(), Denied> {
         manager: Some(founding.membership),
         ..new_node(founding.node, Role::Manager, founding.availability, String::new())
     });
+    held::record(draft, founding.node, &founding.volumes);
     // After the node, so that its subnet avoids the prefixes that the node's host uses.
     let ingress = subnet::ingress(draft, founding.cluster);
     draft.put_network(ingress.map_err(|e| Denied::Precondition(e.to_string()))?);
@@ -83,6 +88,8 @@ pub struct Joining {
     pub availability: Availability,
     /// Source address of its connection, without a port.
     pub addr: String,
+    /// Data on its machine.
+    pub volumes: Vec<HeldVolume>,
 }
 
 /// Adds a node to the cluster. Its state is `unknown` until its agent registers; a manager still has to join the Raft
@@ -111,6 +118,7 @@ pub fn join(draft: &mut Draft, joining: &Joining) -> Result<(), Denied> {
                 super::node::admit_manager(draft)?;
             }
             draft.put_node(new_node(id, joining.role, joining.availability, joining.addr.clone()));
+            held::record(draft, id, &joining.volumes);
             Ok(())
         }
     }

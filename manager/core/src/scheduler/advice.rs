@@ -14,6 +14,8 @@ use swarm_types::volume::{Purpose, Volume};
 
 use super::needs::Needs;
 use super::volume::{Home, home};
+use crate::control::resolve;
+use crate::node::absence::has_left;
 use crate::store::View;
 use crate::volume::stack_data::failed;
 use crate::volume::standby::{absence, restored};
@@ -56,7 +58,7 @@ pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
              `swarmctl volume rm --node NODE {name}`"
         )),
         Home::Unknown(nodes) => {
-            let nodes: Vec<String> = nodes.iter().map(|node| view.node_name(node)).collect();
+            let nodes: Vec<String> = nodes.iter().map(|node| reference(view, node)).collect();
             Some(format!(
                 "the newest copy of volume {name} is unknown: choose {} with `swarmctl volume use --node \
                  NODE {name}`",
@@ -81,14 +83,17 @@ fn remedy(view: &View, volume: &Volume, node: &NodeId) -> String {
     let name = &volume.spec.annotations.name;
     let others = other_data(view, volume, node).join(", or ");
     let place = view.node_name(node);
-    match view.node(node) {
+    let rejoin = "if that machine still has the data, join it to the cluster again; otherwise";
+    match view.node(node).filter(|node| !has_left(node)) {
         Some(node) if node.status.state == NodeState::Ready && !node.description.is_shutting_down => {
             format!("move it with `swarmctl volume move --to NODE {name}`")
         }
         Some(_) if others.is_empty() => format!("wait for {place}"),
         Some(_) => format!("wait for {place}; if it is permanently lost, {others}"),
-        None if others.is_empty() => format!("start empty with `swarmctl volume use --empty {name}`"),
-        None => others,
+        None if others.is_empty() => {
+            format!("{rejoin} start empty with `swarmctl volume use --empty {name}`")
+        }
+        None => format!("{rejoin} {others}"),
     }
 }
 
@@ -111,11 +116,17 @@ fn other_data(view: &View, volume: &Volume, node: &NodeId) -> Vec<String> {
     if let Some((older, copy)) =
         volume.older().into_iter().find(|(older, _)| older != node && is_ready(older))
     {
-        let (place, time) = (view.node_name(&older), minute(copy.used_at()));
+        let (place, time) = (reference(view, &older), minute(copy.used_at()));
         remedies
             .push(format!("use the older copy of {time} with `swarmctl volume use --node {place} {name}`"));
     }
     remedies
+}
+
+/// Returns the name of a node for a command, or its ID if the machine also has an earlier entry of that name.
+fn reference(view: &View, node: &NodeId) -> String {
+    let name = view.node_name(node);
+    if resolve::node(view, &name).is_ok_and(|found| found.id == *node) { name } else { node.to_string() }
 }
 
 /// Formats a duration of at least a minute, such as `9 min`. Rounded up.
@@ -131,6 +142,7 @@ fn span(time: Duration) -> String {
 pub(super) fn state(view: &View, id: &NodeId) -> &'static str {
     let Some(node) = view.node(id) else { return " (removed from the cluster)" };
     match (node.status.state, node.spec.availability) {
+        _ if has_left(node) => " (left the cluster)",
         _ if node.description.is_shutting_down => " (shutting down)",
         (NodeState::Ready, Availability::Active) => "",
         (NodeState::Ready, Availability::Pause) => " (paused)",

@@ -20,6 +20,7 @@ use swarm_types::volume::{Volume, VolumeCopy};
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
+use crate::node::absence::has_left;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::store::{Event, Object, View};
@@ -136,7 +137,7 @@ fn note(plan: &mut Plan, task: &Task, name: &str, mount: &VolumeMount, known: Op
     };
     // The removal of a node records when the tasks that were still there used their data last.
     let is_closed = |copy: &VolumeCopy| copy.task == task.id && !copy.ended_at.is_zero();
-    if node.is_none()
+    if node.is_none_or(|node| has_left(node))
         && (volume.newest().is_some_and(is_outdated) || volume.copies.get(&task.node).is_some_and(is_closed))
     {
         // An older copy is lost with its node.

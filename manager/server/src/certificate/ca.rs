@@ -230,8 +230,14 @@ impl v1::ca_server::Ca for CaApi {
         let (ttl, addr) = (cluster.spec.cert_expiry, remote.map(|addr| addr.ip()));
         let grant = Grant { node: id, role: cert_role(role), cluster: cluster.id, ttl, addr };
         let cert_pem = crate::certificate::rotation::issue(&cluster, &request.csr, &grant, now)?;
-        let joining =
-            Joining { node: id, role: wanted, availability: availability.into(), addr: String::new() };
+        let volumes = request.volumes.into_iter().map(Into::into).collect();
+        let joining = Joining {
+            node: id,
+            role: wanted,
+            availability: availability.into(),
+            addr: String::new(),
+            volumes,
+        };
         self.shared
             .write(|draft, _| control::cluster::join(draft, &joining).map(|()| set_role(draft, &id, role)))
             .await?;

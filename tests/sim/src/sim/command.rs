@@ -134,7 +134,10 @@ impl Command {
             }
             Command::Join { host, node, role } => {
                 let (availability, addr) = (Availability::Active, format!("10.0.0.{host}"));
-                control::cluster::join(draft, &Joining { node: *node, role: *role, availability, addr })
+                control::cluster::join(
+                    draft,
+                    &Joining { node: *node, role: *role, availability, addr, volumes: Vec::new() },
+                )
             }
             Command::SetRole(node, role) => {
                 node::promotion::set_role(draft, node, *role);

@@ -104,6 +104,7 @@ impl Sim {
                 role: if manages { Role::Manager } else { Role::Worker },
                 availability: if manages { Availability::Drain } else { Availability::Active },
                 addr: addr_of(n),
+                volumes: Vec::new(),
             };
             cluster::join(&mut draft, &joining).expect("the first nodes may join");
             if manages {
