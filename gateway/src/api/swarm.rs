@@ -92,14 +92,17 @@ pub(crate) async fn join(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
         data_path_addr: join.data_path_addr,
     };
     let answer = daemon.local().join(request).await.map_err(place)?.into_inner();
-    match answer.joined {
-        true => Ok(reply::empty(StatusCode::OK)),
-        false => Err(Problem::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use \
-             the \"docker info\" command to see the current swarm status of your node.",
-        )),
+    if answer.joined {
+        return Ok(reply::empty(StatusCode::OK));
     }
+    let info = daemon.local().info(v1::InfoRequest {}).await;
+    let cause = info.ok().map(|info| info.into_inner().error).filter(|cause| !cause.is_empty());
+    let text = format!(
+        "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use \
+         the \"docker info\" command to see the current swarm status of your node.{}",
+        cause.map(|cause| format!(" Last error: {cause}")).unwrap_or_default()
+    );
+    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
 pub(crate) async fn leave(daemon: &Daemon, call: &Call) -> Outcome<Reply> {

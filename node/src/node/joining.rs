@@ -35,18 +35,23 @@ pub(super) struct Pending {
     pub(super) trouble: Arc<std::sync::Mutex<String>>,
 }
 
-fn given_up() -> Status {
-    Status::cancelled("the join was canceled by `leave`")
+impl Pending {
+    fn given_up(&self) -> Status {
+        let by = if self.left.is_cancelled() { "`leave`" } else { "a later `join`" };
+        Status::cancelled(format!("the join was canceled by {by}"))
+    }
 }
 
 impl Node {
-    /// Joins a cluster.
+    /// Joins a cluster, instead of a join that is still pending.
     pub(crate) async fn join(
         self: &Arc<Self>,
         mut request: v1::JoinRequest,
     ) -> Result<v1::JoinResponse, Status> {
         let mut phase = self.phase.lock().await;
-        must_be_free(&phase)?;
+        if !matches!(*phase, Phase::Pending(_)) {
+            must_be_free(&phase)?;
+        }
         join::token(&request.token).map_err(|e| Status::invalid_argument(chain(&e)))?;
         if request.remote_addrs.is_empty() {
             return Err(Status::invalid_argument("a manager address is required to join a swarm"));
@@ -65,6 +70,15 @@ impl Node {
         if !request.advertise_addr.is_empty() {
             addr::advertise(&request.advertise_addr, listen, None, &known).map_err(|e| bad_addr(&e))?;
         }
+        // The earlier join may have the wrong address. It completes only if a manager has already accepted it.
+        if let Phase::Pending(earlier) = &*phase {
+            let earlier = earlier.clone();
+            drop(phase);
+            earlier.stop.cancel();
+            earlier.ended.cancelled().await;
+            phase = self.phase.lock().await;
+            must_be_free(&phase)?;
+        }
         let pending = Pending::default();
         let wish = Application {
             token: request.token.clone(),
@@ -76,7 +90,7 @@ impl Node {
         *phase = Phase::Pending(pending.clone());
         drop(phase);
         let node = self.clone();
-        // Continues when the caller disconnects; `leave` or the daemon's end stop it.
+        // Continues when the caller disconnects; `leave`, another join or the daemon's end stop it.
         #[allow(clippy::disallowed_methods)]
         let joining = tokio::spawn(async move { node.join_until_stopped(request, wish, pending).await });
         match tokio::time::timeout(JOIN_PATIENCE, joining).await {
@@ -97,7 +111,7 @@ impl Node {
             joined = self.find_manager(&request.remote_addrs, &wish, &pending) => joined,
             () = pending.stop.cancelled() => {
                 *self.phase.lock().await = Phase::Inactive;
-                return Err(given_up());
+                return Err(pending.given_up());
             }
             () = self.stop.cancelled() => return Err(Status::unavailable("swarmd stops")),
         };
@@ -110,7 +124,7 @@ impl Node {
             Ok(active) if pending.left.is_cancelled() => {
                 let left = active.leave(&self.machine).await;
                 *phase = left.map_or_else(|e| Phase::Failed(chain(&e)), |_| Phase::Inactive);
-                Err(given_up())
+                Err(pending.given_up())
             }
             Ok(active) => {
                 let (node_id, is_manager) =

@@ -1,5 +1,6 @@
 //! Creating, joining and leaving a cluster, join tokens and cluster settings.
 
+use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
 use swarm_tests::hosts::{Hosts, poll, until};
@@ -301,6 +302,18 @@ fn daemon_restart_continues_a_pending_join(h: &mut Hosts) {
     until("inactive", || h.state("w1") == "inactive");
     leave_while_joining(h);
     h.init("m1", "");
-    h.ok("w1", &format!("join --token {} {}", h.token("m1", "worker"), h.address("m1")));
+    a_corrected_join_replaces_the_pending_one(h);
+}
+
+fn a_corrected_join_replaces_the_pending_one(h: &Hosts) {
+    let line = format!("join --token {} {}", h.token("m1", "worker"), h.address("m1"));
+    let mut mistaken = h.ctl_command("w1", &line.replace(":2377", ":2378"));
+    let mut mistaken = mistaken.stderr(std::process::Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(mistaken.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let first = lines.next().unwrap();
+    assert!(first.contains("Connection refused"), "{first}");
+    h.ok("w1", &line);
+    assert!(lines.any(|line| line.contains("canceled by a later `join`")));
+    assert!(!mistaken.wait().unwrap().success());
     h.until_node("m1", "w1", "Status", "Ready");
 }

@@ -1,6 +1,9 @@
 //! `swarmctl join`: adds this node to a cluster.
 
-use swarm_proto::v1::JoinRequest;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use swarm_proto::v1::{InfoRequest, JoinRequest};
 use swarm_types::node::Availability;
 
 use super::over_ssh::{self, SshFlags};
@@ -8,6 +11,9 @@ use crate::client::{Client, on_this_machine};
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 use crate::output;
+
+/// Time between two checks of a pending join.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
@@ -58,15 +64,36 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         return Box::pin(over_ssh::join(&args.other, args.manager, request, globals)).await;
     }
     let client = Client::connect(globals).await?;
-    let answer = on_this_machine(client.local().join(request).await)?;
+    let (mut local, mut cause) = (client.local(), String::new());
+    let answer = tokio::select! {
+        answer = local.join(request) => on_this_machine(answer)?,
+        never = report_attempts(&client, &mut cause) => match never {},
+    };
     if !answer.joined {
-        return Err(Failure::Refused(
+        let cause = if cause.is_empty() { cause } else { format!("\nLast error: {cause}") };
+        return Err(Failure::Refused(format!(
             "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. \
-             Use the \"swarmctl info\" command to see the current swarm status of your node."
-                .into(),
-        ));
+             Use the \"swarmctl info\" command to see the current swarm status of your node.{cause}\n\
+             If the address is wrong, run \"swarmctl join\" again with the right one."
+        )));
     }
     let role = if answer.is_manager { "manager" } else { "worker" };
     output::line(&format!("This node joined a swarm as a {role}."));
     Ok(())
+}
+
+/// Prints each reason why attempts to join fail once, and keeps the last one in `cause`.
+async fn report_attempts(client: &Client, cause: &mut String) -> Infallible {
+    let mut printed = std::collections::BTreeSet::new();
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        let Ok(info) = client.local().info(InfoRequest {}).await else { continue };
+        let info = info.into_inner();
+        if info.state == "pending" && !info.error.is_empty() {
+            if printed.insert(info.error.clone()) {
+                output::note(&format!("Cannot join yet, retrying: {}", info.error));
+            }
+            *cause = info.error;
+        }
+    }
 }
