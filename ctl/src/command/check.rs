@@ -1,4 +1,4 @@
-//! `swarmctl check`: checks nodes, managers, versions, clocks, disks, certificates, ports, networks and alerts at once.
+//! `swarmctl check`: checks nodes, managers, versions, clocks, disks, certificates, ports, networks, services and alerts at once.
 
 mod balancer;
 mod finding;
@@ -7,6 +7,7 @@ mod image;
 mod level;
 mod open_port;
 mod screen;
+mod service;
 
 use std::time::Duration;
 

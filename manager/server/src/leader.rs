@@ -303,7 +303,7 @@ impl Driver {
                     task.name = task,
                     subject,
                     problem = text,
-                    "no task responds on a published port"
+                    "no task responds on a published port or domain"
                 ),
                 None if subject == OPEN_PORTS => {
                     tracing::info!(node.id = %node, problem = text, "host firewall rules do not apply to published ports");

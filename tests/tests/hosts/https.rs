@@ -36,6 +36,7 @@ fn a_service_is_reached_by_name_on_every_node() {
     let flags = "--name shop --domain shop.localhost --env V=1 --update-monitor 100ms";
     let said = hosts.ctl("m1", &format!("service create {flags} {PAGE}"));
     assert!(said.err.contains("https://shop.localhost is served on all 2 nodes"), "{said}");
+    a_wrong_port_is_reported(&hosts);
     hosts.ok("m1", "service rm shop");
     hosts.ok("m1", "service update -q --env-add V=2 web");
     assert_eq!(call("m1").out, "page 2\n");
@@ -47,6 +48,23 @@ fn a_service_is_reached_by_name_on_every_node() {
     hosts.ok("m1", "service update -q --domain-rm app.example.com web");
     until("nothing listens any more", || call("w1").code == 7);
     hosts.end();
+}
+
+fn a_wrong_port_is_reported(hosts: &Hosts) {
+    let text = "leads to 3000 of shop.1, where nothing listens; it listens on 80";
+    let flags = "--name typo --domain typo.localhost:3000 --env V=1 --update-monitor 1s";
+    let created = hosts.ctl("m1", &format!("service create {flags} {PAGE}"));
+    let is_named = created.err.contains("domain typo.localhost:3000 leads to 3000 of typo.1");
+    assert!(is_named && !created.err.contains("is served"), "{created}");
+    hosts.ok("m1", "service rm typo");
+    hosts.ok("m1", "service update -d --domain-add shop.localhost/api:3000 shop");
+    for line in ["domain ls", "why shop", "check"] {
+        until(line, || hosts.ctl("m1", line).out.contains(text));
+    }
+    let results = hosts.ctl("m1", "check --format '{{.Check}} {{.Result}}'");
+    assert!(results.code == 1 && results.out.contains("domains wrong"), "{results}");
+    hosts.ok("m1", "service update -d --domain-add shop.localhost/api:80 shop");
+    until("the problem has ended", || !hosts.ok("m1", "domain ls").contains("leads to"));
 }
 
 /// Answers each request with its headers.

@@ -19,6 +19,7 @@ use crate::network::endpoint::{Balance, EndpointMode, Listener, Port};
 use crate::network::port_source::PortSources;
 use crate::network::published_ports::PublishedPorts;
 use crate::node::NetworkDescription;
+use crate::service::ServiceSpec;
 use crate::standalone::StandalonePlaces;
 use crate::task::assignment::AssignmentsKind;
 
@@ -128,7 +129,7 @@ pub struct NetworkPart {
 }
 
 /// A task on a network, from ASSIGNED until it has ended, or a standalone container.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TaskEndpoint {
     /// Id of the task.
     pub task: TaskId,
@@ -305,11 +306,36 @@ pub struct NetworkProblem {
 impl NetworkProblem {
     const PEER: &str = "way to node ";
     const TARGET: &str = "leads to ";
+    const DOMAIN: &str = "domain ";
 
     /// Creates the problem of a published port (`8080/tcp`) that leads to a port of a task on which nothing listens.
     /// `why`: the program that listens elsewhere instead, and where.
     pub fn of_target(port: &str, target: u16, task: &str, why: &str) -> Self {
         Self { subject: format!("port {port}"), text: format!("{}{target} of {task}, {why}", Self::TARGET) }
+    }
+
+    /// Creates the same problem for a domain, and for the other domains of its service with that port.
+    pub fn of_domain(domain: &Domain, target: u16, task: &str, why: &str) -> Self {
+        Self { subject: format!("{}{domain}", Self::DOMAIN), ..Self::of_target("", target, task, why) }
+    }
+
+    /// Returns the domain of such a problem, as users write it.
+    pub fn domain(&self) -> Option<&str> {
+        self.subject.strip_prefix(Self::DOMAIN)
+    }
+
+    /// True if requests to a domain of the service fail because of this problem.
+    pub fn breaks(&self, service: &ServiceSpec, domain: &Domain) -> bool {
+        let is_subject = |one: &Domain| one.port == domain.port && self.domain() == Some(&one.to_string());
+        domain.rules.redirect.is_empty()
+            && self.is_of_service(&service.annotations.name)
+            && service.domains.iter().any(is_subject)
+    }
+
+    /// True if a task of the service with this name does not listen on a target port.
+    pub fn is_of_service(&self, name: &str) -> bool {
+        let slot = self.target_task().and_then(|task| task.strip_prefix(name)?.strip_prefix('.'));
+        slot.is_some_and(|slot| !slot.contains('.'))
     }
 
     /// Returns the task of such a problem: its program listens elsewhere, and the node works.

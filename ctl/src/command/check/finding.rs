@@ -4,6 +4,7 @@ mod alert;
 mod certificate;
 mod manager;
 mod network;
+mod node;
 mod unanswered;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ const LEAST_FREE: u64 = 1 << 30;
 const PLENTY_FREE: u64 = 10 << 30;
 
 /// Checks for which a user who is limited to stacks may read the facts.
-const FOR_STACKS: [&str; 3] = ["nodes", "managers", "domains"];
+const FOR_STACKS: [&str; 4] = ["nodes", "managers", "domains", "services"];
 
 /// Outcome of a check, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -154,7 +155,9 @@ pub(super) fn all(cluster: &Cluster, others: Vec<Finding>) -> Vec<Finding> {
     all.sort_by_key(|finding| (!(has_root_cause && finding.check == "managers"), finding.result));
     if cluster.is_limited {
         all.retain(|finding| FOR_STACKS.contains(&finding.check));
-        for finding in all.iter_mut().filter(|one| one.check != "domains" && !one.remedy.is_empty()) {
+        for finding in
+            all.iter_mut().filter(|one| ["nodes", "managers"].contains(&one.check) && !one.remedy.is_empty())
+        {
             finding.remedy = "contact a cluster administrator".into();
         }
     }
@@ -176,7 +179,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
     };
     let version = newest(cluster).map_or_else(String::new, |version| format!("swarmd {version} everywhere"));
     let checks: [(&'static str, Vec<Finding>, Summary); 11] = [
-        ("nodes", nodes(cluster), Ok(format!("{} ready", count(cluster.nodes.len(), "node")))),
+        ("nodes", node::findings(cluster), Ok(format!("{} ready", count(cluster.nodes.len(), "node")))),
         ("managers", manager::findings(cluster), Ok(manager::spare(cluster))),
         ("versions", versions(cluster), Ok(version)),
         ("clocks", clocks(cluster), measured(format!("less than {} s apart", CLOCK_LIMIT_MS / 1000))),
@@ -189,7 +192,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
         ("certificates", certificate::findings(cluster), measured("renewed in time".into())),
         (
             "ports",
-            network::problems(cluster, true),
+            network::problems(cluster, "ports"),
             network::summary(cluster, "no port is blocked or in use"),
         ),
         (
@@ -258,43 +261,6 @@ fn wrong(check: &'static str, node: &str, found: impl Into<String>, remedy: impl
 
 fn count(number: usize, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
-}
-
-fn nodes(cluster: &Cluster) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for NodeFacts { node, manager, machine } in &cluster.nodes {
-        let name = node.display_name();
-        if node.status.state != NodeState::Ready {
-            let state = human::capital(node.status.state.as_str());
-            let why = if node.status.message.is_empty() {
-                state
-            } else {
-                format!("{state}: {}", node.status.message)
-            };
-            let reference = cluster.reference(node);
-            let unlock = if manager.is_some() { cluster.unlock() } else { "" };
-            // The removal of a manager is refused.
-            let demote = manager.as_ref().map(|_| format!("swarmctl node demote {reference}, then "));
-            let remedy = format!(
-                "start it and its swarmd{unlock}; if it is running, open TCP port 2377 on the managers; if it is permanently \
-                 lost: {}swarmctl node rm --force {reference}",
-                demote.unwrap_or_default()
-            );
-            found.push(wrong("nodes", name, why, remedy));
-        } else if let Err(NoMachine::Silent(why)) = machine {
-            if manager::may_be_reconnecting(cluster, manager.as_ref()) {
-                found.push(Finding {
-                    result: Verdict::Unknown,
-                    ..wrong("nodes", name, "not connected to the leader yet", "")
-                });
-                continue;
-            }
-            let remedy = "if it is down, start it; otherwise open TCP port 2377 on the managers, or see its log: \
-                          journalctl -u swarmd; if it is slow: swarmctl check --timeout 30s";
-            found.push(wrong("nodes", name, format!("not responding: {why}"), remedy));
-        }
-    }
-    found
 }
 
 fn newest(cluster: &Cluster) -> Option<String> {
@@ -391,7 +357,8 @@ fn backups(cluster: &Cluster) -> Vec<Finding> {
 fn domains(cluster: &Cluster) -> Vec<Finding> {
     let remedy = "fix the labels or the --domain option of the service; if it should not be served, set \
                   traefik.enable=false or use --domain-rm";
-    cluster.closed.iter().flatten().map(|line| wrong("domains", "", line.as_str(), remedy)).collect()
+    let closed = cluster.closed.iter().flatten().map(|line| wrong("domains", "", line.as_str(), remedy));
+    closed.chain(network::problems(cluster, "domains")).collect()
 }
 
 #[cfg(test)]

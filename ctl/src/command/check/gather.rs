@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Code;
 
 use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, has_outage};
-use super::{balancer, image, level};
+use super::{balancer, image, level, service};
 use crate::client::Client;
 use crate::command::{backup, domain, node};
 use crate::endpoint::Globals;
@@ -128,7 +128,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         found
     };
     let place = async { backup::copies(client).await.err().unwrap_or_default() };
-    let (nodes, networks, alerts, closed, place, balancers, levels, images) = tokio::join!(
+    let (nodes, networks, alerts, closed, place, balancers, levels, images, services) = tokio::join!(
         nodes,
         settled_networks(client, &deadline),
         deadline.limit(alerts(client)),
@@ -137,11 +137,13 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         deadline.limit(balancer::findings(client)),
         deadline.limit(level::findings(client)),
         deadline.limit(image::findings(client)),
+        deadline.limit(service::troubled(client)),
     );
     let (nodes, has_leader) = nodes?;
     let has_new_leader =
         nodes.iter().any(|facts| leads(facts.manager.as_ref()) && Some(facts.node.id) != former_leader);
     let (alerts, is_limited) = alerts.unwrap_or_else(|| (Err(LATE.to_owned()), false));
+    let services = services.map(|entries| service::findings(entries, alerts.as_ref().ok()));
     let spec = cluster.spec.unwrap_or_default();
     let cluster = Cluster {
         closed: closed.unwrap_or_else(|| Err(LATE.to_owned())),
@@ -157,7 +159,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         alerts,
         place,
     };
-    Ok(Some((cluster, [balancers, levels, images].into_iter().flatten().flatten().collect())))
+    Ok(Some((cluster, [balancers, levels, images, services].into_iter().flatten().flatten().collect())))
 }
 
 fn leads(manager: Option<&v1::ManagerStatus>) -> bool {

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::Client;
+use crate::command::network::unanswered;
 use crate::command::service;
 use crate::output;
 use crate::output::human;
@@ -27,7 +28,8 @@ const ANSWER: Duration = Duration::from_secs(2);
 const MOST_ENTRIES: usize = 8;
 
 /// Waits until the domains of these services answer on all nodes, and prints their addresses. Failures are warnings: the
-/// services themselves run. `old`: domains that were there before, which are left out.
+/// services themselves run. `old`: domains that were there before, which are left out. So are those whose tasks do not
+/// listen, about which the caller warns.
 pub(crate) async fn wait(client: &Client, names: &BTreeSet<String>, old: &[Domain], is_quiet: bool) {
     let Ok(services) = service::list(client).await else { return };
     let of_names = |service: &&Service| names.contains(&service.spec.annotations.name);
@@ -56,7 +58,13 @@ pub(crate) async fn wait(client: &Client, names: &BTreeSet<String>, old: &[Domai
         1 => "the node".to_owned(),
         count => format!("all {count} nodes"),
     };
-    for domain in known.iter().filter(|domain| !missing.contains_key(&place(domain))) {
+    let listed = client.control().list_nodes(ListNodesRequest {}).await;
+    let problems = listed.map(|answer| unanswered::problems(&answer.into_inner().nodes)).unwrap_or_default();
+    let is_broken = |domain: &Domain| {
+        let mut owners = services.iter().filter(|service| service.spec.domains.contains(domain));
+        owners.any(|service| problems.iter().any(|problem| problem.breaks(&service.spec, domain)))
+    };
+    for domain in known.iter().filter(|domain| !missing.contains_key(&place(domain)) && !is_broken(domain)) {
         output::note(&format!("https://{} is served on {nodes_named}", place(domain)));
     }
     let unknown: BTreeSet<String> = unknown.iter().map(|domain| domain.name.clone()).collect();

@@ -1,4 +1,4 @@
-//! Warnings about unreachable published ports of a service. Usually its tasks do not listen on the target port.
+//! Warnings about unreachable published ports and domains of a service. Usually its tasks do not listen on the target port.
 //! Otherwise another program of a node has the port, or a firewall blocks the connections.
 
 use std::collections::BTreeMap;
@@ -22,10 +22,33 @@ pub(crate) async fn warnings(client: &Client, service: &str) -> Vec<String> {
     let found = client.control().get_service(request).await.ok().and_then(|found| found.into_inner().entry);
     let endpoint = found.and_then(|entry| entry.service?.endpoint).unwrap_or_default();
     let ports = endpoint.ports.into_iter().filter_map(|port| Port::try_from(port).ok());
-    said(nodes, service, &ports.collect::<Vec<_>>())
+    said(&nodes, service, &ports.collect::<Vec<_>>())
 }
 
-fn said(nodes: Vec<NodeEntry>, service: &str, ports: &[Port]) -> Vec<String> {
+/// Returns warnings about the tasks of several services that do not listen on a target port.
+pub(crate) async fn of_services(client: &Client, services: &[String]) -> Vec<String> {
+    let answer = client.control().list_nodes(ListNodesRequest {}).await;
+    let problems = problems(&answer.map(|answer| answer.into_inner().nodes).unwrap_or_default());
+    services.iter().flat_map(|service| of_tasks(&problems, service)).collect()
+}
+
+/// Returns the problems of all nodes.
+pub(crate) fn problems(nodes: &[NodeEntry]) -> Vec<NetworkProblem> {
+    nodes.iter().flat_map(|node| &node.network_problems).cloned().map(NetworkProblem::from).collect()
+}
+
+fn of_tasks(problems: &[NetworkProblem], service: &str) -> Vec<String> {
+    let mut own: Vec<_> = problems.iter().filter(|problem| problem.is_of_service(service)).collect();
+    own.sort();
+    let mut texts: Vec<String> =
+        own.iter().take(SHOWN).map(|one| format!("{} {}", one.subject, one.text)).collect();
+    if own.len() > SHOWN {
+        texts.push(format!("and {} more: `swarmctl network check` lists them", own.len() - SHOWN));
+    }
+    texts
+}
+
+fn said(nodes: &[NodeEntry], service: &str, ports: &[Port]) -> Vec<String> {
     let is_taken = |problem: &NetworkProblem| {
         let subject = problem.subject.strip_prefix("port ").unwrap_or_default();
         // Without the address.
@@ -33,23 +56,9 @@ fn said(nodes: Vec<NodeEntry>, service: &str, ports: &[Port]) -> Vec<String> {
         let is_own = |own: &Port| port == format!("{}/{}", own.published, own.protocol.as_str());
         problem.target_task().is_none() && ports.iter().any(is_own)
     };
-    let taken = by_nodes(&nodes, is_taken, |problem| format!("{}: {}", problem.subject, problem.text));
-    let firewalls = by_nodes(&nodes, |problem| problem.subject == "firewall", |problem| problem.text.clone());
-    let problems = nodes.into_iter().flat_map(|node| node.network_problems).map(NetworkProblem::from);
-    let is_of_it = |problem: &NetworkProblem| {
-        let task = problem.target_task().and_then(|task| task.strip_prefix(service));
-        task.is_some_and(|rest| rest.starts_with('.') && !rest[1..].contains('.'))
-    };
-    let mut problems: Vec<_> = problems.filter(is_of_it).collect();
-    problems.sort();
-    let text = |problem: &NetworkProblem| format!("{} {}", problem.subject, problem.text);
-    let mut texts: Vec<String> = problems.iter().take(SHOWN).map(text).collect();
-    if problems.len() > SHOWN {
-        texts.push(format!("and {} more: `swarmctl network check` lists them", problems.len() - SHOWN));
-    }
-    texts.extend(taken);
-    texts.extend(firewalls);
-    texts
+    let taken = by_nodes(nodes, is_taken, |problem| format!("{}: {}", problem.subject, problem.text));
+    let firewalls = by_nodes(nodes, |problem| problem.subject == "firewall", |problem| problem.text.clone());
+    [of_tasks(&problems(nodes), service), taken, firewalls].concat()
 }
 
 /// Returns warnings about problems of nodes, with the names of the nodes. Many nodes often have the same ones.
@@ -87,12 +96,12 @@ mod tests {
         };
         let nodes = vec![node(&["web.2", "webapp.1", "web.app.1"]), node(&["web.1"])];
         let text = |n: u32| format!("port 80/tcp leads to 8080 of web.{n}, where nothing listens");
-        assert_eq!(said(nodes, "web", &[]), [text(1), text(2)]);
-        let many = said(vec![node(&["web.1", "web.2", "web.3", "web.4"])], "web", &[]);
+        assert_eq!(said(&nodes, "web", &[]), [text(1), text(2)]);
+        let many = said(&[node(&["web.1", "web.2", "web.3", "web.4"])], "web", &[]);
         assert!(many.len() == 3 && many[2].contains("2 more"), "{many:?}");
-        assert!(said(vec![node(&["web.1"])], "other", &[]).is_empty());
+        assert!(said(&[node(&["web.1"])], "other", &[]).is_empty());
         let own = Port { published: 80, ..Port::default() };
-        let taken = said(vec![node(&[]), node(&[])], "web", &[own]);
+        let taken = said(&[node(&[]), node(&[])], "web", &[own]);
         assert_eq!(taken, ["on a node, a node, port 80/tcp: a program keeps it"]);
     }
 
@@ -108,6 +117,6 @@ mod tests {
                 ..NodeEntry::default()
             }
         };
-        assert_eq!(said(vec![node("m1"), node("w1")], "web", &[]), ["on m1, w1, chain f drops: …"]);
+        assert_eq!(said(&[node("m1"), node("w1")], "web", &[]), ["on m1, w1, chain f drops: …"]);
     }
 }

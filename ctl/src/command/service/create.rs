@@ -87,14 +87,16 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     output::warnings(&Vec::from_iter(looked.warning));
     let wait = Wait { is_new: true, ..Wait::default() };
     progress::follow(client, &answer.service_id, &args.wait, wait).await?;
-    if !args.wait.detach && !spec.endpoint.ports.is_empty() {
-        output::warnings(&network::unanswered::warnings(client, &name).await);
-    }
     if !args.wait.detach {
         let unclear = domain::warnings(client, &name, &spec.domains).await;
         output::warnings(&unclear);
         if unclear.is_empty() {
-            domain::served::wait(client, &[name].into(), &[], args.wait.quiet).await;
+            domain::served::wait(client, &[name.clone()].into(), &[], args.wait.quiet).await;
+        }
+        if !spec.endpoint.ports.is_empty() {
+            output::warnings(&network::unanswered::warnings(client, &name).await);
+        } else if !spec.domains.is_empty() {
+            output::warnings(&network::unanswered::of_services(client, &[name]).await);
         }
     }
     Ok(())

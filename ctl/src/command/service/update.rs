@@ -100,11 +100,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let before = super::change(client, &args.service, Change::Edit(&edit)).await?;
     output::line(&args.service);
     output::warnings(&Vec::from_iter(looked.warning));
-    wait(client, &before, &args.wait, Wait::default()).await?;
+    follow(client, &before, &args.wait, Wait::default()).await?;
     if args.flags.adds_domain() && !args.wait.detach {
         let name = before.spec.annotations.name.clone();
         domain::served::wait(client, &[name].into(), &before.spec.domains, args.wait.quiet).await;
     }
+    warn_of_ports(client, &before, &args.wait).await;
     Ok(())
 }
 
@@ -167,10 +168,18 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
 }
 
 pub(super) async fn wait(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait) -> Outcome {
+    follow(client, before, flags, wait).await?;
+    warn_of_ports(client, before, flags).await;
+    Ok(())
+}
+
+async fn follow(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait) -> Outcome {
     let wait = Wait { before: before.update_status.clone(), ..wait };
-    progress::follow(client, before.id.as_str(), flags, wait).await?;
+    progress::follow(client, before.id.as_str(), flags, wait).await
+}
+
+async fn warn_of_ports(client: &Client, before: &Service, flags: &WaitFlags) {
     if !flags.detach {
         output::warnings(&network::unanswered::warnings(client, &before.spec.annotations.name).await);
     }
-    Ok(())
 }

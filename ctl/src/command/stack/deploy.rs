@@ -14,7 +14,7 @@ use super::prepare::{Prepared, prepare};
 use super::{change, deferred, removal};
 use crate::client::{Client, UPDATE_TRIES};
 use crate::command::service::registry_login;
-use crate::command::{domain, dry_run};
+use crate::command::{domain, dry_run, network};
 use crate::error::{Failure, Outcome};
 use crate::output;
 use crate::progress::{self, Followed, Wait, WaitFlags};
@@ -76,10 +76,12 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}
             Err(failure) => return Err(failure),
             Ok(services) => {
+                let followed: Vec<String> = services.iter().map(|service| service.name.clone()).collect();
                 progress::follow_all(client, services, &args.wait).await?;
                 if !args.wait.detach && !args.dry_run {
                     let (names, old) = (new_names(&prepared.plan), old_domains(&prepared.plan));
                     domain::served::wait(client, &names, &old, args.wait.quiet).await;
+                    output::warnings(&network::unanswered::of_services(client, &followed).await);
                 }
                 if !args.dry_run && !deferred::remove(client, &prepared, &args.wait).await? {
                     return Ok(());

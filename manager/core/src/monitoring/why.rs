@@ -19,6 +19,7 @@ mod waiting;
 use std::fmt;
 use std::time::Duration;
 
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::text::duration;
@@ -124,6 +125,8 @@ pub struct Query<'a> {
     pub now: Timestamp,
     /// Returns a task with its reported status if that is newer than the stored one, as while it starts.
     pub reported: &'a dyn Fn(&Task) -> Option<Task>,
+    /// Network problems that nodes report.
+    pub problems: &'a [NetworkProblem],
 }
 
 impl Query<'_> {
@@ -157,7 +160,7 @@ impl Query<'_> {
 /// Returns the sentences that an alert adds to its own text: the figures and the first remedy of the first finding with one
 /// of the topics. Empty if there are none.
 pub(crate) fn for_alert(view: &View, service: &Service, topics: &[Topic], now: Timestamp) -> String {
-    let findings = Query { view, now, reported: &|_| None }.service(service);
+    let findings = Query { view, now, reported: &|_| None, problems: &[] }.service(service);
     let is_useful = |finding: &&Finding| !finding.details.is_empty() || !finding.remedies.is_empty();
     let Some(finding) = findings.iter().filter(|finding| topics.contains(&finding.topic)).find(is_useful)
     else {

@@ -1,10 +1,13 @@
-//! Adds to the list of domains what clients get: nodes that serve another certificate than the present one.
+//! Adds to the list of domains what clients get: nodes that serve another certificate than the present one, and
+//! tasks that do not listen.
 
 use std::sync::Arc;
 
 use swarm_manager_core::monitoring::alert::{Measured, outdated};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
+use swarm_types::domain::Domain;
+use swarm_types::network::set::NetworkProblem;
 
 use super::domain::list;
 use crate::monitoring;
@@ -16,8 +19,21 @@ pub(super) async fn list_served(shared: &Arc<Shared>, view: &View) -> v1::ListDo
     if !listed.domains.is_empty() {
         let measured = Measured { served: monitoring::alert::served(shared).await, ..Measured::default() };
         correct(&mut listed.domains, view, &measured);
+        add_closed_ports(&mut listed.domains, view, &shared.network_problems.of_tasks(view));
     }
     listed
+}
+
+fn add_closed_ports(domains: &mut [v1::DomainEntry], view: &View, problems: &[NetworkProblem]) {
+    for entry in domains.iter_mut().filter(|entry| !problems.is_empty() && !entry.closed) {
+        let domain = entry.domain.clone().and_then(|domain| Domain::try_from(domain).ok());
+        let Some((service, domain)) = view.service_by_name(&entry.service).zip(domain) else { continue };
+        if let Some(problem) = problems.iter().find(|problem| problem.breaks(&service.spec, &domain)) {
+            // A problem of the certificate comes last, because clients add the time of its next attempt.
+            let separator = if entry.problem.is_empty() { "" } else { "; " };
+            entry.problem = format!("{}{separator}{}", problem.text, entry.problem);
+        }
+    }
 }
 
 fn correct(domains: &mut [v1::DomainEntry], view: &View, measured: &Measured) {

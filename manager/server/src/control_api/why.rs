@@ -50,7 +50,8 @@ fn reasons(
         other => return Err(Status::invalid_argument(format!("kind: {other} is not service, task or node"))),
     };
     let reported = |task: &Task| shared.passing.overlay(task);
-    let query = Query { view, now: shared.now(), reported: &reported };
+    let problems = shared.network_problems.of_tasks(view);
+    let query = Query { view, now: shared.now(), reported: &reported, problems: &problems };
     let findings = query.about(kind, &request.reference).map_err(|e| denied(&e))?;
     Ok(v1::GetReasonsResponse { findings: findings.into_iter().map(to_wire).collect() })
 }

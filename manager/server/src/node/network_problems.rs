@@ -46,6 +46,15 @@ impl NetworkProblems {
         all
     }
 
+    /// Returns the problems of tasks on ready nodes that do not listen on a target port.
+    pub(crate) fn of_tasks(&self, view: &View) -> Vec<NetworkProblem> {
+        let is_ready =
+            |node: &NodeId| view.node(node).is_some_and(|node| node.status.state == NodeState::Ready);
+        let all = self.lock();
+        let problems = all.iter().filter(|(node, _)| is_ready(node)).flat_map(|(_, problems)| problems);
+        problems.filter(|problem| problem.target_task().is_some()).cloned().collect()
+    }
+
     /// Removes all problems, because this manager no longer leads.
     pub(crate) fn clear(&self) {
         self.lock().clear();

@@ -1,15 +1,16 @@
-//! Listening: finds published ports that lead to a port of a task without a listener.
+//! Listening: finds published ports and domains that lead to a port of a task without a listener.
 //!
-//! Reads:   the ports of a task, and the listening sockets in its namespace.
+//! Reads:   the ports and domains of a task, and the listening sockets in its namespace.
 //! Writes:  nothing: returns problems.
 //! Never:   checks ports of SCTP, whose sockets are not listed.
-//! Start:   [`unanswered`].
+//! Start:   [`unanswered`], [`unanswered_domains`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use swarm_types::domain::Domain;
 use swarm_types::network::endpoint::{Listener, Port, Protocol};
-use swarm_types::network::set::NetworkProblem;
+use swarm_types::network::set::{NetworkProblem, TaskEndpoint};
 
 use super::port::PortKey;
 
@@ -26,32 +27,68 @@ pub fn unanswered(
     ports: &[Port],
     listeners: &BTreeSet<Listener>,
 ) -> Vec<NetworkProblem> {
-    let answers = |listener: &&Listener| addrs.iter().any(|addr| listener.is_at(*addr));
     let problem = |port: &Port| {
         let key = PortKey::of(port).filter(|_| port.protocol != Protocol::Sctp)?;
-        let of_it = || listeners.iter().filter(|listener| listener.protocol == port.protocol);
-        let at_target = || of_it().filter(|listener| listener.port == port.target);
-        if at_target().any(|listener| answers(&listener)) {
-            return None;
-        }
-        let elsewhere = at_target().map(|listener| listener.addr).collect::<BTreeSet<_>>();
-        let others = of_it().filter(answers).map(|listener| listener.port);
-        let others = others.filter(|port| *port < FIRST_EPHEMERAL).collect::<BTreeSet<_>>();
-        let why = match (elsewhere.is_empty(), others.is_empty()) {
-            (false, _) => {
-                format!(
-                    "where it listens on {} only: configure its program to listen on all addresses",
-                    list(&elsewhere)
-                )
-            }
-            (true, false) => {
-                format!("where nothing listens; it listens on {}: publish that port", list(&others))
-            }
-            (true, true) => "where nothing listens".to_owned(),
-        };
+        let why = why_closed((port.protocol, port.target), addrs, listeners, "publish that port")?;
         Some(NetworkProblem::of_target(&key.to_string(), port.target, task, &why))
     };
     ports.iter().filter_map(problem).collect()
+}
+
+/// Returns the ports of a task to which nodes forward requests, each with one of its domains. `serves_labels`: the domains
+/// of Traefik's labels count.
+pub fn domain_targets(task: &TaskEndpoint, domains: &[Domain], serves_labels: bool) -> BTreeMap<u16, Domain> {
+    let mut targets = BTreeMap::new();
+    for domain in
+        domains.iter().filter(|one| one.rules.redirect.is_empty() && (serves_labels || !one.is_from_label))
+    {
+        if let Some(port) = domain.target(&task.exposed).and_then(|port| task.target(port)) {
+            targets.entry(port).or_insert_with(|| domain.clone());
+        }
+    }
+    targets
+}
+
+/// Does the same as [`unanswered`] for the result of [`domain_targets`].
+pub fn unanswered_domains(
+    task: &str,
+    addrs: &[IpAddr],
+    targets: &BTreeMap<u16, Domain>,
+    listeners: &BTreeSet<Listener>,
+) -> Vec<NetworkProblem> {
+    let problem = |(port, domain): (&u16, &Domain)| {
+        let why = why_closed((Protocol::Tcp, *port), addrs, listeners, "give the domain that port")?;
+        Some(NetworkProblem::of_domain(domain, *port, task, &why))
+    };
+    targets.iter().filter_map(problem).collect()
+}
+
+/// Returns where the program listens instead of a port; none if the port is open. `remedy`: for another port.
+fn why_closed(
+    (protocol, target): (Protocol, u16),
+    addrs: &[IpAddr],
+    listeners: &BTreeSet<Listener>,
+    remedy: &str,
+) -> Option<String> {
+    let answers = |listener: &&Listener| addrs.iter().any(|addr| listener.is_at(*addr));
+    let of_it = || listeners.iter().filter(|listener| listener.protocol == protocol);
+    let at_target = || of_it().filter(|listener| listener.port == target);
+    if at_target().any(|listener| answers(&listener)) {
+        return None;
+    }
+    let elsewhere = at_target().map(|listener| listener.addr).collect::<BTreeSet<_>>();
+    let others = of_it().filter(answers).map(|listener| listener.port);
+    let others = others.filter(|port| *port < FIRST_EPHEMERAL).collect::<BTreeSet<_>>();
+    Some(match (elsewhere.is_empty(), others.is_empty()) {
+        (false, _) => {
+            format!(
+                "where it listens on {} only: configure its program to listen on all addresses",
+                list(&elsewhere)
+            )
+        }
+        (true, false) => format!("where nothing listens; it listens on {}: {remedy}", list(&others)),
+        (true, true) => "where nothing listens".to_owned(),
+    })
 }
 
 fn list<T: ToString>(all: &BTreeSet<T>) -> String {
@@ -72,6 +109,40 @@ mod tests {
         let problems = unanswered("web.1", &addrs, ports, &listeners.iter().map(listener).collect());
         assert!(problems.iter().all(|problem| problem.target_task() == Some("web.1")));
         problems.iter().map(|problem| format!("{}: {}", problem.subject, problem.text)).collect()
+    }
+
+    #[test]
+    fn a_domain_is_reported_if_requests_go_to_a_closed_port() {
+        let texts = [
+            "ok.example",
+            "a.example:3000",
+            "b.example:3000",
+            "c.example:81,redirect=ok.example",
+            "d.example:82",
+        ];
+        let mut service = swarm_types::testing::service("web").build();
+        service.domains = texts.iter().map(|text| text.parse().unwrap()).collect();
+        service.domains[4].is_from_label = true;
+        let task = TaskEndpoint { exposed: vec![8080], ..TaskEndpoint::default() };
+        let addr: IpAddr = "10.255.0.9".parse().unwrap();
+        let listeners = [Listener { protocol: Protocol::Tcp, port: 8080, addr }].into();
+        let problems = |serves_labels| {
+            unanswered_domains(
+                "web.1",
+                &[addr],
+                &domain_targets(&task, &service.domains, serves_labels),
+                &listeners,
+            )
+        };
+        assert_eq!(problems(true).len(), 2);
+        let [problem] = &problems(false)[..] else { panic!("{:?}", problems(false)) };
+        assert_eq!(
+            format!("{} {}", problem.subject, problem.text),
+            "domain a.example:3000 leads to 3000 of web.1, where nothing listens; it listens on 8080: give the domain that port"
+        );
+        let broken: Vec<bool> =
+            service.domains.iter().map(|domain| problem.breaks(&service, domain)).collect();
+        assert_eq!(broken, [false, true, true, false, false]);
     }
 
     #[test]

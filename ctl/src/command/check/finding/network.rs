@@ -16,8 +16,8 @@ pub(super) fn summary(cluster: &Cluster, text: &str) -> Summary {
     on_nodes(cluster, is_checked, text.to_owned())
 }
 
-/// Returns the problems of ports, or all others. Their texts contain the remedy.
-pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
+/// Returns the problems of one check: `ports`, `domains`, or `networks` for all others. Their texts contain the remedy.
+pub(super) fn problems(cluster: &Cluster, wanted: &'static str) -> Vec<Finding> {
     let Ok(checks) = &cluster.networks else { return Vec::new() };
     // Managers replace the ID of the other node with its name.
     let ready = |peer: &str| {
@@ -31,7 +31,7 @@ pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
             // The cluster's setting keeps them open, so the check does not fail.
             if problem.subject == OPEN_PORTS {
                 let open = wrong("ports", &check.node_name, problem.text, format!("to close them: {REMEDY}"));
-                found.extend(of_ports.then_some(Finding { result: Verdict::Right, ..open }));
+                found.extend((wanted == "ports").then_some(Finding { result: Verdict::Right, ..open }));
                 continue;
             }
             let (is_port, text) = match problem.subject.strip_prefix("way to node ") {
@@ -45,9 +45,13 @@ pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
                     format!("{}: {}", problem.subject, problem.text),
                 ),
             };
-            if is_port == of_ports {
-                let check_name = if of_ports { "ports" } else { "networks" };
-                found.push(wrong(check_name, &check.node_name, text, ""));
+            let belongs_to = match is_port {
+                true => "ports",
+                false if problem.domain().is_some() => "domains",
+                false => "networks",
+            };
+            if belongs_to == wanted {
+                found.push(wrong(wanted, &check.node_name, text, ""));
             }
         }
     }
@@ -56,7 +60,7 @@ pub(super) fn problems(cluster: &Cluster, of_ports: bool) -> Vec<Finding> {
 
 pub(super) fn networks(cluster: &Cluster) -> Vec<Finding> {
     let Ok(checks) = &cluster.networks else { return Vec::new() };
-    let mut found = problems(cluster, false);
+    let mut found = problems(cluster, "networks");
     let responds = |check: &&NodeNetworkCheck| {
         cluster.nodes.iter().any(|facts| facts.node.id.as_str() == check.node_id && facts.responds())
     };

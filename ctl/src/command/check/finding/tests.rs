@@ -4,6 +4,7 @@ use swarm_proto::v1::{NetworkDifference, NetworkProblem as Problem};
 use swarm_types::alert::{Alert, AlertKey, AlertKind, Trouble};
 use swarm_types::network::published_ports::OPEN_PORTS;
 use swarm_types::network::site::{SiteKind, SitePrefix};
+use swarm_types::node::NodeReason;
 use swarm_types::testing;
 
 use super::*;
@@ -146,6 +147,8 @@ fn a_node_that_is_down_or_silent() {
     down.nodes[4].node.description.hostname = "w1".into();
     let complaints = complaints(&down);
     assert!(complaints[0].ends_with("swarmctl node rm --force w2)"), "{complaints:?}");
+    down.nodes[4].node.status.reason = NodeReason::Left;
+    assert_eq!(only_complaint(&down), "nodes w1: Down: it has left the cluster (swarmctl node rm w2)");
     let mut silent = five();
     silent.nodes[3].machine = Err(NoMachine::Silent("no answer in time".into()));
     assert!(only_complaint(&silent).starts_with("nodes w1: not responding: no answer in time"));
@@ -453,7 +456,8 @@ fn a_user_of_stacks_sees_no_failure_for_what_it_may_not_read() {
         readable.for_each(|facts| facts.machine = Err(NoMachine::Older));
         Cluster { is_limited: true, networks: Err("denied".into()), alerts: Err("denied".into()), ..cluster }
     };
-    let lines = all(&limit(five()), Vec::new());
+    let other = |check| Finding { result: Verdict::Right, ..wrong(check, "", "", "") };
+    let lines = all(&limit(five()), vec![other("services"), other("images")]);
     assert_eq!(
         lines.iter().map(|line| (line.check, line.result)).collect::<Vec<_>>(),
         FOR_STACKS.map(|check| (check, Verdict::Right))

@@ -17,7 +17,7 @@ use super::rule::Add;
 /// Time for which a problem lasts before it is an alert: nodes repair most of them.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// Beginnings of the subjects of problems that end connections.
-const SUBJECTS: [&str; 5] = ["https", "port ", "firewall", "tunnel", "way to "];
+const SUBJECTS: [&str; 6] = ["https", "port ", "domain ", "firewall", "tunnel", "way to "];
 /// Most problems in the description.
 const MOST: usize = 3;
 

@@ -53,6 +53,8 @@ fn state(view: &View, node: &Node) -> Finding {
     if node.description.is_shutting_down {
         reasons.push("it is shutting down".to_owned());
         steps.push(remedy::command(view, &node.id, &Step::Start));
+    } else if has_left(node) {
+        reasons.push(format!("it left the cluster at {}", minute(status.since)));
     } else if status.state != NodeState::Ready {
         let message =
             if status.message.is_empty() { String::new() } else { format!(" ({})", status.message) };

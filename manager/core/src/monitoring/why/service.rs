@@ -41,6 +41,7 @@ pub(super) fn findings(query: &Query<'_>, service: &Service) -> Vec<Finding> {
     let mut found = vec![state];
     found.extend(release(view, service));
     found.extend(update(view, service));
+    found.extend(closed_ports(query, service));
     found.extend(groups.iter().take(MOST_SHOWN).map(|group| waiting::finding(view, service, group, None)));
     found.extend(nodes_without_task(view, service));
     found.extend(current.iter().take(MOST_SHOWN).flat_map(|task| task::of_slot(query, service, task)));
@@ -61,6 +62,15 @@ fn release(view: &View, service: &Service) -> Vec<Finding> {
     let finding = Finding::new(topic, &service.spec.annotations.name, run.message.clone());
     let step = view.task(&run.task).filter(|_| run.state == RunState::Running);
     [finding].into_iter().chain(step.map(|step| task::of_step(step))).collect()
+}
+
+/// Returns the published ports and domains that lead to a port on which a task does not listen.
+fn closed_ports(query: &Query<'_>, service: &Service) -> Option<Finding> {
+    let name = &service.spec.annotations.name;
+    let own = query.problems.iter().filter(|problem| problem.is_of_service(name)).take(MOST_SHOWN);
+    let details: Vec<String> = own.map(|problem| format!("{} {}", problem.subject, problem.text)).collect();
+    let finding = Finding::new(Topic::Failed, name, "clients cannot reach its tasks".to_owned());
+    (!details.is_empty()).then_some(Finding { details, ..finding })
 }
 
 /// Returns the state of an update that has not completed.

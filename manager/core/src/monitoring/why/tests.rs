@@ -57,7 +57,9 @@ fn fail(world: &mut Testbed, is_out_of_memory: bool) {
 }
 
 fn findings(world: &Testbed, reference: &str) -> Vec<Finding> {
-    Query { view: &world.view(), now: world.now, reported: &|_| None }.about(Kind::Any, reference).unwrap()
+    Query { view: &world.view(), now: world.now, reported: &|_| None, problems: &[] }
+        .about(Kind::Any, reference)
+        .unwrap()
 }
 
 fn printed(world: &Testbed, reference: &str) -> String {
@@ -306,7 +308,7 @@ fn a_node_shows_its_reservations_and_what_cannot_come() {
     assert!(!printed(&world, "w1").contains("active w2"));
     assert_prints(&world, "w2", &["accepts no tasks: its availability is drain", "--availability active w2"]);
     let view = world.view();
-    let query = Query { view: &view, now: world.now, reported: &|_| None };
+    let query = Query { view: &view, now: world.now, reported: &|_| None, problems: &[] };
     assert_eq!(
         query.about(Kind::Any, "nothing").unwrap_err().to_string(),
         "service, task or node nothing not found"

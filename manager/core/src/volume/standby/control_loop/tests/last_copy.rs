@@ -236,7 +236,7 @@ fn why_offers_no_move_before_a_user_has_chosen_the_data_of_a_restored_cluster() 
         restored::mark(draft);
     });
     world.bed.settle(10 * SECOND);
-    let query = Query { view: &world.bed.view(), now: world.bed.now, reported: &|_| None };
+    let query = Query { view: &world.bed.view(), now: world.bed.now, reported: &|_| None, problems: &[] };
     let text = format!("{:?}", query.about(Kind::Any, "db").unwrap());
     assert!(text.contains("volume data") && !text.contains("volume move"), "{text}");
 }
