@@ -58,7 +58,11 @@ pub(crate) fn about(view: &View, volume: &Volume) -> Option<String> {
              `swarmctl volume rm --node NODE {name}`"
         )),
         Home::Unknown(nodes) => {
-            let nodes: Vec<String> = nodes.iter().map(|node| reference(view, node)).collect();
+            let choice = |node: &NodeId| match volume.copies.get(node) {
+                Some(copy) => format!("{} (last used {})", reference(view, node), minute(copy.used_at())),
+                None => reference(view, node),
+            };
+            let nodes: Vec<String> = nodes.iter().map(choice).collect();
             Some(format!(
                 "the newest copy of volume {name} is unknown: choose {} with `swarmctl volume use --node \
                  NODE {name}`",

@@ -55,11 +55,12 @@ fn recorded(draft: &mut Draft, node: NodeId, held: &HeldVolume) -> Option<Volume
         {
             return None;
         }
-        // Two machines have brought data. Without records, tasks wait until a user chooses.
+        // Two machines have brought data. Neither copy is the newest, so tasks wait until a user chooses.
         Some((holder, newest))
             if is_idle && is_brought(draft, &holder, &newest) && users(draft, name).is_empty() =>
         {
-            volume.copies.clear();
+            volume.copies.insert(node, copy);
+            volume.copies.values_mut().for_each(|copy| copy.started_at = Timestamp::ZERO);
             volume.generation = 0;
         }
         Some((_, newest)) => {
@@ -68,6 +69,9 @@ fn recorded(draft: &mut Draft, node: NodeId, held: &HeldVolume) -> Option<Volume
         }
         None if is_idle && volume.nodes.is_empty() && volume.emptied_at.is_zero() => {
             volume.copies.insert(node, copy);
+        }
+        None if !volume.copies.is_empty() => {
+            volume.copies.insert(node, VolumeCopy { started_at: Timestamp::ZERO, ..copy });
         }
         None => {}
     }

@@ -106,9 +106,10 @@ fn a_new_cluster_uses_the_data_of_one_machine_and_waits_for_a_choice_between_two
 
     let mut world = Testbed::new(&["a"]);
     join(&mut world, "b", "b", data("one".into()));
-    join(&mut world, "c", "c", data("two".into()));
+    join(&mut world, "c", "c", HeldVolume { written_at: Timestamp(120_000), ..data("two".into()) });
     let db = database(&mut world);
-    assert!(world.tasks(&db).contains("choose b or c with `swarmctl volume use"), "{}", world.tasks(&db));
+    let advice = "choose b (last used 1970-01-01 00:00 UTC) or c (last used 1970-01-01 00:02 UTC) with";
+    assert!(world.tasks(&db).contains(advice), "{}", world.tasks(&db));
     world.change(|draft| use_copy(draft, &id_of("data"), Choice::Of("c".into())).unwrap());
     world.settle(MINUTE);
     assert_eq!(place(&world, &db), "c");
