@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -20,7 +21,7 @@ use super::ingest::{Arrival, Ingest};
 use super::manifest::{self, Descriptor, Document, Manifest};
 use super::platform;
 use super::reference::Reference;
-use super::registry::{BlobSink, Registry};
+use super::registry::{Access, BlobSink, Registry, RegistrySettings};
 use super::store::ImageStore;
 
 const REPORT_EVERY: u64 = 512 * 1024;
@@ -84,23 +85,31 @@ impl ImageStore {
         })
     }
 
-    /// Returns the current digest and platforms of an image in its registry. Nothing is stored.
+    /// Returns the current digest and platforms of an image in its registry. Nothing is stored. `connect`: time limit for each
+    /// connection, if it is below the usual one.
     pub async fn look(
         &self,
         reference: &Reference,
         auth: Option<&RegistryAuth>,
+        connect: Duration,
     ) -> Result<Looked, PullError> {
-        for mirror in self.inner.settings.registry.mirrors_of(reference) {
-            if let Ok(looked) = self.look_at(&mirror, None).await {
+        let mut settings = self.inner.settings.registry.clone();
+        settings.connect = settings.connect.min(connect);
+        for mirror in settings.mirrors_of(reference) {
+            if let Ok(looked) = self.look_at(&settings, &mirror, None).await {
                 return Ok(looked);
             }
         }
-        self.look_at(reference, auth).await
+        self.look_at(&settings, reference, auth).await
     }
 
-    async fn look_at(&self, reference: &Reference, auth: Option<&RegistryAuth>) -> Result<Looked, PullError> {
-        let registry =
-            Registry::new(&self.inner.settings.registry, &self.inner.pauses, reference, auth).await?;
+    async fn look_at(
+        &self,
+        settings: &RegistrySettings,
+        reference: &Reference,
+        auth: Option<&RegistryAuth>,
+    ) -> Result<Looked, PullError> {
+        let registry = Registry::new(settings, &self.inner.pauses, reference, auth, Access::Pull).await?;
         let (bytes, digest) = registry.manifest(None).await?;
         let json = |source| PullError::Json { what: format!("manifest {digest}"), source };
         let platforms = match Document::parse(&bytes).map_err(json)? {
@@ -146,7 +155,7 @@ impl ImageStore {
         progress: Progress<'_>,
     ) -> Result<Pulled, PullError> {
         let settings = &self.inner.settings.registry;
-        let registry = Registry::new(settings, &self.inner.pauses, at, auth).await?;
+        let registry = Registry::new(settings, &self.inner.pauses, at, auth, Access::Pull).await?;
         let ingest = Arc::new(Ingest::new(self));
         let found = find(&registry, reference).await?;
         let pull = Pull { store: self, ingest: &ingest, registry: &registry, progress };

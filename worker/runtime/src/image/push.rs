@@ -11,7 +11,7 @@ use super::error::{PullError, PushError, StoreError};
 use super::ingest::Ingest;
 use super::manifest::Document;
 use super::reference::Reference;
-use super::registry::Registry;
+use super::registry::{Access, Registry};
 use super::store::ImageStore;
 
 /// Content that is sent to the registry.
@@ -34,7 +34,7 @@ impl ImageStore {
         let reference = Reference::parse(&format!("{host}/swarmctl/login"))?;
         let settings = &self.inner.settings.registry;
         let auth = Some(auth).filter(|auth| !auth.username.is_empty());
-        Registry::new(settings, &self.inner.pauses, &reference, auth).await?.ping().await
+        Registry::new(settings, &self.inner.pauses, &reference, auth, Access::Login).await?.ping().await
     }
 
     /// Pushes `reference`, and returns the digest of the manifest. `tell` receives output for the user.
@@ -52,7 +52,7 @@ impl ImageStore {
         tell(format!("The push refers to repository [{}]", reference.name()));
         let settings = &self.inner.settings.registry;
         let sent = async {
-            let registry = Registry::new(settings, &self.inner.pauses, reference, auth).await?;
+            let registry = Registry::new(settings, &self.inner.pauses, reference, auth, Access::Push).await?;
             registry.ping().await?;
             self.send(&registry, &parcel, tell).await
         };

@@ -21,10 +21,11 @@ mod push;
 mod settings;
 mod trust;
 
+pub(crate) use self::http::Access;
 use self::http::{Fault, Http};
 pub use settings::RegistrySettings;
 
-/// Time after which a failed request is not repeated within a pull.
+/// Time after which a failed attempt to connect is not repeated within a pull.
 const LONG: Duration = Duration::from_secs(2);
 /// Longest pause requested by a registry that a pull waits for.
 const SHORT_PAUSE: Duration = Duration::from_secs(5);
@@ -51,6 +52,7 @@ pub(crate) struct Registry<'a> {
     pauses: &'a Pauses,
     reference: &'a Reference,
     auth: Option<&'a RegistryAuth>,
+    access: Access,
     is_insecure: bool,
     http: Mutex<Arc<Http>>,
 }
@@ -67,11 +69,12 @@ impl<'a> Registry<'a> {
         pauses: &'a Pauses,
         reference: &'a Reference,
         auth: Option<&'a RegistryAuth>,
+        access: Access,
     ) -> Result<Self, PullError> {
         // only fails if another one was installed before
         drop(rustls::crypto::ring::default_provider().install_default());
         let is_insecure = trust::is_insecure(settings, reference.domain()).await;
-        let http = Http::new(settings, reference, auth, (is_insecure, true));
+        let http = Http::new(settings, reference, (auth, access), (is_insecure, true));
         let http = http.map_err(|e| match missing_roots(&e) {
             Some(why) => {
                 PullError::Unreached { registry: reference.domain().to_owned(), why: why.to_owned() }
@@ -79,7 +82,7 @@ impl<'a> Registry<'a> {
             None => wrap(reference, "set up TLS", e.into()),
         })?;
         let http = Mutex::new(Arc::new(http));
-        Ok(Registry { settings, pauses, reference, auth, is_insecure, http })
+        Ok(Registry { settings, pauses, reference, auth, access, is_insecure, http })
     }
 
     fn http(&self) -> Arc<Http> {
@@ -114,6 +117,12 @@ impl<'a> Registry<'a> {
         let mut may_be_plain = self.is_insecure;
         let patience = self.settings.first_answer.min(self.settings.stall);
         let accept = [OCI_INDEX, DOCKER_LIST, OCI_MANIFEST, DOCKER_MANIFEST].join(", ");
+        let end = Instant::now() + patience;
+        // After a long wait, the error is returned at once, and the caller tries again.
+        let is_late = |fault: &Fault, begun: Instant| {
+            Instant::now() > end
+                || begun.elapsed() > LONG && matches!(fault, Fault::Broken(e) if e.is_connect())
+        };
         loop {
             self.check_pause()?;
             let begun = Instant::now();
@@ -129,9 +138,8 @@ impl<'a> Registry<'a> {
                     may_be_plain = false;
                     self.go_plain()?;
                 }
-                // After a long wait, the error is returned at once, and the caller tries again.
                 Err(fault)
-                    if begun.elapsed() > LONG || !self.is_worth_another(&fault, &mut tries, false).await =>
+                    if is_late(&fault, begun) || !self.is_worth_another(&fault, &mut tries, false).await =>
                 {
                     return Err(self.failed(what, fault));
                 }
@@ -237,7 +245,7 @@ impl<'a> Registry<'a> {
     }
 
     fn go_plain(&self) -> Result<(), PullError> {
-        let plain = Http::new(self.settings, self.reference, self.auth, (true, false));
+        let plain = Http::new(self.settings, self.reference, (self.auth, self.access), (true, false));
         let plain = plain.map_err(|e| wrap(self.reference, "set up HTTP", e.into()))?;
         *self.http.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(plain);
         Ok(())

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::auth::RegistryAuth;
 use super::error::PullError;
 use super::reference::Reference;
-use super::registry::Registry;
+use super::registry::{Access, Registry};
 use super::store::ImageStore;
 
 /// Host of Docker Hub's search, which is not that of its registry.
@@ -49,7 +49,7 @@ impl ImageStore {
         // The repository does not matter: only the registry's own API is used.
         let reference = Reference::parse(&format!("{registry}/library/search"))?.at(registry);
         let settings = &self.inner.settings.registry;
-        let registry = Registry::new(settings, &self.inner.pauses, &reference, auth).await?;
+        let registry = Registry::new(settings, &self.inner.pauses, &reference, auth, Access::Pull).await?;
         let limit = limit.to_string();
         let query = [("q", term), ("n", limit.as_str())];
         let query = Url::parse_with_params("http://search", query).ok();

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::auth::RegistryAuth;
 use super::error::PullError;
 use super::reference::Reference;
-use super::registry::Registry;
+use super::registry::{Access, Registry};
 use super::store::ImageStore;
 
 /// Number of tags in an answer. Registries may return fewer, or all.
@@ -48,7 +48,8 @@ impl ImageStore {
         auth: Option<&RegistryAuth>,
     ) -> Result<Vec<String>, PullError> {
         let registry =
-            Registry::new(&self.inner.settings.registry, &self.inner.pauses, reference, auth).await?;
+            Registry::new(&self.inner.settings.registry, &self.inner.pauses, reference, auth, Access::Pull)
+                .await?;
         let what = format!("list the tags of {}", reference.familiar_name());
         let mut all = Vec::new();
         for _ in 0..PAGES_MAX {

@@ -13,8 +13,10 @@ use super::super::{fatal, temporary};
 use super::info;
 use crate::image::{self, ErrorClass, Image, ImageStore, Progress, PullError, PullProgress, Reference};
 
-/// Time limit for a registry to resolve a tag if this node already has an image for it.
-const LOOK: Duration = Duration::from_secs(2);
+/// Time limit for a registry to resolve a tag.
+const LOOK: Duration = Duration::from_secs(30);
+/// Time limit for connecting if this node already has an image for the tag: the cluster may have no internet access.
+const CONNECT: Duration = Duration::from_secs(5);
 
 pub(super) fn login(auth: RegistryAuth) -> image::RegistryAuth {
     image::RegistryAuth { username: auth.username, password: auth.password }
@@ -29,7 +31,10 @@ pub(super) fn of_registry(error: PullError) -> ExecError {
 
 /// Returns an error with Docker's message and the reason.
 pub(super) fn refused(reference: &str, error: &PullError) -> ExecError {
-    let text = format!("No such image: {reference}: {}", chain(error));
+    with_class(error, format!("No such image: {reference}: {}", chain(error)))
+}
+
+fn with_class(error: &PullError, text: String) -> ExecError {
     match error.class() {
         ErrorClass::Temporary => ExecError::Temporary(text),
         ErrorClass::Fatal => ExecError::Fatal(text),
@@ -100,7 +105,8 @@ fn step(progress: PullProgress) -> Option<PullStep> {
     Some(PullStep::Layer(layer.to_string(), state))
 }
 
-/// Resolves a name with its registry. A digest in the result shows that the registry accepted the login.
+/// Resolves a name with its registry. A digest in the result shows that the registry accepted the login. After a
+/// temporary error, nothing is known about either.
 pub(super) async fn look(
     store: &ImageStore,
     reference: String,
@@ -123,19 +129,17 @@ pub(super) async fn look(
         return Ok(Known::default());
     }
     let auth = auth.map(login);
-    let asked = store.look(&parsed, auth.as_ref());
-    // An image that is stored here is used whatever the registry answers, so the wait is short.
-    let limit = if here.is_some() { LOOK } else { Duration::MAX };
-    let silent =
-        |why: String| ExecError::Temporary(format!("the registry did not return its current digest: {why}"));
-    match tokio::time::timeout(limit, asked).await {
+    let connect = if here.is_some() { CONNECT } else { Duration::MAX };
+    let without_digest = |why: String| format!("the registry did not return its current digest: {why}");
+    match tokio::time::timeout(LOOK, store.look(&parsed, auth.as_ref(), connect)).await {
         Ok(Ok(image::Looked { digest, platforms })) => {
             Ok(Known { digest: Some(digest.to_string()), platforms })
         }
-        Ok(Err(_)) | Err(_) if here.is_some() && is_pinned => Ok(Known::default()),
-        Ok(Err(e)) if here.is_some() => Err(silent(chain(&e))),
+        Ok(Err(e)) if here.is_some() => Err(with_class(&e, without_digest(chain(&e)))),
         Ok(Err(e)) => Err(refused(&reference, &e)),
-        Err(_) => Err(silent("no answer".into())),
+        Err(_) => {
+            Err(ExecError::Temporary(without_digest(format!("no response within {} s", LOOK.as_secs()))))
+        }
     }
 }
 

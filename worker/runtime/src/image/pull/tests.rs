@@ -508,6 +508,19 @@ async fn a_token_that_has_run_out_is_replaced() {
     assert_eq!(service.hits("/token"), 3, "manifest, configuration and layer");
 }
 
+#[tokio::test]
+async fn the_target_of_a_redirect_cannot_request_the_password() {
+    let parts = Arc::new(Parts::new("x"));
+    let service = FakeRegistry::start(Arc::new(|_, _| Answer::Full(br#"{"token":"t"}"#.to_vec()))).await;
+    let other = with_tokens(&parts, &service, |_| false).await;
+    let redirect = format!("307 X\r\nLocation: http://{}/blob", other.address);
+    let registry = with_layer(&parts, move |_, _| Answer::Head(redirect.clone())).await;
+    let (_dir, store) = store_with(settings());
+    let auth = RegistryAuth { username: "bob".into(), password: "secret".into() };
+    store.pull(&registry.reference("a:1"), Some(&auth), &quiet).await.unwrap_err();
+    assert_eq!((other.hits("/blob") > 0, service.hits("/token")), (true, 0));
+}
+
 /// Some registries require no login for `/v2/`, but a password for single repositories.
 #[tokio::test]
 #[ignore = "needs root"]

@@ -38,12 +38,23 @@ pub(super) enum Fault {
     Refused { who: &'static str, words: String },
 }
 
+/// Access that a client requests from the token service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// No repository: some services reject a scope that does not exist.
+    Login,
+    Pull,
+    /// For all requests of a push: some registries create the repository with the token.
+    Push,
+}
+
 pub(super) struct Http {
     client: Client,
     root: String,
     base: String,
     auth: Option<RegistryAuth>,
-    scope: String,
+    repository: String,
+    access: Access,
     /// Authentication that is used for requests, once known.
     shown: Mutex<Option<Shown>>,
 }
@@ -59,7 +70,7 @@ impl Http {
     pub(super) fn new(
         settings: &RegistrySettings,
         reference: &Reference,
-        auth: Option<&RegistryAuth>,
+        (auth, access): (Option<&RegistryAuth>, Access),
         (is_insecure, has_tls): (bool, bool),
     ) -> Result<Http, reqwest::Error> {
         let host = reference.domain();
@@ -81,7 +92,8 @@ impl Http {
             base: format!("{root}/v2/{}", reference.path()),
             root,
             auth: auth.cloned(),
-            scope: format!("repository:{}:pull", reference.path()),
+            repository: reference.path().to_owned(),
+            access,
             shown: Mutex::new(None),
         })
     }
@@ -116,8 +128,12 @@ impl Http {
                 Some(Shown::Password) => self.with_password(request),
                 None => request,
             };
-            let response = request.send().await?;
-            if response.status() != StatusCode::UNAUTHORIZED || is_second {
+            let request = request.build()?;
+            let origin = request.url().origin();
+            let response = self.client.execute(request).await?;
+            // The target of a redirect must not name a token service: that would get the password.
+            if response.status() != StatusCode::UNAUTHORIZED || is_second || response.url().origin() != origin
+            {
                 return good("it", response).await;
             }
             is_second = true;
@@ -151,8 +167,13 @@ impl Http {
             token: Option<String>,
             access_token: Option<String>,
         }
-        let scope = scope.unwrap_or(&self.scope);
-        let mut asked = vec![("scope", scope)];
+        let scope = match (self.access, scope) {
+            (Access::Login, _) => None,
+            (Access::Pull, Some(scope)) => Some(scope.to_owned()),
+            (Access::Pull, None) => Some(format!("repository:{}:pull", self.repository)),
+            (Access::Push, _) => Some(format!("repository:{}:pull,push", self.repository)),
+        };
+        let mut asked = Vec::from_iter(scope.as_deref().map(|scope| ("scope", scope)));
         asked.extend(service.map(|service| ("service", service)));
         let request = match &self.auth {
             // A login by browser has no password, but a refresh token, with which tokens are requested.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{TryFutureExt, TryStreamExt};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
 use reqwest::{Body, Client, RequestBuilder, Response, StatusCode, Url};
 use tokio_util::io::ReaderStream;
@@ -67,14 +67,11 @@ impl Registry<'_> {
             Err(fault) => return Ok(Some(fault)),
         };
         let place = self.place(&begun, what)?;
-        let opened = tokio::fs::File::open(file).await;
-        let file = opened.map_err(StoreError::of(format!("read blob {digest}")))?;
-        sent.store(0, Ordering::Relaxed);
-        // A body can be sent only once, so the authentication must be known from the request before.
-        let body = std::sync::Mutex::new(Some(self.body(file, sent)));
+        tokio::fs::File::open(file).await.map_err(StoreError::of(format!("read blob {digest}")))?;
+        // The request is repeated if the token has expired.
         let request = |client: &Client| {
-            let body = body.lock().ok().and_then(|mut body| body.take()).unwrap_or_default();
-            client.patch(place.clone()).header(CONTENT_TYPE, "application/octet-stream").body(body)
+            let request = client.patch(place.clone()).header(CONTENT_TYPE, "application/octet-stream");
+            request.body(body(file, sent))
         };
         let http = self.http();
         let answer = tokio::select! {
@@ -93,15 +90,6 @@ impl Registry<'_> {
             Ok(Err(fault)) => Ok(Some(fault)),
             Err(_) => Err(self.stalled(what, CHECKS)),
         }
-    }
-
-    fn body(&self, file: tokio::fs::File, sent: &Arc<AtomicU64>) -> Body {
-        let sent = Arc::clone(sent);
-        let count = move |piece: &std::io::Result<bytes::Bytes>| {
-            let bytes = piece.as_ref().map_or(0, |piece| piece.len() as u64);
-            sent.fetch_add(bytes, Ordering::Relaxed);
-        };
-        Body::wrap_stream(ReaderStream::with_capacity(file, CHUNK).inspect(count))
     }
 
     /// Sends the manifest under the tag of the image.
@@ -142,6 +130,18 @@ impl Registry<'_> {
             self.failed(what, Fault::Status { who: "it", status, words, retry_after: None })
         })
     }
+}
+
+/// Returns the content of a file, and counts its bytes in `sent`.
+fn body(file: &std::path::Path, sent: &Arc<AtomicU64>) -> Body {
+    sent.store(0, Ordering::Relaxed);
+    let sent = Arc::clone(sent);
+    let count = move |piece: &bytes::Bytes| {
+        sent.fetch_add(piece.len() as u64, Ordering::Relaxed);
+    };
+    let opened =
+        tokio::fs::File::open(file.to_owned()).map_ok(|file| ReaderStream::with_capacity(file, CHUNK));
+    Body::wrap_stream(opened.try_flatten_stream().inspect_ok(count))
 }
 
 /// Returns when no data has been sent for the time `patience`.
