@@ -7,6 +7,7 @@
 mod browser;
 mod inside;
 mod log;
+mod registry;
 mod said;
 mod server;
 mod task;
@@ -24,6 +25,7 @@ use swarm_deploy_dev::{Cluster, Programs, Settings, demo_image, leftovers};
 
 pub use browser::Browsers;
 pub use inside::Inside;
+pub use registry::{State as WanRegistryState, WanRegistry};
 pub use said::{Said, run, words};
 pub use task::TaskRow;
 pub use traffic::{Load, Report, Traffic};

@@ -1,7 +1,5 @@
 //! Registries: manifests of images, and logins.
 
-use std::time::Duration;
-
 use base64::Engine;
 use base64::alphabet::URL_SAFE;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -9,7 +7,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_proto::v1;
 use swarm_types::image::name::ImageName;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::call::Call;
 use crate::daemon::Daemon;
@@ -17,8 +15,6 @@ use crate::problem::{Outcome, Problem};
 use crate::reply::{self, Reply};
 
 const HUB: &str = "docker.io";
-/// Time limit for a registry to confirm that a login works.
-const PROOF: Duration = Duration::from_secs(5);
 /// User name in the login that marks the password as an identity token.
 const IDENTITY: &str = "<token>";
 
@@ -32,8 +28,14 @@ async fn ask(
     Ok(daemon.own_node().find_image(request).await?.into_inner())
 }
 
+/// Returns the error for a failed request to a registry. `refused` applies only if the registry has answered.
+fn failure(status: &Status, refused: StatusCode) -> Problem {
+    let is_unknown = status.code() == Code::Unavailable;
+    Problem::new(if is_unknown { StatusCode::INTERNAL_SERVER_ERROR } else { refused }, status.message())
+}
+
 pub(crate) async fn look(daemon: &Daemon, call: &Call, name: &str) -> Outcome<Reply> {
-    let found = ask(daemon, name, auth(call)?).await.map_err(|e| Problem::missing(e.message()))?;
+    let found = ask(daemon, name, auth(call)?).await.map_err(|e| failure(&e, StatusCode::NOT_FOUND))?;
     if found.digest.is_empty() {
         return Err(Problem::missing(format!("{name} exists only on the nodes, not in a registry")));
     }
@@ -92,17 +94,16 @@ fn host(address: &str) -> String {
 }
 
 /// Stores the login of `--with-registry-auth`, with which nodes pull the service's image. A login that does not give
-/// access to the image never replaces another one. Returns a warning for the user in that case.
+/// access to the image never replaces another one. Returns a warning for the user in that case, and fails if the registry
+/// gives no answer.
 pub(super) async fn keep_login(daemon: &Daemon, call: &Call, image: &str) -> Outcome<Option<String>> {
     let Some(auth) = auth(call)? else { return Ok(None) };
     let name =
         ImageName::parse(image).map_err(|_| Problem::invalid(format!("invalid image name `{image}`")))?;
     let registry = host(name.domain.unwrap_or(HUB));
-    let why = match tokio::time::timeout(PROOF, ask(daemon, image, Some(auth.clone()))).await {
-        Ok(Ok(found)) if !found.digest.is_empty() => None,
-        Ok(Ok(_)) => Some("no registry has the image".to_owned()),
-        Ok(Err(status)) => Some(status.message().to_owned()),
-        Err(_) => Some("no answer".to_owned()),
+    let (why, is_unknown) = match ask(daemon, image, Some(auth.clone())).await {
+        Ok(found) => (found.digest.is_empty().then(|| "no registry has the image".to_owned()), false),
+        Err(status) => (Some(status.message().to_owned()), status.code() == Code::Unavailable),
     };
     let unproven = why.is_some();
     let request = v1::PutRegistryLoginRequest {
@@ -112,12 +113,17 @@ pub(super) async fn keep_login(daemon: &Daemon, call: &Call, image: &str) -> Out
         image: image.to_owned(),
     };
     let refused = daemon.control().put_registry_login(request).await?.into_inner().refused;
-    Ok(why.filter(|_| refused).map(|why| {
-        format!(
-            "your credentials for {registry} do not grant access to {image} ({why}): the cluster keeps \
-             its stored credentials"
-        )
-    }))
+    let Some(why) = why.filter(|_| refused) else { return Ok(None) };
+    if is_unknown {
+        let text = format!(
+            "your credentials for {registry} could not be verified ({why}), so the service was not changed: try again, or \
+             omit --with-registry-auth to use the stored credentials"
+        );
+        return Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+    }
+    Ok(Some(format!(
+        "your credentials for {registry} do not grant access to {image} ({why}): the cluster keeps its stored credentials"
+    )))
 }
 
 /// `docker login`.
@@ -128,7 +134,7 @@ pub(crate) async fn check(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     let auth = login(&body).unwrap_or_default();
     let request = v1::CheckLoginRequest { registry, auth: Some(auth) };
     let checked = daemon.own_node().check_login(request).await;
-    checked.map_err(|e| Problem::new(StatusCode::UNAUTHORIZED, e.message()))?;
+    checked.map_err(|e| failure(&e, StatusCode::UNAUTHORIZED))?;
     Ok(reply::json(&json!({"Status": "Login Succeeded", "IdentityToken": ""})))
 }
 

@@ -208,13 +208,14 @@ fn one(
         ..progress
     };
     let failed = |error: String| v1::ImageProgress { error, ..done(Vec::new()) };
+    let unreached = move |error: String| v1::ImageProgress { is_unknown: true, ..failed(error) };
     let down = view.node(&node).is_none_or(|n| n.status.state != NodeState::Ready);
     // A removal that is repeated finds no image.
     let mut tries = if matches!(call, ImageCall::Remove(_)) { 1 } else { TRIES };
     let client = match shared.node_client(node) {
         Ok(client) => client,
-        Err(_) if down => return stream::iter([named(failed(NODE_DOWN.into()))]).boxed(),
-        Err(e) => return stream::iter([named(failed(e.to_string()))]).boxed(),
+        Err(_) if down => return stream::iter([named(unreached(NODE_DOWN.into()))]).boxed(),
+        Err(e) => return stream::iter([named(unreached(e.to_string()))]).boxed(),
     };
     let shared = Arc::clone(shared);
     Box::pin(async_stream::stream! {
@@ -238,7 +239,7 @@ fn one(
                         answers = client.image(call.clone());
                         continue;
                     }
-                    yield named(failed(Failure::Gone.to_string()));
+                    yield named(unreached(Failure::Gone.to_string()));
                     return;
                 }
             }

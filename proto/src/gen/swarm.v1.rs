@@ -6144,6 +6144,9 @@ pub struct ImageProgress {
     /// If it was only looked for: the machines that it is for.
     #[prost(message, repeated, tag = "7")]
     pub platforms: ::prost::alloc::vec::Vec<Platform>,
+    /// With the error of a lookup: the registry or the node gave no answer, so nothing is known about the image or the login.
+    #[prost(bool, tag = "820")]
+    pub is_unknown: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListImagesRequest {

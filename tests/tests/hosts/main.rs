@@ -48,6 +48,7 @@ mod pre_deploy;
 mod probe;
 mod process;
 mod reader;
+mod registry;
 mod residents;
 mod scaling;
 mod secrets;

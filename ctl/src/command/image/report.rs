@@ -114,7 +114,7 @@ mod tests {
             done,
             error: error.into(),
             images: if done { vec!["demo:1".into()] } else { vec![] },
-            platforms: Vec::new(),
+            ..ImageProgress::default()
         };
         let mut report = Report::default();
         assert_eq!(report.take(news("m2", "unpacking", false, "")).as_deref(), Some("m2: unpacking"));

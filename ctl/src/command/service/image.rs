@@ -9,16 +9,22 @@ use std::time::Duration;
 
 use swarm_gateway_model::image_reference::is_same;
 use swarm_proto::refusal::Refusal;
-use swarm_proto::v1::{ImageInfo, ListImagesRequest, NodeImages, PullImageRequest};
+use swarm_proto::v1::{ImageInfo, ImageProgress, ListImagesRequest, NodeImages, PullImageRequest};
 use swarm_types::image::name::ImageName;
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::placement::Platform;
+use tonic::{Code, Status};
 
 use crate::client::Client;
-use crate::output::human;
+use crate::output::{self, human};
 
-/// Time limit for a registry's answer. After that the command continues, because the image may already be on the nodes.
-const LOOK: Duration = Duration::from_secs(3);
+/// Time limit for a lookup, a little above that of nodes. After that the command continues, because the image may already be on the
+/// nodes.
+const LOOK: Duration = Duration::from_secs(35);
+/// Time after which the user learns what the command waits for.
+const SLOW: Duration = Duration::from_secs(3);
+/// Time limit for the lists of the nodes' images.
+const LIST: Duration = Duration::from_secs(3);
 
 /// Result of the request to the registry.
 #[derive(Debug, Default)]
@@ -28,6 +34,10 @@ pub(crate) struct Looked {
     platforms: Vec<Platform>,
     /// True for an image that exists only on the nodes, whose tag refers to the nodes' own copy.
     is_local: bool,
+    /// Reason why the lookup failed; empty: it did not.
+    pub(crate) error: String,
+    /// True if the registry gave no answer, so that nothing is known about the image or the login.
+    pub(crate) is_unknown: bool,
     /// Warning for the user if the image was not found or its digest could not be determined.
     pub(crate) warning: Option<String>,
 }
@@ -37,50 +47,68 @@ impl Looked {
     pub(crate) fn is_on_registry(&self) -> bool {
         self.digest.is_some()
     }
+
+    /// Returns a warning if [`pin`] keeps the digest of `before` only because the lookup failed.
+    pub(crate) fn kept(&self, image: &str, before: &str) -> Option<String> {
+        let digest = before.strip_prefix(image)?.strip_prefix('@').filter(|_| !self.error.is_empty())?;
+        Some(format!(
+            "image {image} may be outdated: it stays at {digest}, because its tag could not be resolved ({})",
+            self.error
+        ))
+    }
 }
 
 /// Requests the digest through the default node for builds, or if there is none, through a node that a manager selects.
 pub(crate) async fn look(client: &Client, image: &str) -> Looked {
-    let nodes = crate::command::image::node::default_builder(client).await.into_iter().collect();
-    let auth = crate::registry::login_for(image);
-    let request = PullImageRequest { image: image.to_owned(), nodes, auth, only_look: true };
-    let looked = async {
-        let mut stream = client.control().pull_image(request).await.ok()?.into_inner();
-        loop {
-            let mut progress = stream.message().await.ok()??;
-            if progress.done {
-                let is_missing = progress.refusal() == Some(Refusal::NoSuchImage);
-                let digest = progress.images.pop();
-                let is_local = progress.error.is_empty() && digest.is_none();
-                let platforms = progress.platforms.into_iter().map(Platform::from).collect();
-                let looked = Looked { digest, platforms, is_local, warning: None };
-                return Some((looked, progress.error, is_missing));
-            }
-        }
+    let unknown = |error: String| ImageProgress { error, is_unknown: true, ..ImageProgress::default() };
+    let mut lookup = Box::pin(last_progress(client, image));
+    let mut answer = tokio::time::timeout(SLOW, &mut lookup).await;
+    if answer.is_err() {
+        output::note(&format!("Waiting for the registry to resolve {image}"));
+        answer = tokio::time::timeout(LOOK - SLOW, lookup).await;
+    }
+    let mut progress = match answer {
+        Ok(Ok(progress)) => progress,
+        // The user's role may not allow lookups.
+        Ok(Err(status)) if status.code() == Code::PermissionDenied => return Looked::default(),
+        Ok(Err(status)) => unknown(status.message().to_owned()),
+        Err(_) => unknown(format!("no response within {} s", LOOK.as_secs())),
     };
-    let (looked, error, is_missing) = match tokio::time::timeout(LOOK, looked).await {
-        Ok(Some(looked)) => looked,
-        // Without an available node there is nothing that the user could correct.
-        Ok(None) => return Looked::default(),
-        Err(_) => (Looked::default(), "no response".into(), false),
-    };
+    let (is_missing, digest) = (progress.refusal() == Some(Refusal::NoSuchImage), progress.images.pop());
+    let ImageProgress { error, is_unknown, platforms, .. } = progress;
     let warning = match error.as_str() {
         "" => None,
         unknown if is_missing => {
             let mut control = client.control();
             let request = control.list_images(ListImagesRequest::default());
-            let nodes = match tokio::time::timeout(LOOK, request).await {
+            let nodes = match tokio::time::timeout(LIST, request).await {
                 Ok(Ok(answer)) => answer.into_inner().nodes,
                 Ok(Err(_)) | Err(_) => Vec::new(),
             };
             missing(image, unknown, &nodes)
         }
+        _ if image.contains('@') => None,
         why => Some(format!(
             "image {image} could not be accessed on a registry to record its digest ({why}). Nodes may have different \
              versions of it"
         )),
     };
-    Looked { warning, ..looked }
+    let (is_local, platforms) =
+        (error.is_empty() && digest.is_none(), platforms.into_iter().map(Platform::from));
+    Looked { digest, platforms: platforms.collect(), is_local, error, is_unknown, warning }
+}
+
+async fn last_progress(client: &Client, image: &str) -> Result<ImageProgress, Status> {
+    let nodes = crate::command::image::node::default_builder(client).await.into_iter().collect();
+    let auth = crate::registry::login_for(image);
+    let request = PullImageRequest { image: image.to_owned(), nodes, auth, only_look: true };
+    let mut stream = client.control().pull_image(request).await?.into_inner();
+    while let Some(progress) = stream.message().await? {
+        if progress.done {
+            return Ok(progress);
+        }
+    }
+    Err(Status::unavailable("no node is ready to call the registry"))
 }
 
 /// Returns the warning for an image that is not in the registry: the nodes that lack it, the reason why they cannot get

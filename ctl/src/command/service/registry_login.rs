@@ -1,20 +1,22 @@
 //! `--with-registry-auth`: stores the user's registry logins in the cluster, so that nodes can pull images.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::join_all;
 use swarm_proto::v1::PutRegistryLoginRequest;
 
 use super::image;
 use crate::client::Client;
-use crate::error::Outcome;
+use crate::error::{Failure, Outcome};
 use crate::output;
 use crate::registry::{DockerConfig, HUB, host_of_image};
 
-/// Stores your logins in the cluster, for the repositories of these images.
+/// Stores your logins in the cluster, for the repositories of these images. Fails if a login would replace another one, and the
+/// registry gives no answer: the stored one may have expired.
 pub(crate) async fn share(client: &Client, images: &[&String]) -> Outcome {
     let config = DockerConfig::open()?;
-    let hosts: BTreeSet<String> = images.iter().map(|image| host_of_image(image)).collect();
-    for registry in hosts {
+    let mut logins = BTreeMap::new();
+    for registry in images.iter().map(|image| host_of_image(image)).collect::<BTreeSet<_>>() {
         let Some(auth) = config.login(&registry)? else {
             let command = if registry == HUB { String::new() } else { format!(" {registry}") };
             output::warnings(&[format!(
@@ -22,18 +24,30 @@ pub(crate) async fn share(client: &Client, images: &[&String]) -> Outcome {
             )]);
             continue;
         };
-        let own: BTreeSet<&String> =
-            images.iter().copied().filter(|image| host_of_image(image) == registry).collect();
-        for image in own {
-            let unproven = !image::look(client, image).await.is_on_registry();
-            let (auth, name) = (Some(auth.clone()), image.clone());
-            let request = PutRegistryLoginRequest { registry: registry.clone(), auth, unproven, image: name };
-            if client.control().put_registry_login(request).await?.into_inner().refused {
-                output::warnings(&[format!(
-                    "your credentials for {registry} do not grant access to image {image}: the cluster keeps its stored credentials"
-                )]);
-            }
+        let own = images.iter().filter(|image| host_of_image(image) == registry);
+        logins.extend(own.map(|image| (*image, (registry.clone(), auth.clone()))));
+    }
+    let lookups = join_all(logins.keys().map(|image| image::look(client, image))).await;
+    for ((image, (registry, auth)), looked) in logins.into_iter().zip(lookups) {
+        let (auth, unproven, why) = (Some(auth), !looked.is_on_registry(), &looked.error);
+        let request =
+            PutRegistryLoginRequest { registry: registry.clone(), auth, unproven, image: image.clone() };
+        if !client.control().put_registry_login(request).await?.into_inner().refused {
+            continue;
         }
+        if looked.is_unknown {
+            return Err(Failure::Refused(format!(
+                "your credentials for {registry} could not be verified ({why}), so no service was changed: try again, or omit \
+                 --with-registry-auth to use the stored credentials"
+            )));
+        }
+        let what = match why.is_empty() {
+            true => format!("cannot be verified with image {image}, which is not from the registry"),
+            false => format!("do not grant access to image {image} ({why})"),
+        };
+        output::warnings(&[format!(
+            "your credentials for {registry} {what}: the cluster keeps its stored credentials"
+        )]);
     }
     Ok(())
 }

@@ -99,7 +99,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
     let before = super::change(client, &args.service, Change::Edit(&edit)).await?;
     output::line(&args.service);
-    output::warnings(&Vec::from_iter(looked.warning));
+    let kept =
+        args.flags.image.as_ref().and_then(|image| looked.kept(image, &before.spec.task.container.image));
+    output::warnings(&Vec::from_iter(kept.or(looked.warning)));
     follow(client, &before, &args.wait, Wait::default()).await?;
     if args.flags.adds_domain() && !args.wait.detach {
         let name = before.spec.annotations.name.clone();

@@ -92,11 +92,31 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
     }
 }
 
+fn print_steps(stack: &str, steps: &[&Step], Prepared { plan, warnings, .. }: &Prepared) {
+    for step in steps {
+        let (verb, what) = change::words(step);
+        output::line(&format!("{verb} {what}"));
+    }
+    match (plan.steps.is_empty(), warnings.kept.is_empty()) {
+        (true, true) => output::line(&format!("Stack {stack} is up to date")),
+        (true, false) => output::line(&format!("Stack {stack} is unchanged, and its images may be outdated")),
+        (false, _) => {
+            plan.kept.iter().for_each(|kept| output::line(&format!("Keeping {kept} for a rollback")))
+        }
+    }
+}
+
 /// Applies the changes. Returns the services to wait for.
 async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<Followed>> {
     let plan = &prepared.plan;
     if !prepared.refusals.is_empty() {
         return Err(Failure::Refused(prepared.refusals.join("\n")));
+    }
+    if args.files.strict && !prepared.warnings.kept.is_empty() {
+        let kept = prepared.warnings.kept.join("\n");
+        return Err(Failure::Refused(format!(
+            "{kept}\nNo service was changed. Try again, or use --resolve-image changed."
+        )));
     }
     // Networks are removed later, when their tasks have stopped.
     let mut steps: Vec<&Step> =
@@ -111,7 +131,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         true => Default::default(),
         false => change::apply(client, changes(), args.dry_run).await?,
     };
-    output::warnings(&prepared.warnings);
+    prepared.warnings.print();
     output::warnings(&answer.warnings);
     plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     if args.dry_run {
@@ -130,15 +150,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         return Ok(Vec::new());
     }
     if !args.wait.quiet {
-        for step in &steps {
-            let (verb, what) = change::words(step);
-            output::line(&format!("{verb} {what}"));
-        }
-        if plan.steps.is_empty() {
-            output::line(&format!("Stack {} is up to date", args.stack));
-        } else {
-            plan.kept.iter().for_each(|kept| output::line(&format!("Keeping {kept} for a rollback")));
-        }
+        print_steps(&args.stack, &steps, prepared);
     }
     let follow = |(step, id): (&&Step, String)| {
         let (spec, wait) = match step {

@@ -42,6 +42,7 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
     let prepared = prepare(stack, args.resolve_image, true, client).await?;
     prepared.plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     output::text(&in_detail(&prepared.plan));
+    output::warnings(&prepared.warnings.kept);
     output::warnings(&prepared.refusals);
     output::warnings(&access_warnings(&prepared.plan, client).await);
     let differs = prepared.plan.steps.iter().any(|step| !matches!(step, Step::RetryService { .. }));

@@ -15,7 +15,7 @@ pub(super) struct FileFlags {
     /// Include the services of this profile, `*` for all (also COMPOSE_PROFILES)
     #[arg(long, value_name = "NAME")]
     pub(super) profile: Vec<String>,
-    /// Fail instead of warning if a file uses an unset variable
+    /// Fail instead of warning if a file uses an unset variable, or a deploy cannot resolve a tag again
     #[arg(long)]
     pub(super) strict: bool,
 }

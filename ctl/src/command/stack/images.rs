@@ -12,6 +12,7 @@ use swarm_types::time::Clock;
 
 use crate::client::Client;
 use crate::command::service::image::{self, Looked};
+use crate::output;
 use crate::system::SystemClock;
 
 /// Selects the images whose digest is requested from the registry.
@@ -23,13 +24,27 @@ pub(super) enum Resolve {
     Never,
 }
 
-/// Adds the current digest to the image of each service. Returns warnings.
+/// Warnings about the images of a stack.
+pub(super) struct Warnings {
+    /// Images that keep their former digest, because their lookup failed.
+    pub(super) kept: Vec<String>,
+    pub(super) others: Vec<String>,
+}
+
+impl Warnings {
+    pub(super) fn print(&self) {
+        output::warnings(&self.kept);
+        output::warnings(&self.others);
+    }
+}
+
+/// Adds the current digest to the image of each service.
 pub(super) async fn pin(
     stack: &mut StackSpec,
     cluster: &Cluster,
     resolve: Resolve,
     client: &Client,
-) -> Vec<String> {
+) -> Warnings {
     let old = |spec: &ServiceSpec| {
         let name = &spec.annotations.name;
         cluster
@@ -50,12 +65,19 @@ pub(super) async fn pin(
     let names: Vec<String> = looked.into_keys().collect();
     let answers = futures::future::join_all(names.iter().map(|name| image::look(client, name))).await;
     let looked: BTreeMap<String, Looked> = names.into_iter().zip(answers).collect();
-    let nothing = Looked::default();
+    let (nothing, mut kept) = (Looked::default(), BTreeMap::new());
     for (service, old) in stack.services.iter_mut().zip(&olds) {
-        let looked = looked.get(&service.spec.task.container.image).unwrap_or(&nothing);
+        let image = service.spec.task.container.image.clone();
+        let looked = looked.get(&image).unwrap_or(&nothing);
+        let warning = old.as_ref().and_then(|old| looked.kept(&image, &old.spec.task.container.image));
+        kept.extend(warning.map(|warning| (image, warning)));
         pin_one(&mut service.spec, looked, old.as_ref());
     }
-    looked.into_values().filter_map(|looked| looked.warning).collect()
+    let others = looked.into_iter().filter(|(image, _)| !kept.contains_key(image));
+    Warnings {
+        others: others.filter_map(|(_, looked)| looked.warning).collect(),
+        kept: kept.into_values().collect(),
+    }
 }
 
 /// True if the digest of an image is requested from the registry. `age`: time since the service got this image, `None`

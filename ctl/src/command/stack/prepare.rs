@@ -19,7 +19,7 @@ pub(super) struct Prepared {
     pub(super) unchanged: Vec<Service>,
     /// Stores what the plan removes, so that a rollback can restore it.
     pub(super) record: Option<Change>,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: images::Warnings,
     /// Reasons why the plan cannot be applied.
     pub(super) refusals: Vec<String>,
 }

@@ -146,7 +146,18 @@ impl CalledNode {
     }
 
     async fn find(self, request: v1::FindImageRequest) -> Result<v1::ImageProgress, Failure> {
-        let found = self.client().await?.find_image(request).await?.into_inner();
+        let found = match self.client().await?.find_image(request).await {
+            Ok(found) => found.into_inner(),
+            Err(status) => {
+                let is_unknown = status.code() == Code::Unavailable;
+                return match Failure::from(status) {
+                    Failure::Refused(error) => {
+                        Ok(v1::ImageProgress { error, is_unknown, ..done(Vec::new()) })
+                    }
+                    Failure::Gone => Err(Failure::Gone),
+                };
+            }
+        };
         let digest = Some(found.digest).filter(|digest| !digest.is_empty());
         Ok(v1::ImageProgress { platforms: found.platforms, ..done(digest.into_iter().collect()) })
     }
