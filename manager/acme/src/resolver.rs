@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 /// Configuration of the resolvers of this machine.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
-/// Time limit for the answer of one server.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Time limit for the answer of one server, as in libc.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// Longest answer over UDP that is accepted.
 const LONGEST: u16 = 1232;
 

@@ -22,8 +22,9 @@ use crate::output::human;
 /// Time limit for all nodes to serve a domain. They need a certificate first.
 const PATIENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(200);
-/// Time limit for the answer of one node, and of DNS.
+/// Time limits for the answer of one node, and of DNS.
 const ANSWER: Duration = Duration::from_secs(2);
+const DNS_ANSWER: Duration = Duration::from_secs(5);
 /// Most DNS entries that are printed for one name.
 const MOST_ENTRIES: usize = 8;
 
@@ -47,8 +48,9 @@ pub(crate) async fn wait(client: &Client, names: &BTreeSet<String>, old: &[Domai
     let hosts: BTreeSet<&String> = domains.iter().map(|domain| &domain.name).collect();
     let looked_up =
         join_all(hosts.into_iter().map(|host| async move { (host.clone(), has_entry(host).await) })).await;
-    let looked_up: BTreeMap<String, bool> = looked_up.into_iter().collect();
-    let (known, unknown): (Vec<_>, Vec<_>) = domains.iter().partition(|domain| looked_up[&domain.name]);
+    let looked_up: BTreeMap<String, Option<bool>> = looked_up.into_iter().collect();
+    let with = |result| domains.iter().filter(|domain| looked_up[&domain.name] == result).collect::<Vec<_>>();
+    let (known, unknown) = (with(Some(true)), with(Some(false)));
     let missing = until_served(client, &known, &nodes).await;
     output::warnings(&missing.iter().map(|(domain, nodes)| not_served(domain, nodes)).collect::<Vec<_>>());
     if is_quiet {
@@ -66,6 +68,11 @@ pub(crate) async fn wait(client: &Client, names: &BTreeSet<String>, old: &[Domai
     };
     for domain in known.iter().filter(|domain| !missing.contains_key(&place(domain)) && !is_broken(domain)) {
         output::note(&format!("https://{} is served on {nodes_named}", place(domain)));
+    }
+    for name in looked_up.iter().filter(|(_, result)| result.is_none()).map(|(name, _)| name) {
+        output::note(&format!(
+            "DNS did not answer for {name}: `swarmctl domain check {name}` shows whether it reaches the cluster"
+        ));
     }
     let unknown: BTreeSet<String> = unknown.iter().map(|domain| domain.name.clone()).collect();
     let addrs: BTreeSet<IpAddr> = nodes.iter().filter_map(|node| node.status.addr.parse().ok()).collect();
@@ -109,10 +116,10 @@ fn not_served(domain: &str, nodes: &[String]) -> String {
     )
 }
 
-/// True if this machine finds an address for a host name.
-async fn has_entry(host: &str) -> bool {
+/// True if this machine finds an address for a host name; none if DNS does not answer in time.
+async fn has_entry(host: &str) -> Option<bool> {
     if host == "localhost" || host.ends_with(".localhost") {
-        return true;
+        return Some(true);
     }
     // Any name fits a wildcard.
     let host = host.replacen('*', "any", 1);
@@ -123,7 +130,7 @@ async fn has_entry(host: &str) -> bool {
         // Fails if the command no longer waits.
         let _late = send.send(found);
     });
-    matches!(timeout(ANSWER, answer).await, Ok(Ok(true)))
+    timeout(DNS_ANSWER, answer).await.ok()?.ok()
 }
 
 /// Returns the DNS entries that lead names to the nodes.
@@ -179,6 +186,6 @@ mod tests {
 
     #[tokio::test]
     async fn names_of_this_machine_need_no_entry() {
-        assert!(has_entry("shop.localhost").await && has_entry("localhost").await);
+        assert_eq!([has_entry("shop.localhost").await, has_entry("localhost").await], [Some(true); 2]);
     }
 }

@@ -44,8 +44,8 @@ pub(crate) async fn check(view: &View, name: &str, token: &str) -> Checked {
     };
     let addrs = match found {
         Ok(addrs) if !addrs.is_empty() => addrs,
-        Ok(_) | Err(_) => {
-            let text = format!("{name} has no address in DNS: create an A record that points to {nodes}");
+        found => {
+            let text = without_address(name, found.err(), &nodes);
             return Checked { reach: Reach::Nowhere, by_tls: false, findings: vec![finding(false, text)] };
         }
     };
@@ -69,6 +69,21 @@ pub(crate) async fn check(view: &View, name: &str, token: &str) -> Checked {
     let objection = objection.map(|text| finding(false, text));
     let findings = objection.into_iter().chain(called.into_iter().flat_map(|called| called.findings));
     Checked { reach, by_tls, findings: findings.collect() }
+}
+
+/// Describes a lookup that has found no address. Only an answer of DNS shows that there is none.
+fn without_address(name: &str, error: Option<io::Error>, nodes: &str) -> String {
+    // The standard library has only the text of `EAI_AGAIN`, as glibc or musl write it.
+    let is_unanswered = |error: io::Error| {
+        error.kind() == io::ErrorKind::TimedOut
+            || ["Temporary failure", "Try again"].iter().any(|text| error.to_string().contains(text))
+    };
+    match error.is_some_and(is_unanswered) {
+        true => format!(
+            "DNS did not answer for {name}, so its address is unknown: check the resolvers of the managers"
+        ),
+        false => format!("{name} has no address in DNS: create an A record that points to {nodes}"),
+    }
 }
 
 /// Checks a name that the authority verifies by DNS, wherever it leads.
@@ -186,6 +201,14 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn only_an_answer_shows_that_a_name_has_no_address() {
+        let is_absent = |error| without_address("a.example", Some(error), "").contains("has no address");
+        assert!(is_absent(io::Error::other("Name or service not known")));
+        assert!(!is_absent(io::ErrorKind::TimedOut.into()));
+        assert!(!is_absent(io::Error::other("Temporary failure in name resolution")));
+    }
 
     #[test]
     fn a_silent_port_of_a_node_is_no_wrong_entry() {
