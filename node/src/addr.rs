@@ -178,6 +178,12 @@ pub(crate) fn detour(advertise: &str, listen: &str) -> Option<(String, String)> 
     Some((advertise.to_owned(), SocketAddr::new(ip, listen.port()).to_string()))
 }
 
+/// Returns the advertised address if it is a public one behind NAT. It is then the default for the traffic of networks: a leader
+/// sees its own node at the private address.
+pub(crate) fn translated(advertise: SocketAddr, known: &[(String, IpAddr)]) -> Option<IpAddr> {
+    Some(advertise.ip()).filter(|ip| swarm_types::network::site::is_public(*ip) && is_elsewhere(*ip, known))
+}
+
 /// True if this machine does not have the address.
 fn is_elsewhere(ip: IpAddr, known: &[(String, IpAddr)]) -> bool {
     !ip.is_loopback() && known.iter().all(|(_, own)| *own != ip) && !is_own(ip)

@@ -5,6 +5,7 @@ mod force_new_cluster;
 mod joining;
 mod leaving;
 mod locked;
+mod manager_place;
 mod membership;
 mod missing_nodes;
 pub(crate) mod restoring;
@@ -40,6 +41,7 @@ use crate::{entropy, taken_port};
 use joining::Pending;
 use leaving::FAREWELL;
 use locked::LockedNode;
+use manager_place::ManagerPlace;
 
 /// Longest wait for the session of a cluster's first node; it usually takes some hundredths of a second.
 const FIRST_SESSION: Duration = Duration::from_secs(2);
@@ -347,31 +349,6 @@ impl Node {
             }
         }
         info
-    }
-}
-
-/// Addresses and availability of the first manager of a cluster.
-struct ManagerPlace {
-    advertise: SocketAddr,
-    listen: SocketAddr,
-    data_path: Option<IpAddr>,
-    availability: v1::Availability,
-    /// Doubt about the advertised address.
-    warning: Option<String>,
-}
-
-impl ManagerPlace {
-    /// Reads the addresses in a request, and replaces missing ones by those of this machine.
-    fn read(request: &v1::InitRequest) -> Result<ManagerPlace, Status> {
-        let known = addr::candidates().map_err(|e| bad_addr(&e))?;
-        let listen = addr::listen(&request.listen_addr, &known).map_err(|e| bad_addr(&e))?;
-        let advertise =
-            addr::advertise(&request.advertise_addr, listen, None, &known).map_err(|e| bad_addr(&e))?;
-        let data_path = addr::data_path(&request.data_path_addr, &known).map_err(|e| bad_addr(&e))?;
-        let availability = v1::Availability::try_from(request.availability)
-            .map_err(|e| Status::invalid_argument(format!("availability: {e}")))?;
-        let (listen, warning) = (listen_for(listen, advertise), addr::led_here(advertise, &known));
-        Ok(ManagerPlace { advertise, listen, data_path, availability, warning })
     }
 }
 

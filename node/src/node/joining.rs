@@ -202,7 +202,8 @@ impl Node {
         let mut record =
             NodeRecord::new(joined.node, joined.cluster, advertise.to_string(), listen.to_string());
         record.managers = managers;
-        record.data_path_addr = addr::data_path(&request.data_path_addr, &known).map_err(|e| bad_addr(&e))?;
+        let data_path = addr::data_path(&request.data_path_addr, &known).map_err(|e| bad_addr(&e))?;
+        record.data_path_addr = data_path.or_else(|| addr::translated(advertise, &known));
         let started = async {
             self.machine.state.clear()?;
             let keys = self.machine.keys()?;

@@ -33,6 +33,7 @@ mod network_ipv6;
 mod network_keys;
 mod network_mtu;
 mod network_names;
+mod network_nat;
 mod network_partition;
 mod network_repair;
 mod network_reset;

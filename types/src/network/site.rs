@@ -65,6 +65,18 @@ impl fmt::Display for SitePrefix {
     }
 }
 
+/// True if the address is routed on the internet. A host that uses such an address without having it is behind 1:1 NAT; a private
+/// one may instead belong to a VPN that is down.
+pub fn is_public(addr: IpAddr) -> bool {
+    match addr {
+        // The second range is the shared address space (RFC 6598).
+        IpAddr::V4(v4) => {
+            !(v4.is_private() || matches!(v4.octets(), [100, 64..128, ..] | [0 | 127, ..] | [169, 254, ..]))
+        }
+        IpAddr::V6(v6) => v6.segments()[0] & 0xe000 == 0x2000,
+    }
+}
+
 /// True if the two ranges have an address in common.
 pub fn overlap(a: &IpNet, b: &IpNet) -> bool {
     a.contains(&b.network()) || b.contains(&a.network())

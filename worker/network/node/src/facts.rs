@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::net::IpAddr;
+use std::net::{IpAddr, UdpSocket};
 use std::path::Path;
 
 use nix::sys::socket::SockaddrStorage;
+use swarm_types::defaults::DATA_PATH_PORT;
+use swarm_types::network::site::is_public;
 use swarm_worker_network_plan::underlay::Facts;
 
 use crate::sys;
@@ -22,6 +24,7 @@ pub(crate) fn look(underlay: Option<IpAddr>, seen: Option<IpAddr>, tunnel_mtu: O
     let ipv6 = read("/proc/sys/net/ipv6/conf/all/disable_ipv6").is_some_and(|text| text.trim() == "0");
     Facts {
         underlay,
+        behind_nat: underlay.or(seen).and_then(behind_nat),
         underlay_mtu: underlay.or(seen).and_then(device_with).and_then(mtu).unwrap_or(outbound_mtu),
         outbound_mtu,
         narrowest: None,
@@ -32,8 +35,18 @@ pub(crate) fn look(underlay: Option<IpAddr>, seen: Option<IpAddr>, tunnel_mtu: O
     }
 }
 
+/// Returns the address from which the host reaches the internet, if `public` is not its own. Sends no packet.
+fn behind_nat(public: IpAddr) -> Option<IpAddr> {
+    if !is_public(public) || device_with(public).is_some() {
+        return None;
+    }
+    let socket = UdpSocket::bind(if public.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect((public, DATA_PATH_PORT)).ok()?;
+    socket.local_addr().ok().map(|addr| addr.ip())
+}
+
 /// Returns the device that has this address.
-fn device_with(addr: IpAddr) -> Option<String> {
+pub(crate) fn device_with(addr: IpAddr) -> Option<String> {
     let mut all = nix::ifaddrs::getifaddrs().ok()?;
     all.find(|one| one.address.as_ref().and_then(ip) == Some(addr)).map(|one| one.interface_name)
 }

@@ -24,6 +24,8 @@ pub struct Facts {
     /// Host's own address for other nodes, if it is set on the node (`--data-path-addr`); else the managers' data
     /// is used.
     pub underlay: Option<IpAddr>,
+    /// Address from which the host sends, if NAT translates it to the one that other nodes use.
+    pub behind_nat: Option<IpAddr>,
     /// Largest packet in bytes of the device that has this address; 0: 1500.
     pub underlay_mtu: u32,
     /// Largest packet in bytes of the device of the default route; 0: there is none.
@@ -132,7 +134,7 @@ impl Underlay {
         match (self.own.index, network.encrypted) {
             (0, _) => None,
             (index, true) => self.facts.tunnel_mtu.map(|_| defaults::tunnel_addr(index)),
-            (_, false) => self.underlay(),
+            (_, false) => self.facts.behind_nat.or(self.underlay()),
         }
     }
 
