@@ -194,7 +194,11 @@ fn judge(tables: &LowTables, mut questions: Vec<Question>) -> Vec<Judged<'_>> {
             let is_unknown = relevant.is_empty();
             let accepts = accepts(&relevant, &dropped, table, chain);
             let mut judged = Judged { place, is_unknown, accepts, without: Vec::new(), problems: Vec::new() };
-            judged.record(&dropped, table);
+            let of_ingress: Vec<_> =
+                relevant.iter().copied().filter(|q| q.packet.from.name == INGRESS).collect();
+            let drops_ingress =
+                self::dropped(&of_ingress, table, chain).iter().any(|(of, _)| *of == Purpose::Out);
+            judged.record(&dropped, table, drops_ingress);
             all.push(judged);
         }
     }
@@ -203,10 +207,11 @@ fn judge(tables: &LowTables, mut questions: Vec<Question>) -> Vec<Judged<'_>> {
 
 impl Judged<'_> {
     /// Records the problems caused by `dropped` packets. A table with rules for swarmd's devices drops packets on
-    /// purpose: it gets no accept rules for forwarding.
-    fn record(&mut self, dropped: &[(Purpose, &'static str)], table: &LowTable) {
+    /// purpose: it gets no accept rules for forwarding. `drops_ingress`: it also drops outbound requests from the ingress
+    /// network; otherwise its rule for that device is an exception that misses the others.
+    fn record(&mut self, dropped: &[(Purpose, &'static str)], table: &LowTable, drops_ingress: bool) {
         let names_ingress = names(table, INGRESS);
-        let forwards = self.place.forwards(dropped, names_ingress);
+        let forwards = self.place.forwards(dropped, names_ingress && drops_ingress);
         if names_ingress || forwards.is_none() {
             self.accepts.retain(|accept, _| accept.is_of_tunnel());
         }
@@ -294,15 +299,14 @@ impl fmt::Display for Place<'_> {
 }
 
 impl Place<'_> {
-    /// Returns the problem with dropped packets that this node forwards. `names_us`: the table has a rule for the
-    /// device of the ingress network.
-    fn forwards(&self, dropped: &[(Purpose, &str)], names_us: bool) -> Option<NetworkProblem> {
+    /// Returns the problem with dropped packets that this node forwards. `is_intended`: the table drops outbound
+    /// requests on purpose.
+    fn forwards(&self, dropped: &[(Purpose, &str)], is_intended: bool) -> Option<NetworkProblem> {
         let how = |purpose: Purpose| dropped.iter().find(|(of, _)| *of == purpose).map(|(_, how)| *how);
         let (how, lost) = match (how(Purpose::Port), how(Purpose::Out)) {
             (Some(how), Some(_)) => (how, "published ports and outbound access for tasks do not work"),
             (Some(how), None) => (how, "published ports do not work"),
-            // A table with rules for swarmd's device that drops the packets of tasks does so on purpose.
-            (None, Some(how)) if !names_us => (how, "outbound access for tasks does not work"),
+            (None, Some(how)) if !is_intended => (how, "outbound access for tasks does not work"),
             _ => return None,
         };
         let cure = self.cure(&trust(), &["iifname \"sw-*\"", "oifname \"sw-*\""]);
@@ -344,7 +348,7 @@ impl Place<'_> {
 }
 
 fn trust() -> String {
-    format!("firewall-cmd --permanent --zone=trusted --add-interface={TUNNEL} --add-interface={INGRESS}")
+    format!("firewall-cmd --permanent --zone=trusted --add-interface={DEVICES}+")
 }
 
 fn forwarded(what: &str, lost: &str, cure: &str) -> NetworkProblem {

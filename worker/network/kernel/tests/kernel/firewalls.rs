@@ -141,6 +141,30 @@ async fn a_firewall_that_takes_no_rules_is_named() {
     wait_for("the problem to go", || kernel.problems().borrow().is_empty());
 }
 
+/// Builds and standalone containers do not use the ingress network.
+#[tokio::test]
+async fn a_firewall_that_trusts_only_the_ingress_network_is_named() {
+    let world = World::new();
+    world.at(Place::Host, WAY_OUT);
+    let mut plan = forwarding();
+    for (place, name, peer) in [
+        (Place::Host, "sw-build", veth(sandbox(), "up1", 3)),
+        (sandbox(), "up1", veth(Place::Host, "sw-build", 4)),
+    ] {
+        Arc::make_mut(plan.namespaces.get_mut(&place).unwrap()).links.insert(name.into(), peer);
+    }
+    for (trusted, expected) in [("sw-ing", 1), ("sw-*", 0)] {
+        let chain = format!(
+            "type filter hook forward priority 0; ct status dnat accept; iifname \"{trusted}\" accept; reject;"
+        );
+        world.at(Place::Host, &format!("nft 'table inet firewalld {{ chain f {{ {chain} }}; }}'"));
+        let problems = world.kernel().apply(plan.clone()).await.unwrap().problems;
+        assert_eq!(problems.len(), expected, "{trusted}: {problems:?}");
+        assert!(problems.iter().all(|problem| problem.text.contains("--add-interface=sw-+")), "{problems:?}");
+        world.at(Place::Host, "nft delete table inet firewalld");
+    }
+}
+
 /// Creates a device with the default route.
 const WAY_OUT: &str = "ip link add eth0 type veth peer name far0; ip link set far0 up; ip link set eth0 up; \
                        ip addr add 192.0.2.7/24 dev eth0; ip route add default via 192.0.2.1";
