@@ -103,6 +103,21 @@ async fn the_profile_of_apparmor_confines_program_exec_and_health_check() {
         assert_eq!(exit.code, 143, "SIGTERM reaches the program through the init");
         executor.remove(task.id).await.expect("remove");
     }
+    the_default_profile_denies_sockets_of_the_kernels_cryptography();
     let refused = within(executor.start(&task("c", "missing"))).await.expect_err("no such profile");
     assert!(format!("{refused:?}").contains("AppArmor profile missing: it is not loaded"), "{refused:?}");
+}
+
+/// Uses a thread, because no program of the image opens such a socket.
+fn the_default_profile_denies_sockets_of_the_kernels_cryptography() {
+    use nix::errno::Errno;
+    use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+
+    let open = |family, kind| socket(family, kind, SockFlag::empty(), None).err();
+    assert_ne!(open(AddressFamily::Alg, SockType::SeqPacket), Some(Errno::EACCES));
+    let confined = std::thread::spawn(move || {
+        std::fs::write("/proc/thread-self/attr/current", "changeprofile swarmd-default").unwrap();
+        [open(AddressFamily::Alg, SockType::SeqPacket), open(AddressFamily::Inet, SockType::Stream)]
+    });
+    assert_eq!(confined.join().unwrap(), [Some(Errno::EACCES), None]);
 }
