@@ -159,7 +159,8 @@ fn by_package(kind: Kind, path: &str, folder: &str) -> String {
              put() {{ dpkg --force-confdef --force-confold -i {path}; }}\n\
              put || {{ apt-get install -y --fix-broken --no-remove; put; }}\n"
         ),
-        Kind::Rpm => format!("rpm -U --oldpackage --replacepkgs {path}\n"),
+        // The package is not signed, which rpm rejects by default from Fedora 45 on. It has come from the user, over SSH.
+        Kind::Rpm => format!("rpm -U --nosignature --oldpackage --replacepkgs {path}\n"),
         Kind::Script => format!(
             // One command a line: `set -e` does not end the script at a failure before `&&`.
             "new={folder}/new\nmkdir $new\ntar -C $new --strip-components=1 --no-same-owner -xJf {path}\ncd $new\n{}",
@@ -183,6 +184,21 @@ fn machine_of(program: &[u8]) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[ignore = "needs rpmbuild"]
+    fn an_unsigned_package_is_installed_where_rpm_requires_signatures() {
+        let dir = tempfile::tempdir().unwrap();
+        let spec = "Name: x\nVersion: 1\nRelease: 1\nSummary: x\nLicense: MIT\nBuildArch: noarch\n%description\nx\n%files\n";
+        std::fs::write(dir.path().join("x.spec"), spec).unwrap();
+        let script = r#"set -e; rpmbuild -bb --define "_topdir $PWD" x.spec
+            rpm() { command rpm --dbpath "$PWD/db" --test --nodeps --define '_pkgverify_level all' "$@"; }
+            "#;
+        let script = script.to_owned() + &by_package(Kind::Rpm, "RPMS/noarch/x-1-1.noarch.rpm", ".");
+        let output =
+            std::process::Command::new("sh").args(["-c", &script]).current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
 
     #[test]
     fn scripts_are_valid() {
