@@ -16,6 +16,17 @@ const CHECKED_SERVICE: &str = "mkdir -m 777 /srv/checked
 const CHECKED_RESPONDS: &str =
     "curl -fsS -m 20 http://10.0.0.1:8080; swarmctl exec checked grep nginx /tmp/checked";
 
+/// Stand-ins for a VPN, which records the state of the daemon when it stops, and for a file server that takes its time.
+const OTHER_UNITS: &str = r#"cd /etc/systemd/system
+    printf '%s\n' '[Service]' 'Type=oneshot' 'RemainAfterExit=yes' 'ExecStart=true' \
+        'ExecStop=-sh -c "systemctl is-active swarmd > /root/at-stop"' '[Install]' 'WantedBy=multi-user.target' > tailscaled.service
+    printf '%s\n' '[Unit]' 'After=network-online.target' '[Service]' 'Type=oneshot' 'ExecStart=sleep 2' > file-server.service
+    echo 'tmpfs /srv/remote tmpfs _netdev,x-systemd.requires=file-server.service' >> /etc/fstab
+    systemctl enable --now tailscaled"#;
+const ARE_ORDERED: &str = r#"grep -x inactive /root/at-stop
+    mounted=$(systemctl show --value -p ActiveEnterTimestampMonotonic srv-remote.mount)
+    test "$mounted" -gt 0; test "$mounted" -lt "$(systemctl show --value -p ExecMainStartTimestampMonotonic swarmd)""#;
+
 pub fn run(bed: &Testbed) -> Result<()> {
     let steps = reader::steps("README.md")?;
     let install = reader::position(&steps, "apt install")?;
@@ -50,8 +61,11 @@ pub fn run(bed: &Testbed) -> Result<()> {
     machine.until_ok(CHECKED_RESPONDS)?;
 
     bed.step("reboot");
+    machine.ok(OTHER_UNITS)?;
     machine.reboot()?;
     reader.follow(&machine, &steps[request])?;
+    bed.step("the daemon stopped before the VPN, and started after the remote file system");
+    machine.ok(ARE_ORDERED)?;
     bed.step("the service without restart attempts runs again");
     machine.until_ok(CHECKED_RESPONDS).map(drop)
 }

@@ -11,7 +11,7 @@ use swarm_types::domain::Domain;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::network::endpoint::Port;
 use swarm_types::network::node_network::NodeNetworks;
-use swarm_types::network::set::{NetworkDifference, NetworkSet};
+use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
@@ -40,6 +40,10 @@ pub trait NetworkService: Send + Sync {
     /// Lists the differences between the set and the state of the kernel, on one network or on all of them
     /// and the host. Repairs nothing.
     fn check(&self, network: Option<NetworkId>) -> BoxFuture<'_, Result<Vec<NetworkDifference>, ExecError>>;
+    /// Returns problems of the host's configuration, which are found only on request.
+    fn host_problems(&self) -> BoxFuture<'_, Vec<NetworkProblem>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
     /// Sets the host's address for network traffic between nodes (`--data-path-addr`); `None`: the address
     /// that managers see. Called before the node registers.
     fn set_data_addr(&self, _addr: Option<IpAddr>) {}

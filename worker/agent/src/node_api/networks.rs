@@ -20,7 +20,8 @@ pub(super) async fn check(
     let malformed = |e| Status::invalid_argument(format!("check networks: {e}"));
     let network = if network.is_empty() { None } else { Some(network.parse().map_err(malformed)?) };
     let differences = networks.check(network).await.map_err(status)?;
-    let problems = networks.status().borrow().problems.clone();
+    let mut problems = networks.status().borrow().problems.clone();
+    problems.extend(networks.host_problems().await);
     Ok(v1::CheckOwnNetworksResponse {
         differences: differences.iter().map(Into::into).collect(),
         problems: problems.iter().map(Into::into).collect(),

@@ -29,6 +29,7 @@ mod site;
 mod standalone;
 mod sys;
 mod tunnel;
+mod unit_order;
 
 pub use swarm_worker_network_kernel::missing_features;
 

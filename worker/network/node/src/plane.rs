@@ -14,7 +14,7 @@ use swarm_types::domain::Domain;
 use swarm_types::id::{IdSource, NetworkId, ServiceId, TaskId};
 use swarm_types::network::endpoint::Port;
 use swarm_types::network::node_network::{NodeNetworks, bridge};
-use swarm_types::network::set::{NetworkDifference, NetworkSet};
+use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
@@ -172,6 +172,11 @@ impl NetworkService for DataPlane {
 
     fn check(&self, network: Option<NetworkId>) -> BoxFuture<'_, Result<Vec<NetworkDifference>, ExecError>> {
         Box::pin(async move { self.run(|reply| Command::Check(network, reply)).await? })
+    }
+
+    fn host_problems(&self) -> BoxFuture<'_, Vec<NetworkProblem>> {
+        let own = self.status.borrow().description.host_addrs.first().copied();
+        Box::pin(async move { Vec::from_iter(crate::unit_order::problem(own).await) })
     }
 
     fn status(&self) -> watch::Receiver<NetworkStatus> {
