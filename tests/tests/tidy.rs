@@ -169,7 +169,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("proto", 24),
     ("stack", 11),
     ("sys", 20),
-    ("tests", 532),
+    ("tests", 531),
     ("tests/bench", 48),
     ("tests/sim", 189),
     ("types", 14),
@@ -181,7 +181,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/network/node", 37),
     ("worker/network/wireguard", 70),
     ("worker/repository", 6),
-    ("worker/runtime", 199),
+    ("worker/runtime", 197),
     ("worker/shim", 29),
     ("xtask", 5),
 ];

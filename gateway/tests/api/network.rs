@@ -541,7 +541,11 @@ async fn images_are_looked_up_without_a_manager() {
     );
     let asked: v1::FindImageRequest = world.services.asked("FindImage");
     assert_eq!(asked.image, "shop/web:1");
-    let lost = Status::unavailable("connect to registry: connection refused");
-    let world = World::new(node("inactive", false).refuse("NodeApi/FindImage", lost));
-    assert_eq!(world.get("/distribution/web/json").await.status, 404);
+    for (failure, status) in [
+        (Status::failed_precondition("manifest unknown"), 404),
+        (Status::unavailable("connect to registry: connection refused"), 500),
+    ] {
+        let world = World::new(node("inactive", false).refuse("NodeApi/FindImage", failure));
+        assert_eq!(world.get("/distribution/web/json").await.status, status);
+    }
 }

@@ -34,8 +34,8 @@ fn a_service_is_reached_by_name_on_every_node() {
     let requests = hosts.ok("m1", "service logs --http web");
     assert!(requests.lines().any(|line| line.contains("\"node\":\"w1\"") && line.contains("\"status\":200")));
     let flags = "--name shop --domain shop.localhost --env V=1 --update-monitor 100ms";
-    let said = hosts.ctl("m1", &format!("service create {flags} {PAGE}"));
-    assert!(said.err.contains("https://shop.localhost is served on all 2 nodes"), "{said}");
+    let created = hosts.ctl("m1", &format!("service create {flags} {PAGE}"));
+    assert!(created.err.contains("https://shop.localhost is served on all 2 nodes"), "{created}");
     a_wrong_port_is_reported(&hosts);
     hosts.ok("m1", "service rm shop");
     hosts.ok("m1", "service update -q --env-add V=2 web");

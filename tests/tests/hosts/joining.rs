@@ -25,8 +25,8 @@ fn one_manager_and_its_joiners() {
 
 fn init_creates_a_cluster(h: &Hosts) {
     assert_eq!(h.state("m1"), "inactive");
-    let said = h.init("m1", "");
-    assert!(said.contains("swarmctl join --token SWMTKN-1-"), "{said}");
+    let output = h.init("m1", "");
+    assert!(output.contains("swarmctl join --token SWMTKN-1-"), "{output}");
     let info = h.info("m1");
     assert_eq!((&info["LocalNodeState"], &info["ControlAvailable"]), (&"active".into(), &true.into()));
     let nodes = h.rows("m1", "node ls");
