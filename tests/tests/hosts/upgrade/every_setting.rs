@@ -171,7 +171,7 @@ fn use_settings(h: &mut Hosts, acme: &AcmeServer) -> BTreeSet<String> {
 }
 
 fn update_and_scale(h: &Hosts, state: &State, level: u32) {
-    // 80a0fc7 cannot read a job or the mount of a volume: see `docs/compatibility.md`.
+    // 80a0fc7 cannot read a job or the mount of a volume: see `docs/older-releases.md`.
     let is_first_release = level == 0;
     if is_first_release {
         h.refused("m1", "service ls -q", UNREADABLE);
