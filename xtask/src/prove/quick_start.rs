@@ -28,10 +28,12 @@ const ARE_ORDERED: &str = r#"grep -x inactive /root/at-stop
     test "$mounted" -gt 0; test "$mounted" -lt "$(systemctl show --value -p ExecMainStartTimestampMonotonic swarmd)""#;
 
 pub fn run(bed: &Testbed) -> Result<()> {
-    let steps = reader::steps("README.md")?;
+    let mut steps = reader::steps("README.md")?;
+    // A machine with a clock of its own cannot have a peer. The tutorial and the ring `hosts` run `join`.
+    steps.retain(|step| step.host == "m1");
     let install = reader::position(&steps, "apt install")?;
     let init = reader::position(&steps, "swarmctl init")?;
-    let request = reader::position(&steps, "curl")?;
+    let request = reader::position(&steps, "curl -sI --cacert")?;
     let [machine] = bed.boot([System { has_own_time: true, ..System::DEBIAN_12 }])?;
     bed.step("set the README's address, and copy the package");
     machine.ok("sed -i s/192.0.2/10.0.0/ /etc/systemd/network/10-m1.network; networkctl reload")?;
