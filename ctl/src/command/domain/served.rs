@@ -69,15 +69,14 @@ pub(crate) async fn wait(client: &Client, names: &BTreeSet<String>, old: &[Domai
     for domain in known.iter().filter(|domain| !missing.contains_key(&place(domain)) && !is_broken(domain)) {
         output::note(&format!("https://{} is served on {nodes_named}", place(domain)));
     }
-    for name in looked_up.iter().filter(|(_, result)| result.is_none()).map(|(name, _)| name) {
-        output::note(&format!(
-            "DNS did not answer for {name}: `swarmctl domain check {name}` shows whether it reaches the cluster"
-        ));
-    }
     let unknown: BTreeSet<String> = unknown.iter().map(|domain| domain.name.clone()).collect();
     let addrs: BTreeSet<IpAddr> = nodes.iter().filter_map(|node| node.status.addr.parse().ok()).collect();
     if !unknown.is_empty() {
         output::note(&entries(&Vec::from_iter(unknown), &addrs));
+    }
+    for name in looked_up.iter().filter(|(_, result)| result.is_none()).map(|(name, _)| name) {
+        let text = format!("{name} may have no DNS record yet. DNS did not answer; the record should be:");
+        output::note(&with_records(text, std::slice::from_ref(name), &addrs));
     }
 }
 
@@ -135,13 +134,17 @@ async fn has_entry(host: &str) -> Option<bool> {
 
 /// Returns the DNS entries that lead names to the nodes.
 fn entries(names: &[String], nodes: &BTreeSet<IpAddr>) -> String {
-    let mut text = match names {
+    let text = match names {
         [name] => format!("{name} has no DNS record yet. It will be served as soon as it has one:"),
         _ => format!(
             "{} have no DNS record yet. Each will be served as soon as it has one:",
             human::list(names)
         ),
     };
+    with_records(text, names, nodes)
+}
+
+fn with_records(mut text: String, names: &[String], nodes: &BTreeSet<IpAddr>) -> String {
     for name in names {
         for addr in nodes.iter().take(MOST_ENTRIES) {
             let kind = if addr.is_ipv4() { "A" } else { "AAAA" };
