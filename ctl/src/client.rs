@@ -19,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
+use tower::util::BoxService;
 
 use crate::endpoint::{Contexts, Globals, Target};
 use crate::error::{Failure, Outcome};
@@ -89,17 +90,7 @@ impl Client {
 
     /// Connects with the certificate as it is.
     pub(crate) async fn open(target: &Target) -> Outcome<Client> {
-        let dialer = Arc::new(Dialer::new(target)?);
-        let connector = tower::service_fn(move |_| {
-            let dialer = Arc::clone(&dialer);
-            async move { dialer.dial(Protocol::Grpc).await.map(|(_, stream)| TokioIo::new(stream)) }
-        });
-        // A placeholder, which is never resolved: the connector dials the target's addresses.
-        let endpoint = Endpoint::from_static("http://swarmd")
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE)
-            .keep_alive_while_idle(true);
-        let channel = endpoint.connect_with_connector(connector).await;
+        let channel = endpoint().connect_with_connector(connector(target)?).await;
         let channel = channel.map_err(|e| unreachable(&target.url, &e))?;
         Ok(Client { channel, stale: false, target: Arc::new(target.clone()), worker: Arc::default() })
     }
@@ -120,9 +111,14 @@ impl Client {
         Ok(Client { channel, stale: false, target: Arc::default(), worker: Arc::default() })
     }
 
+    /// Returns a channel of its own to the same daemon, which connects when it is used.
+    pub(crate) fn new_channel(&self) -> Outcome<Channel> {
+        Ok(endpoint().connect_with_connector_lazy(connector(&self.target)?))
+    }
+
     /// True if the certificate of this client is limited to stacks.
     pub(crate) fn is_limited(&self) -> bool {
-        own_certificate::rights(&self.target).is_some_and(|rights| rights.is_limited())
+        own_certificate::user(&self.target).is_some_and(|(_, rights)| rights.is_limited())
     }
 
     /// Returns a client for possibly outdated answers, which need no leader.
@@ -177,6 +173,22 @@ impl Client {
         let id = self.own_node().await;
         id.ok_or_else(|| Failure::Refused("`self`: this node is not part of a swarm, or not local".into()))
     }
+}
+
+/// Returns an endpoint with a placeholder name, which is never resolved: [`connector`] dials the target's addresses.
+fn endpoint() -> Endpoint {
+    Endpoint::from_static("http://swarmd")
+        .http2_keep_alive_interval(KEEPALIVE)
+        .keep_alive_timeout(KEEPALIVE)
+        .keep_alive_while_idle(true)
+}
+
+fn connector(target: &Target) -> Outcome<BoxService<http::Uri, TokioIo<Box<dyn Stream>>, std::io::Error>> {
+    let dialer = Arc::new(Dialer::new(target)?);
+    Ok(BoxService::new(tower::service_fn(move |_: http::Uri| {
+        let dialer = Arc::clone(&dialer);
+        async move { dialer.dial(Protocol::Grpc).await.map(|(_, stream)| TokioIo::new(stream)) }
+    })))
 }
 
 /// Returns the error for a missing daemon when the user has not selected one.

@@ -6,7 +6,8 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::parse;
 
 /// The commands of the first day, in the order in which they are used.
-const FIRST: &[&str] = &["init", "join-token", "service", "stack", "domain", "ps", "logs", "exec", "check"];
+const FIRST: &[&str] =
+    &["init", "join-token", "service", "stack", "domain", "ps", "logs", "exec", "check", "ui"];
 
 /// All commands by topic. No topic has the name of a command, because `swarmctl help NAME` takes both.
 const TOPICS: &[(&str, &[&str])] = &[
@@ -21,6 +22,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "update",
             "info",
             "check",
+            "ui",
             "alert",
             "events",
             "upgrade",

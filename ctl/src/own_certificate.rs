@@ -46,9 +46,9 @@ pub(crate) async fn attend(target: &Target) -> Outcome {
     Ok(())
 }
 
-/// Returns the rights in the certificate for `target`; none if it has none.
-pub(crate) fn rights(target: &Target) -> Option<Rights> {
-    Own::read(&target.credentials).map(|own| own.rights)
+/// Returns the name and the rights in the certificate for `target`; none if it has none.
+pub(crate) fn user(target: &Target) -> Option<(String, Rights)> {
+    Own::read(&target.credentials).map(|own| (own.name, own.rights))
 }
 
 async fn request(target: &Target, csr: Vec<u8>) -> Result<IssueAdminCertificateResponse, String> {

@@ -99,6 +99,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("gateway/model", &["types", "proto"]),
     ("gateway", &["types", "proto", "gateway/model"]),
+    ("web", &["types", "sys", "proto"]),
     ("deploy/dev", &["sys"]),
     (
         "ctl",
@@ -110,6 +111,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "backup",
             "stack",
             "gateway/model",
+            "web",
             "worker/archive",
             "worker/network/plan",
             "deploy/dev",
@@ -203,7 +205,8 @@ fn files(endings: &[&str]) -> BTreeMap<String, String> {
             let path = entry.expect("readable entry").path();
             let name = path.file_name().expect("named").to_string_lossy().into_owned();
             if path.is_dir() {
-                let skipped = name == "target" || name == "gen" || name.starts_with('.');
+                let skipped =
+                    ["target", "gen", "node_modules"].contains(&name.as_str()) || name.starts_with('.');
                 if !skipped {
                     folders.push(path);
                 }
@@ -691,9 +694,9 @@ fn anchor(heading: &str) -> String {
 fn named_files(text: &str) -> Vec<String> {
     let folders = [
         "types", "proto", "identity", "stack", "sys", "manager", "worker", "gateway", "node", "ctl",
-        "deploy", "tests", "docs", "xtask",
+        "deploy", "tests", "docs", "xtask", "web",
     ];
-    let endings = [".rs", ".md", ".toml", ".proto", ".sh", ".service", ".txt"];
+    let endings = [".rs", ".md", ".toml", ".proto", ".sh", ".service", ".txt", ".ts", ".tsx"];
     let words = text.split('`').skip(1).step_by(2);
     let plain = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
     let ours = words.filter(plain).filter(|word| {

@@ -32,6 +32,7 @@ mod stack;
 mod swarm;
 mod system;
 mod task;
+mod ui;
 mod upgrade;
 mod version;
 mod volume;
@@ -83,6 +84,8 @@ enum Command {
     Check(check::Args),
     /// Explain why tasks are pending, were placed or were replaced, and suggest a fix
     Why(why::Args),
+    /// Serve the web interface on this machine, until Ctrl-C
+    Ui(ui::Args),
     /// Show alerts, and configure where notifications are sent
     #[command(subcommand)]
     Alert(alert::AlertCommand),
@@ -223,6 +226,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Info(args) => info::run(args, globals).await,
         Command::Check(args) => Box::pin(check::run(args, globals)).await,
         Command::Why(args) => Box::pin(why::run(args, globals)).await,
+        Command::Ui(args) => Box::pin(ui::run(args, globals)).await,
         Command::Alert(command) => Box::pin(alert::run(command, globals)).await,
         Command::Backup(command) => Box::pin(backup::run(command, globals)).await,
         Command::Restore(args) => Box::pin(backup::restore::run(args, globals)).await,

@@ -59,7 +59,6 @@ pub(super) async fn find(client: &Client, reference: &str, number: u64) -> Outco
     Ok((id, spec.clone()))
 }
 
-/// Returns the id of a service and its versions, the oldest first.
 /// Returns the version to which a rollback of the service `before` has returned, if it has taken back a release that had not
 /// worked. None also if the history cannot be read: the rollback has begun.
 pub(super) async fn skipped_to(client: &Client, before: &Service, target: &ServiceSpec) -> Option<u64> {
@@ -72,6 +71,28 @@ pub(super) async fn skipped_to(client: &Client, before: &Service, target: &Servi
     earlier.iter().rfind(|entry| entry.version.spec.task == target.task).map(|entry| entry.version.number)
 }
 
+/// Returns the versions of a service for the web interface, the oldest first.
+pub(crate) async fn as_json(client: &Client, reference: &str) -> Outcome<serde_json::Value> {
+    let (_, entries) = list(client, reference).await?;
+    let networks = network::list(client).await?;
+    let befores = [None].into_iter().chain(entries.iter().map(Some));
+    let rows = entries.iter().zip(befores).map(|(Entry { version, missing }, before)| {
+        let changed = before.map(|before| changes(&before.version.spec, &version.spec, &networks));
+        let changed = changed.into_iter().flatten();
+        json!({
+            "number": version.number,
+            "at": version.at.0,
+            "user": version.author.user,
+            "machine": version.author.machine,
+            "image": version.spec.task.container.image,
+            "missing": missing,
+            "changes": Vec::from_iter(changed.map(|one| json!({ "field": one.field, "old": one.old, "new": one.new }))),
+        })
+    });
+    Ok(rows.collect())
+}
+
+/// Returns the id of a service and its versions, the oldest first.
 async fn list(client: &Client, reference: &str) -> Outcome<(String, Vec<Entry>)> {
     let request = GetServiceHistoryRequest { reference: reference.to_owned() };
     let answer = client.control().get_service_history(request).await;

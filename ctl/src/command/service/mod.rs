@@ -1,7 +1,7 @@
 //! `swarmctl service …`: manages services.
 
 mod create;
-mod history;
+pub(super) mod history;
 pub(crate) mod image;
 mod inspect;
 pub(crate) mod logs;

@@ -1,0 +1,125 @@
+// The frame of every screen: the bar, the state of the connection, and the choice of the screen.
+
+import { useEffect } from "preact/hooks";
+import { Command } from "./components/command";
+import { Empty } from "./components/empty";
+import { session, socketState } from "./connection/socket";
+import { sentence, time } from "./format";
+import { url } from "./router";
+import { Nodes } from "./screens/nodes";
+import { Now } from "./screens/now";
+import { Service } from "./screens/service/service";
+import { Services } from "./screens/services";
+import { problems } from "./state/problems";
+import { freshness, objects } from "./state/store";
+
+const SCREENS = [
+  { path: "/", label: "Now" },
+  { path: "/services", label: "Services" },
+  { path: "/nodes", label: "Nodes" },
+];
+
+const SHORTCUTS = [
+  ["1 2 3", "screens"],
+  ["j k", "move"],
+  ["/", "search"],
+  ["l", "logs"],
+];
+
+function segments(path: string): string[] {
+  try {
+    return path.split("/").filter(Boolean).map(decodeURIComponent);
+  } catch {
+    return [path];
+  }
+}
+
+export function App() {
+  const [screen = "", name, tab] = segments(url.value.pathname);
+  const { title = "swarmd", user = "", stacks = [] } = session.value ?? {};
+  const count = problems.value.length;
+  const label = name ?? SCREENS.find(({ path }) => path === `/${screen}`)?.label ?? "Not found";
+  useEffect(() => {
+    document.title = `${count > 0 ? `(${count}) ` : ""}${label} · ${title}`;
+  }, [count, label, title]);
+  if (socketState.value === "refused") return <Login />;
+  const isOutdated = freshness.value.state === "outdated" || socketState.value === "closed";
+  const status = isOutdated ? "not live" : freshness.value.state === "live" ? "live" : "connecting";
+  return (
+    <>
+      <header class="bar">
+        <strong>{title}</strong>
+        <nav aria-label="Screens">
+          {SCREENS.map(({ path, label }) => (
+            <a key={path} href={path} aria-current={path === `/${screen}` ? "page" : undefined}>
+              {label}
+            </a>
+          ))}
+        </nav>
+        <span class="user">{stacks.length > 0 ? `${user} · ${stacks.join(", ")}` : user}</span>
+        <span class={`status ${isOutdated ? "off" : ""}`}>{status}</span>
+      </header>
+      {isOutdated && <Banner />}
+      <main class={isOutdated ? "outdated" : ""}>
+        {objects.value ? (
+          <Screen screen={screen} name={name} tab={tab} />
+        ) : (
+          !isOutdated && <div class="placeholder" aria-busy="true" />
+        )}
+      </main>
+      <footer>
+        <span class="keys">
+          {SHORTCUTS.map(([keys, action]) => (
+            <span key={keys}>
+              <kbd>{keys}</kbd> {action}
+            </span>
+          ))}
+        </span>
+        <a href="/assets/licenses.txt" target="_blank">
+          Licenses
+        </a>
+      </footer>
+    </>
+  );
+}
+
+function Screen({ screen, name, tab = "" }: { screen: string; name?: string; tab?: string }) {
+  if (screen === "") return <Now />;
+  if (screen === "services")
+    return name === undefined ? <Services /> : <Service key={name} name={name} tab={tab} />;
+  if (screen === "nodes") return <Nodes />;
+  return <Empty text="There is no such page." />;
+}
+
+function Banner() {
+  const known = freshness.value.state === "outdated" ? freshness.value : undefined;
+  const isClosed = socketState.value !== "open";
+  const reason = isClosed
+    ? "Cannot reach swarmctl ui. Check that it still runs, and any SSH tunnel"
+    : sentence(known?.reason ?? "");
+  return (
+    <div class="banner" role="alert">
+      <strong>
+        {known?.asOf
+          ? `As of ${time(known.asOf, true)}`
+          : known?.lastChange
+            ? `As of the last known change, at ${time(known.lastChange, true)}`
+            : "No data"}
+      </strong>
+      <span>{reason.replace(/\.$/, "")}. Retrying…</span>
+    </div>
+  );
+}
+
+function Login() {
+  return (
+    <main class="login">
+      <h1>You need a new link</h1>
+      <p>
+        A link works once, for a few minutes, and its login ends when the command stops. Press Enter in the
+        terminal where this command runs, or start it again:
+      </p>
+      <Command text="swarmctl ui" />
+    </main>
+  );
+}

@@ -1,0 +1,67 @@
+// One service: its heading and its tabs.
+
+import { Cells } from "../../components/cells";
+import { Empty } from "../../components/empty";
+import { getVersions } from "../../connection/api";
+import { usePolled } from "../../connection/polling";
+import { sentence, withoutDigest } from "../../format";
+import { servicePath, services, summary, type ServiceView } from "../../state/cluster";
+import { freshness } from "../../state/store";
+import { Logs } from "./logs";
+import { Overview } from "./overview";
+import { Settings } from "./settings";
+import { Versions } from "./versions";
+
+const TABS = ["", "logs", "versions", "settings"];
+
+export function Service({ name, tab }: { name: string; tab: string }) {
+  const view = services.value.find((view) => view.name === name);
+  if (!view)
+    return (
+      <Empty
+        text={`There is no service ${name}, or you have no access to it.`}
+        command="swarmctl service ls"
+      />
+    );
+  return <Tabs key={view.id} view={view} tab={TABS.includes(tab) ? tab : ""} />;
+}
+
+function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
+  const { id, name, stack, service } = view;
+  const versions = usePolled(`${service.specAt} ${freshness.value.state}`, 60_000, (abort) =>
+    getVersions(id, abort),
+  );
+  return (
+    <>
+      <header class="service" data-logs={servicePath(name, "logs")}>
+        <h1>{name}</h1>
+        <p class="facts">
+          <Cells cells={view.cells} />
+          <span>{summary(view)}</span>
+          <code class="muted">{withoutDigest(service.spec?.task?.container?.image ?? "")}</code>
+          {stack && (
+            <a class="muted" href={`/services?q=${encodeURIComponent(`${stack}_`)}`}>
+              stack {stack}
+            </a>
+          )}
+        </p>
+        <nav class="tabs" aria-label="Service">
+          {TABS.map((one) => (
+            <a
+              key={one}
+              href={servicePath(name, one)}
+              aria-current={one === tab ? "page" : undefined}
+              data-item
+            >
+              {sentence(one || "overview")}
+            </a>
+          ))}
+        </nav>
+      </header>
+      {tab === "" && <Overview view={view} versions={versions.value ?? []} />}
+      {tab === "logs" && <Logs view={view} />}
+      {tab === "versions" && <Versions name={name} versions={versions} />}
+      {tab === "settings" && <Settings view={view} />}
+    </>
+  );
+}

@@ -1,0 +1,147 @@
+// The log lines of a service.
+
+import { useEffect, useState } from "preact/hooks";
+import { control, stream } from "../connection/api";
+import { messageOf, sleep } from "../connection/polling";
+import type { LogsMessage } from "../gen/control_pb";
+import { freshness } from "./store";
+
+export const MOST_LINES = 20_000;
+const MOST_CHARACTERS = 4000;
+const DRAW_MS = 100;
+
+export interface Line {
+  /** Counts up in the order of arrival. */
+  number: number;
+  atNs: bigint;
+  taskId: string;
+  nodeId: string;
+  isError: boolean;
+  text: string;
+}
+
+export interface Query {
+  serviceId: string;
+  grep: string;
+  /** Last lines of each task; -1: all. */
+  tail: number;
+  sinceMs: number;
+  /** Undefined: follows new lines. */
+  untilMs?: number;
+}
+
+export interface Log {
+  /** By time. */
+  lines: Line[];
+  received: number;
+  warnings: string[];
+  error?: string;
+  /** Nothing has arrived yet, and the nodes have had little time. */
+  isLoading: boolean;
+}
+
+const decoder = new TextDecoder();
+// Colors and cursor movements of terminals.
+// eslint-disable-next-line no-control-regex
+const ESCAPES = /\x1b\[[0-?]*[ -/]*[@-~]|\r$/g;
+
+function textOf(data: Uint8Array): string {
+  const text = decoder.decode(data.subarray(0, 4 * MOST_CHARACTERS)).replace(ESCAPES, "");
+  return text.length > MOST_CHARACTERS ? `${text.slice(0, MOST_CHARACTERS)} … (${data.length} bytes)` : text;
+}
+
+export async function lastLines(taskId: string, abort: AbortSignal): Promise<string[]> {
+  const lines: string[] = [];
+  const receive = ({ message }: LogsMessage) => {
+    if (message.case === "line") lines.push(textOf(message.value.data).slice(0, 300));
+  };
+  await stream(
+    control.logs,
+    { tasks: [taskId], options: { tail: 3n, stdout: true, stderr: true } },
+    receive,
+    { abort },
+  );
+  return lines;
+}
+
+export function useLog(query: Query): Log {
+  const initial = (): Log => ({ lines: [], received: 0, warnings: [], isLoading: true });
+  const [log, setLog] = useState(initial);
+  useEffect(() => {
+    const controller = new AbortController();
+    const current = initial();
+    const started = Date.now();
+    let isChanged = true;
+    const timer = setInterval(() => {
+      if (current.isLoading && (current.received > 0 || Date.now() - started > 1500))
+        [current.isLoading, isChanged] = [false, true];
+      if (!isChanged) return;
+      isChanged = false;
+      trim(current);
+      setLog({ ...current, lines: [...current.lines] });
+    }, DRAW_MS);
+    void read(query, current, () => (isChanged = true), controller);
+    return () => {
+      clearInterval(timer);
+      controller.abort();
+    };
+  }, [JSON.stringify(query)]);
+  return log;
+}
+
+function trim(log: Log): void {
+  // Nodes send their lines independently. The sort is stable, and fast on a list that is almost sorted.
+  log.lines = log.lines.sort((a, b) => Number(a.atNs - b.atNs)).slice(-MOST_LINES);
+}
+
+/** Reads into `log`, and continues after an error without repeating lines. */
+async function read(query: Query, log: Log, changed: () => void, controller: AbortController): Promise<void> {
+  const newest = new Map<string, bigint>();
+  const untilNs = query.untilMs === undefined ? undefined : BigInt(query.untilMs) * 1_000_000n;
+  let shown = new Map<string, bigint>();
+  const receive = ({ message }: LogsMessage) => {
+    changed();
+    if (message.case === "warning") log.warnings = [...new Set([...log.warnings, message.value])].slice(-3);
+    if (message.case !== "line" || message.value.atNs <= (shown.get(message.value.taskId) ?? -1n)) return;
+    const { atNs, taskId, nodeId, stderr, data } = message.value;
+    // Without `follow`, lines arrive in the order of their times.
+    if (untilNs !== undefined && atNs > untilNs) {
+      log.isLoading = false;
+      controller.abort();
+      return;
+    }
+    newest.set(taskId, atNs);
+    log.lines.push({ number: log.received++, atNs, taskId, nodeId, isError: stderr, text: textOf(data) });
+    // Timers are slow in hidden tabs.
+    if (log.lines.length > 2 * MOST_LINES) trim(log);
+  };
+  const isStopped = () => controller.signal.aborted;
+  while (!isStopped()) {
+    shown = new Map(newest);
+    // After an interruption: all lines since the newest one, with a margin for slower nodes.
+    const resumeMs = Number([...shown.values()].reduce((a, b) => (a > b ? a : b), 0n) / 1_000_000n) - 10_000;
+    const [tail, sinceMs] =
+      shown.size > 0 ? [-1, Math.max(query.sinceMs, resumeMs)] : [query.tail, query.sinceMs];
+    const options = {
+      tail: BigInt(tail),
+      sinceMs: BigInt(sinceMs),
+      follow: untilNs === undefined,
+      stdout: true,
+      stderr: true,
+    };
+    try {
+      const request = { services: [query.serviceId], grep: query.grep, options };
+      await stream(control.logs, request, receive, { abort: controller.signal });
+      log.isLoading = false;
+      changed();
+      if (untilNs !== undefined) return;
+    } catch (error) {
+      if (!isStopped()) log.error = messageOf(error);
+      changed();
+    }
+    do await sleep(1000);
+    while (freshness.peek().state !== "live" && !isStopped());
+    log.error = undefined;
+    changed();
+  }
+}

@@ -1,0 +1,108 @@
+//! One call of the page: passes the request to the daemon and the response back, both without decoding them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, TE};
+use http_body_util::{BodyExt, Full};
+use swarm_proto::{NODE_METADATA, STALE_METADATA};
+use swarm_sys::error::chain;
+use tokio::sync::{Semaphore, mpsc};
+use tonic::body::Body;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+use tower::ServiceExt;
+
+use crate::Server;
+use crate::frame::{self, Target};
+
+/// The RPCs that a page may call, one on each line; its types are generated from the same list. The viewer role is not narrow
+/// enough: with `RenewAdminCertificate`, a page could obtain a certificate that outlives this process.
+pub(crate) const CALLS: &str = include_str!("../calls.txt");
+/// The call that this process answers itself. Its request is the ID of a service, and its response is JSON.
+const VERSIONS: &str = "swarmctl/Versions";
+
+/// Most bytes of a response that the page has not yet processed, so that a flood of logs cannot delay other calls.
+pub(crate) const WINDOW: usize = 256 << 10;
+/// Most bytes in one message. The page may hold back credit for half of the window.
+const PIECE: usize = 32 << 10;
+
+/// The way from a call to the page.
+pub(crate) struct Reply {
+    pub(crate) call: u32,
+    pub(crate) credit: Arc<Semaphore>,
+    pub(crate) frames: mpsc::Sender<Bytes>,
+}
+
+impl Reply {
+    async fn send(&self, bytes: &[u8]) -> Result<(), Status> {
+        let closed = || Status::cancelled("the page was closed");
+        for piece in bytes.chunks(PIECE) {
+            let length = u32::try_from(piece.len()).expect("a piece is small");
+            self.credit.acquire_many(length).await.map_err(|_| closed())?.forget();
+            self.frames.send(frame::data(self.call, piece)).await.map_err(|_| closed())?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs a call to its end, and returns its number.
+pub(crate) async fn run(
+    server: Arc<Server>,
+    channel: Channel,
+    target: Target,
+    request: Bytes,
+    reply: Reply,
+) -> u32 {
+    let result = if target.method == VERSIONS {
+        versions(&server, &request, &reply).await
+    } else if CALLS.lines().any(|call| call == target.method) {
+        forward(channel, &target, &request, &reply).await
+    } else {
+        Err(Status::permission_denied(format!("the web interface may not call {}", target.method)))
+    };
+    let status = result.err().unwrap_or_else(|| Status::ok(""));
+    reply.frames.send(frame::end(reply.call, &status)).await.ok();
+    reply.call
+}
+
+async fn versions(server: &Server, request: &[u8], reply: &Reply) -> Result<(), Status> {
+    let versions =
+        server.cluster.versions(&String::from_utf8_lossy(request)).await.map_err(Status::unknown)?;
+    reply.send(&frame::grpc(versions.to_string().as_bytes())).await
+}
+
+async fn forward(channel: Channel, target: &Target, request: &[u8], reply: &Reply) -> Result<(), Status> {
+    let mut head = http::Request::post(format!("/{}", target.method))
+        .header(CONTENT_TYPE, "application/grpc")
+        .header(TE, "trailers");
+    if let Some(node) = &target.node {
+        head = head.header(NODE_METADATA, node);
+    }
+    if target.stale {
+        head = head.header(STALE_METADATA, "1");
+    }
+    let request = head.body(Body::new(Full::new(frame::grpc(request))));
+    let request = request.map_err(|e| Status::invalid_argument(format!("invalid node ID: {e}")))?;
+    let (head, mut body) = channel.oneshot(request).await.map_err(|e| unreachable(&e))?.into_parts();
+    // A call that fails at once has its status in the headers.
+    let mut status = Status::from_header_map(&head.headers);
+    while let Some(part) = body.frame().await {
+        let part = part.map_err(|e| unreachable(std::error::Error::source(&e).unwrap_or(&e)))?;
+        match part.into_data() {
+            Ok(data) => reply.send(&data).await?,
+            Err(part) => status = part.trailers_ref().and_then(Status::from_header_map),
+        }
+    }
+    match status {
+        Some(status) if status.code() == Code::Ok => Ok(()),
+        Some(status) => Err(status),
+        None => {
+            Err(Status::unavailable(format!("swarmd ended the call without a status (HTTP {})", head.status)))
+        }
+    }
+}
+
+fn unreachable(error: &dyn std::error::Error) -> Status {
+    Status::unavailable(format!("cannot reach swarmd: {}", chain(error).replace("transport error: ", "")))
+}

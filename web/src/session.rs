@@ -1,0 +1,143 @@
+//! The WebSocket of one tab: its login, then all of its calls. One socket, because a browser opens only six HTTP/1 connections to a server.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{SinkExt, StreamExt};
+use serde_json::{Value, json};
+use swarm_types::alert::AlertKind;
+use swarm_types::meta::STACK_LABEL;
+use swarm_types::task::state::TaskState;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSocketConfig};
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::frame::{self, Frame};
+use crate::keys::Login;
+use crate::relay::{self, Reply, WINDOW};
+use crate::{Server, Settings};
+
+const LOGIN_WITHIN: Duration = Duration::from_secs(10);
+const HEARTBEAT: Duration = Duration::from_secs(5);
+const MOST_MESSAGE_BYTES: usize = 64 << 10;
+/// Most open calls of a tab.
+pub(crate) const MOST_CALLS: usize = 128;
+/// Close code after a wrong key or token. The page does not connect again.
+pub(crate) const REFUSED: u16 = 4001;
+
+/// Serves a connection whose WebSocket handshake is complete.
+pub(crate) async fn run(server: Arc<Server>, connection: impl AsyncRead + AsyncWrite + Unpin) {
+    let limit = Some(MOST_MESSAGE_BYTES);
+    let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
+    let mut socket = WebSocketStream::from_raw_socket(connection, Role::Server, Some(config)).await;
+    let Ok(Some(Ok(first))) = tokio::time::timeout(LOGIN_WITHIN, socket.next()).await else { return };
+    let login: Login = serde_json::from_slice(&first.into_data()).unwrap_or_default();
+    let Some(token) = server.keys.admit(&login) else {
+        socket.close(Some(CloseFrame { code: REFUSED.into(), reason: "".into() })).await.ok();
+        return;
+    };
+    if socket.send(Message::text(welcome(&server.settings, token).to_string())).await.is_ok() {
+        serve_calls(&server, socket).await;
+    }
+}
+
+/// Returns the answer to a login. It has the names and numbers that the `.proto` files lack, so that the page has no copy of them.
+fn welcome(settings: &Settings, token: &str) -> Value {
+    let is_permitted =
+        |call: &&str| swarm_proto::rights::check(&format!("/{call}"), &settings.rights).is_ok();
+    let state = |state: &TaskState| {
+        json!({
+            "number": state.number(),
+            "name": state.as_str(),
+            "isTerminal": state.is_terminal(),
+            "consumesResources": state.consumes_resources(),
+        })
+    };
+    let kind = |kind: &AlertKind| json!({ "number": kind.number(), "name": kind.as_str() });
+    json!({
+        "token": token,
+        "title": settings.title,
+        "user": settings.user,
+        "stacks": settings.rights.stacks(),
+        "calls": relay::CALLS.lines().filter(is_permitted).collect::<Vec<_>>(),
+        "taskStates": TaskState::ALL.iter().map(state).collect::<Vec<_>>(),
+        "alertKinds": AlertKind::ALL.iter().map(kind).collect::<Vec<_>>(),
+        "stackLabel": STACK_LABEL,
+    })
+}
+
+/// Serves until the page closes the socket or breaks the protocol. Its calls end with it.
+async fn serve_calls(server: &Arc<Server>, mut socket: WebSocketStream<impl AsyncRead + AsyncWrite + Unpin>) {
+    let (frames, mut outgoing) = mpsc::channel(16);
+    let mut calls = Calls { server, channel: None, frames, open: HashMap::new(), tasks: JoinSet::new() };
+    loop {
+        let frame = tokio::select! {
+            message = socket.next() => match message {
+                Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
+                Some(Ok(Message::Binary(bytes))) => {
+                    let Some((call, frame)) = frame::parse(bytes) else { return };
+                    let Err(status) = calls.receive(call, frame) else { continue };
+                    frame::end(call, &status)
+                }
+                _ => return,
+            },
+            Some(ended) = calls.tasks.join_next() => {
+                ended.ok().and_then(|call| calls.open.remove(&call));
+                continue;
+            }
+            Some(frame) = outgoing.recv() => frame,
+            () = tokio::time::sleep(HEARTBEAT) => frame::heartbeat(),
+        };
+        if socket.send(Message::Binary(frame)).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The calls of a tab.
+struct Calls<'a> {
+    server: &'a Arc<Server>,
+    /// Created for the first call, which reports an error.
+    channel: Option<Channel>,
+    frames: mpsc::Sender<bytes::Bytes>,
+    /// Credit and task of each open call.
+    open: HashMap<u32, (Arc<Semaphore>, AbortHandle)>,
+    tasks: JoinSet<u32>,
+}
+
+impl Calls<'_> {
+    /// Acts on a message. Returns the status of a call that cannot be opened.
+    fn receive(&mut self, call: u32, frame: Frame) -> Result<(), Status> {
+        match frame {
+            Frame::Open(..) if self.open.contains_key(&call) => {
+                return Err(Status::already_exists("the call is open"));
+            }
+            Frame::Open(..) if self.open.len() >= MOST_CALLS => {
+                return Err(Status::resource_exhausted(format!("a tab may have {MOST_CALLS} open calls")));
+            }
+            Frame::Open(target, request) => {
+                let channel = match &self.channel {
+                    Some(channel) => channel,
+                    None => self.channel.insert(self.server.cluster.connect().map_err(Status::unavailable)?),
+                };
+                let credit = Arc::new(Semaphore::new(WINDOW));
+                let reply = Reply { call, credit: Arc::clone(&credit), frames: self.frames.clone() };
+                let task = relay::run(Arc::clone(self.server), channel.clone(), target, request, reply);
+                self.open.insert(call, (credit, self.tasks.spawn(task)));
+            }
+            Frame::Cancel => self.open.remove(&call).iter().for_each(|(_, task)| task.abort()),
+            Frame::Credit(bytes) => {
+                if let Some((credit, _)) = self.open.get(&call) {
+                    credit
+                        .add_permits((bytes as usize).min(WINDOW.saturating_sub(credit.available_permits())));
+                }
+            }
+        }
+        Ok(())
+    }
+}
