@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::package;
 use crate::program::{self, cargo, cargo_command, show};
-use crate::workspace;
+use crate::{package, web, workspace};
 
 /// Time limit of a command that answers immediately.
 const ANSWER: Duration = Duration::from_secs(60);
@@ -25,6 +24,7 @@ pub fn check() -> Result<()> {
     package::install(package::BUILD)?;
     cargo(&["fmt", "--all", "--check"])?;
     let dependencies = check_dependencies()?;
+    let page = web::check()?;
     for targets in TARGETS {
         show(workspace::cargo("clippy").args(targets).args(["--quiet", "--", "-D", "warnings"]))?;
     }
@@ -33,7 +33,7 @@ pub fn check() -> Result<()> {
     doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links");
     show(doc.args(["--no-deps", "--document-private-items", "--quiet"]))?;
     let toolchains = check_toolchains()?;
-    println!("check: no problems{dependencies}{toolchains}");
+    println!("check: no problems{dependencies}{page}{toolchains}");
     Ok(())
 }
 

@@ -148,6 +148,7 @@ fn print_next_steps() -> Result<()> {
     program::output(start.args(["dev", "start", "--name", NAME]).args(&hosts), Duration::from_secs(60))?;
     println!("\nThe cluster stays up, and {} are running again. Try:", hosts.join(" and "));
     println!("  alias swarmctl='{}'", ctl_for_user()?);
+    println!("  swarmctl ui          # prints a link to the web interface");
     println!("  swarmctl node ls");
     println!("  swarmctl service ps web");
     println!("  swarmctl dev exec client -- sh");

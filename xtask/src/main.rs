@@ -16,6 +16,7 @@ mod program;
 mod prove;
 mod rings;
 mod test_output;
+mod web;
 mod workspace;
 
 use std::process::ExitCode;
@@ -35,7 +36,8 @@ cargo xtask WORD
   bench build            measures cold builds of the demo and the tests, and lists the slowest crates
   dist [...]             makes the packages for users; `cargo xtask dist --help` lists its flags
   machine [...]          boots Debian machines in qemu; `cargo xtask machine --help` lists its commands
-  gen                    writes generated code and expected outputs anew";
+  gen                    writes generated code and expected outputs anew
+  web                    formats and bundles the web interface; needs Node.js";
 
 fn main() -> ExitCode {
     match run() {
@@ -63,6 +65,7 @@ fn run() -> Result<()> {
         ["dist", rest @ ..] => dist::run(rest),
         ["prove", rest @ ..] => prove::run(rest),
         ["machine", rest @ ..] => machine::command::run(rest),
+        ["web"] => web::build(),
         ["gen"] => check::generate(),
         [] | ["help" | "--help" | "-h"] => {
             println!("{HELP}");

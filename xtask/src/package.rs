@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{privileges, program};
+use crate::{privileges, program, web};
 
 #[derive(Clone, Copy)]
 pub struct Need {
@@ -93,6 +93,7 @@ pub const HOSTS_SERVERS: &[Need] = &[
     need("docker-compose", "/usr/bin/docker-compose", "client of Docker's API"),
     need("python3-docker", "/usr/lib/python3/dist-packages/docker/__init__.py", "client of Docker's API"),
     need("ansible", "/usr/bin/ansible-playbook", "client of Docker's API"),
+    need("chromium", "chromium", "browser for the web interface"),
     need("mmdebstrap", "mmdebstrap", "fresh Debian on which the package is installed"),
     DEBIAN_KEYS,
 ];
@@ -192,6 +193,7 @@ pub fn describe(program: &str) -> String {
     let all = [TEST_TOOLS, TEST_SERVERS, HOSTS_SERVERS, DIST, GUEST, MACHINES].concat();
     match all.iter().find(|need| need.program == program) {
         Some(need) => format!("{program} (Debian package {})", need.package),
+        None if program == "node" => web::node(),
         None => program.to_owned(),
     }
 }
@@ -205,11 +207,15 @@ pub fn install_debian() -> Result<()> {
 }
 
 /// True if the program exists. A busybox that needs libraries does not count: Debian's usual busybox has the same name
-/// as the static one, but images do not contain its libraries.
+/// as the static one, but images do not contain its libraries. Neither does a Node.js that is too old.
 pub fn has_program(name: &str) -> bool {
     let Some(found) = find(name) else { return false };
-    // `ldd` fails for a program that needs no libraries.
-    name != "busybox" || program::output(Command::new("ldd").arg(found), Duration::from_secs(20)).is_err()
+    match name {
+        // `ldd` fails for a program that needs no libraries.
+        "busybox" => program::output(Command::new("ldd").arg(found), Duration::from_secs(20)).is_err(),
+        "node" => web::has_node(),
+        _ => true,
+    }
 }
 
 /// Searches a program like `swarm_sys::testing::program`.

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::package::{self, Need};
 use crate::test_output::{Count, counted};
 use crate::workspace::{self, TestBinary};
-use crate::{check, guest, privileges, prove};
+use crate::{check, guest, privileges, prove, web};
 use runner::Selection;
 pub use runner::run_long_form;
 
@@ -210,9 +210,11 @@ impl Run<'_> {
     /// Compiles all that the rings run: a ring that compiled would lock the target directory for the rings beside it.
     /// Meanwhile installs the systems on which packages are tested, which takes longer than a test may.
     fn compile(&mut self) -> Result<()> {
-        let needs_debian = !self.options.is_quick()
-            && self.is_runnable("hosts")
-            && self.machine.lack(["root", "mmdebstrap"]).is_none();
+        let has_all_hosts = !self.options.is_quick() && self.is_runnable("hosts");
+        let needs_debian = has_all_hosts && self.machine.lack(["root", "mmdebstrap"]).is_none();
+        (has_all_hosts && self.machine.lack(["root", "node", "chromium"]).is_none())
+            .then(web::install)
+            .transpose()?;
         let [with_machines, with_kernel] = ["machines", "kernel"].map(|ring| self.is_runnable(ring));
         let systems = std::thread::spawn(move || {
             needs_debian.then(package::install_debian).transpose()?;

@@ -64,3 +64,4 @@ mod tutorial;
 mod upgrade;
 mod volume_snapshots;
 mod volumes;
+mod web;

@@ -33,6 +33,7 @@ pub const NEEDS: &[(&str, &str, &[&str])] = &[
     ("hosts", "tutorial::", &["sshd", "ssh"]),
     ("hosts", "upgrade::", &["xz"]),
     ("hosts", "volume_snapshots::", &["mkfs.xfs"]),
+    ("hosts", "web::", &["node", "chromium"]),
 ];
 
 /// The end-to-end tests of the main job. The quick run has no other test of `hosts`.
