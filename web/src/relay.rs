@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use http::header::{CONTENT_TYPE, TE};
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyStream, Full};
+use hyper::body::Frame;
 use swarm_proto::{NODE_METADATA, STALE_METADATA};
 use swarm_sys::error::chain;
 use tokio::sync::{Semaphore, mpsc};
@@ -26,6 +28,8 @@ const VERSIONS: &str = "swarmctl/Versions";
 pub(crate) const WINDOW: usize = 256 << 10;
 /// Most bytes in one message. The page may hold back credit for half of the window.
 const PIECE: usize = 32 << 10;
+/// Most parts of a response that are joined.
+const MOST_PARTS: usize = 256;
 
 /// The way from a call to the page.
 pub(crate) struct Reply {
@@ -84,14 +88,23 @@ async fn forward(channel: Channel, target: &Target, request: &[u8], reply: &Repl
     }
     let request = head.body(Body::new(Full::new(frame::grpc(request))));
     let request = request.map_err(|e| Status::invalid_argument(format!("invalid node ID: {e}")))?;
-    let (head, mut body) = channel.oneshot(request).await.map_err(|e| unreachable(&e))?.into_parts();
+    let (head, body) = channel.oneshot(request).await.map_err(|e| unreachable(&e))?.into_parts();
     // A call that fails at once has its status in the headers.
     let mut status = Status::from_header_map(&head.headers);
-    while let Some(part) = body.frame().await {
-        let part = part.map_err(|e| unreachable(std::error::Error::source(&e).unwrap_or(&e)))?;
-        match part.into_data() {
-            Ok(data) => reply.send(&data).await?,
-            Err(part) => status = part.trailers_ref().and_then(Status::from_header_map),
+    // Each line of a log may be a part of its own, and a browser handles only a few thousand messages in a second.
+    let mut batches = BodyStream::new(body).ready_chunks(MOST_PARTS);
+    while let Some(parts) = batches.next().await {
+        let mut bytes = Vec::new();
+        for part in parts {
+            match part.map(Frame::into_data) {
+                Ok(Ok(data)) => bytes.extend_from_slice(&data),
+                Ok(Err(part)) => status = part.trailers_ref().and_then(Status::from_header_map),
+                Err(e) => status = Some(unreachable(std::error::Error::source(&e).unwrap_or(&e))),
+            }
+        }
+        reply.send(&bytes).await?;
+        if status.is_some() {
+            break;
         }
     }
     match status {

@@ -53,7 +53,7 @@ export function time(ms: number | bigint, withSeconds = false): string {
 
 /** Converts the times in a text of the managers, so that all times on the page are local. */
 export const withLocalTimes = (text: string) =>
-  text.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d) UTC/g, (whole, day: string, clock: string) => {
+  text.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d)(?::\d\d)? UTC/g, (whole, day: string, clock: string) => {
     const at = Date.parse(`${day}T${clock}Z`);
     return Number.isNaN(at) ? whole : time(at);
   });

@@ -73,7 +73,8 @@ test("the keyboard leads to the logs, which follow and are searched", async ({ p
   const lines = page.locator(".line .text");
   await expect(lines).toHaveText([MARKUP, "needle"]);
   // More than the window of credit.
-  swarmctl("exec echo sh -c", `busybox seq -f %0200.0f 3000 >> /tmp/log; echo last needle >> /tmp/log`);
+  swarmctl("exec echo sh -ec", "(printf '%0200d\\n' $(busybox seq 3000); echo last needle) >> /tmp/log");
+  await expect(lines.nth(-2)).toHaveText("3000".padStart(200, "0"));
   await expect(lines.last()).toHaveText("last needle");
   await page.keyboard.type("/needle");
   await expect(lines).toHaveText(["needle", "last needle"]);

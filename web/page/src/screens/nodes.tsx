@@ -68,7 +68,7 @@ export function Nodes() {
             options={[["", "No groups"], ...keys.map((key): [string, string] => [key, `By ${key}`])]}
           />
         )}
-        <Search label="Filter by name, label or state" />
+        <Search label="Filter by name or label" />
       </header>
       {shown.map((view) => {
         const problem = problemById.value.get(view.id);

@@ -14,6 +14,7 @@ import { statusOf } from "./nodes";
 import { NoServices } from "./services";
 
 /** Larger clusters have a link to the lists instead. */
+const MOST_PROBLEMS = 20;
 const MOST_SERVICES = 30;
 const MOST_NODES = 24;
 
@@ -48,9 +49,14 @@ export function Now() {
       <h1 aria-live="polite">{headline()}</h1>
       <div class="now">
         <div>
-          {problems.value.map((problem) => (
+          {problems.value.slice(0, MOST_PROBLEMS).map((problem) => (
             <ProblemCard key={problem.id} problem={problem} isBrief />
           ))}
+          {problems.value.length > MOST_PROBLEMS && (
+            <a class="more" href="/services?show=problems" data-item>
+              Show all services that need attention
+            </a>
+          )}
           {all.length === 0 ? (
             <NoServices />
           ) : all.length <= MOST_SERVICES ? (

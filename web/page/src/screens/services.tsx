@@ -1,19 +1,24 @@
 // Services: all of them, by stack.
 
-import { matches, Search } from "../components/controls";
+import { Choice, matches, Search } from "../components/controls";
 import { Empty } from "../components/empty";
 import { addressesOf, HOUR_MS, ServiceList } from "../components/service-list";
 import { session } from "../connection/socket";
 import { counted } from "../format";
+import { parameter } from "../router";
 import { services } from "../state/cluster";
+import { problemById } from "../state/problems";
 import { useHistory } from "../state/usage";
 
 export function Services() {
   const all = services.value;
   const usage = useHistory(HOUR_MS);
-  const shown = all.filter((view) =>
-    matches([view.name, view.service.spec?.task?.container?.image ?? "", ...addressesOf(view)]),
-  );
+  const onlyProblems = parameter("show") === "problems";
+  const shown = all
+    .filter((view) => !onlyProblems || problemById.value.has(view.id))
+    .filter((view) =>
+      matches([view.name, view.service.spec?.task?.container?.image ?? "", ...addressesOf(view)]),
+    );
   return (
     <>
       <header class="heading">
@@ -21,7 +26,16 @@ export function Services() {
           {shown.length < all.length && `${shown.length} of `}
           {counted(all.length, "service")}
         </h1>
-        <Search label="Filter by name, image or domain" />
+        <Choice
+          label="Show"
+          name="show"
+          value={onlyProblems ? "problems" : ""}
+          options={[
+            ["", "All"],
+            ["problems", "With problems"],
+          ]}
+        />
+        <Search label="Filter by name or image" />
       </header>
       {all.length === 0 && <NoServices />}
       {all.length > 0 && shown.length === 0 && <Empty text="No service matches the filter." />}

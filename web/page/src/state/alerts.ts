@@ -7,6 +7,7 @@ import { session } from "../connection/socket";
 import type { Alert, Alerts } from "../gen/objects_pb";
 import { isShort, nodes, services } from "./cluster";
 import { freshness } from "./store";
+import { failuresOf } from "./tasks";
 
 const POLL_MS = 5000;
 const OF_MISSING_TASKS = ["tasks-missing", "waits-for-data", "unhealthy"];
@@ -36,9 +37,11 @@ function isResolving({ subject, sinceMs }: Alert, kind: string): boolean {
   if (kind === "node-down") return node?.isReady ?? true;
   if (kind === "network-problem") return node?.entry?.networkProblems.length === 0;
   if (OF_MISSING_TASKS.includes(kind)) return !service || !isShort(service);
-  if (OF_A_VERSION.includes(kind))
-    return !service || (!isShort(service) && (service.service.updateStatus?.startedAtMs ?? 0n) > sinceMs);
-  return false;
+  if (!OF_A_VERSION.includes(kind)) return false;
+  if (!service || isShort(service)) return !service;
+  const { updateStatus, specVersion } = service.service;
+  if (kind === "update-failed") return (updateStatus?.startedAtMs ?? 0n) > sinceMs;
+  return !failuresOf(service).some((task) => task.specVersion === specVersion);
 }
 
 export async function followAlerts(): Promise<void> {

@@ -11,11 +11,17 @@ const DAY_MS = 86_400_000;
 /** The newest first. */
 export const changes = signal<ClusterEvent[]>([]);
 
-/** Networks change with each address, and the start of an update follows the change of its service. */
+/** Jobs run and networks change all the time, and the start of an update follows the change of its service. */
 function isNotable({ type, action, attributes }: ClusterEvent): boolean {
   const isStart = attributes["updatestate.new"] === "updating" && !attributes["image.new"];
   const isRegistration = attributes["state.old"] === "unknown" && attributes["state.new"] === "ready";
-  return type !== "task" && !(type === "network" && action === "update") && !isStart && !isRegistration;
+  return (
+    type !== "task" &&
+    action !== "run" &&
+    !(type === "network" && action === "update") &&
+    !isStart &&
+    !isRegistration
+  );
 }
 
 export async function followChanges(): Promise<never> {

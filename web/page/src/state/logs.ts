@@ -9,6 +9,9 @@ import { freshness } from "./store";
 export const MOST_LINES = 20_000;
 const MOST_CHARACTERS = 4000;
 const DRAW_MS = 100;
+/** In a flood, drawing less often leaves the time for reading it. */
+const FLOOD_LINES = 200;
+const FLOOD_DRAW_MS = 1000;
 
 export interface Line {
   /** Counts up in the order of arrival. */
@@ -72,11 +75,14 @@ export function useLog(query: Query): Log {
     const current = initial();
     const started = Date.now();
     let isChanged = true;
+    let drawn = { at: 0, received: 0 };
     const timer = setInterval(() => {
       if (current.isLoading && (current.received > 0 || Date.now() - started > 1500))
         [current.isLoading, isChanged] = [false, true];
-      if (!isChanged) return;
+      const isFlood = drawn.received > 0 && current.received - drawn.received > FLOOD_LINES;
+      if (!isChanged || (isFlood && Date.now() - drawn.at < FLOOD_DRAW_MS)) return;
       isChanged = false;
+      drawn = { at: Date.now(), received: current.received };
       trim(current);
       setLog({ ...current, lines: [...current.lines] });
     }, DRAW_MS);

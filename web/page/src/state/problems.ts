@@ -32,9 +32,11 @@ interface Diagnosis {
   reasons: Reason[];
 }
 
-/** Least time between two calls about an object that has changed, and about one that has not. */
+/** Least time between two calls about an object that has changed, and about one that has not. Both grow with each ten problems. */
 const CHANGED_MS = 1000;
 const UNCHANGED_MS = 5000;
+/** Time after which a round shows what it has. */
+const ROUND_MS = 500;
 /** Time after a change in which tasks may wait, unless the managers report that the change has failed. */
 const SETTLING_MS = 60_000;
 
@@ -115,7 +117,8 @@ export const problems = computed((): Problem[] => {
     since: Number(alert.sinceMs),
     reasons: [plain("alert", alert.text)],
   }));
-  return [...ofNodes, ...ofServices, ...others];
+  // Services come last: they have a list of their own if there are too many.
+  return [...ofNodes, ...others, ...ofServices];
 });
 
 export const problemById = computed(() => new Map(problems.value.map((problem) => [problem.id, problem])));
@@ -123,13 +126,13 @@ export const problemById = computed(() => new Map(problems.value.map((problem) =
 export function followProblems(): void {
   void repeat(250, async () => {
     if (freshness.peek().state === "loading") return;
-    await diagnose(freshness.peek().state !== "live");
-    isDiagnosed.value = hasAlerts.value;
+    const isComplete = await diagnose(freshness.peek().state !== "live");
+    isDiagnosed.value ||= isComplete && hasAlerts.value;
   });
 }
 
-/** Makes one call at a time, because a manager only answers two. */
-async function diagnose(stale: boolean): Promise<void> {
+/** Makes one call at a time, because a manager only answers two. Returns true if every suspect has an answer. */
+async function diagnose(stale: boolean): Promise<boolean> {
   const texts = nodes
     .peek()
     .flatMap((view) => view.entry?.networkProblems.map((problem) => problem.text) ?? []);
@@ -154,23 +157,32 @@ async function diagnose(stale: boolean): Promise<void> {
       .filter((view) => !isUnwell(view) && view.tasks.some(hasFailed))
       .map((view) => suspect(view, false)),
   ];
+  const known = diagnoses.peek();
   const ids = new Set(suspects.map(({ id }) => id));
-  const kept = [...diagnoses.peek()].filter(([id]) => ids.has(id));
-  if (kept.length < diagnoses.peek().size) diagnoses.value = new Map(kept);
-  for (const { id, isUrgent, explain } of suspects) {
-    const [last, revision] = [diagnoses.peek().get(id), revisions.get(id) ?? 0];
-    const mayChange = isUrgent || (last?.reasons.length ?? 0) > 0;
-    const pause = last?.revision !== revision ? CHANGED_MS : mayChange ? UNCHANGED_MS : Infinity;
-    if (last && Date.now() - last.at < pause) continue;
+  const next = new Map([...known].filter(([id]) => ids.has(id)));
+  const slowdown = Math.ceil(suspects.filter(({ isUrgent }) => isUrgent).length / 10) || 1;
+  const due = suspects.filter(({ id, isUrgent }) => {
+    const last = known.get(id);
+    if (!last) return true;
+    const mayChange = isUrgent || last.reasons.length > 0;
+    const pause =
+      last.revision !== (revisions.get(id) ?? 0) ? CHANGED_MS : mayChange ? UNCHANGED_MS : Infinity;
+    return Date.now() - last.at >= pause * slowdown;
+  });
+  const end = Date.now() + ROUND_MS;
+  for (const { id, explain } of due.sort((a, b) => (known.get(a.id)?.at ?? 0) - (known.get(b.id)?.at ?? 0))) {
+    const revision = revisions.get(id) ?? 0;
     const reasons = await explain().catch(() => undefined);
     // After an error the last reasons stay, and the call is repeated.
-    const next = {
+    next.set(id, {
       revision: reasons ? revision : -1,
       at: Date.now(),
-      reasons: reasons ?? last?.reasons ?? [],
-    };
-    diagnoses.value = new Map(diagnoses.peek()).set(id, next);
+      reasons: reasons ?? known.get(id)?.reasons ?? [],
+    });
+    if (Date.now() >= end) break;
   }
+  if (due.length > 0 || next.size < known.size) diagnoses.value = next;
+  return next.size === ids.size;
 }
 
 async function findings(kind: string, reference: string, stale: boolean): Promise<Finding[]> {
@@ -193,7 +205,10 @@ async function ofService(view: ServiceView, stale: boolean): Promise<Reason[]> {
   const isNew = view.isUpdating || Date.now() - Number(view.service.meta?.updatedAtMs) < SETTLING_MS;
   // A task on a node that is down is that node's problem, as long as the service has all that it needs.
   if ((rollout?.state === Rollout_State.IN_PROGRESS && isNew) || !isShort(view)) return failures;
-  return [...failures, ...found.filter((finding) => finding.topic !== "failed")];
+  // The delay before each restart would come and go, and adds nothing to the failure.
+  const addsNothing = ({ subject, details, remedies }: Finding) =>
+    details.length + remedies.length === 0 && failures.some((failure) => failure.subject === subject);
+  return [...failures, ...found.filter((finding) => finding.topic !== "failed" && !addsNothing(finding))];
 }
 
 /** Returns the reasons for a user of single stacks, who may not call `GetReasons`. */

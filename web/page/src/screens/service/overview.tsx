@@ -3,7 +3,7 @@
 import { Cells, slotName } from "../../components/cells";
 import { ProblemCard } from "../../components/problem";
 import type { Version } from "../../connection/api";
-import { compare, duration, groupBy, now, sentence, time } from "../../format";
+import { compare, counted, duration, groupBy, now, sentence, time } from "../../format";
 import { UpdateStatus_State } from "../../gen/objects_pb";
 import { Port_Protocol } from "../../gen/specs_pb";
 import { nameOfNode, nodePath, type ServiceView } from "../../state/cluster";
@@ -28,7 +28,18 @@ export function Overview({ view, versions }: { view: ServiceView; versions: Vers
       {problem ? (
         <ProblemCard problem={problem} />
       ) : (
-        progress && <p class="panel progress">{sentence(progress)}</p>
+        progress && (
+          <p class="panel progress">
+            {sentence(progress)}
+            {view.isUpdating && (
+              <span class="muted">
+                {" "}
+                since {time(update?.startedAtMs ?? 0)},{" "}
+                {counted(view.cells.filter((cell) => cell.isOld).length, "old task")} left
+              </span>
+            )}
+          </p>
+        )
       )}
       <section aria-label="Tasks">
         <h2>Tasks</h2>
