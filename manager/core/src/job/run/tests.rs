@@ -15,6 +15,7 @@ use swarm_types::time::schedule::Schedule;
 use super::*;
 use crate::control;
 use crate::monitoring::alert::{Measured, Watcher};
+use crate::monitoring::why::{Kind, Query};
 use crate::testbed::{Loops, Testbed};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -333,4 +334,15 @@ fn a_run_keeps_its_spec() {
     }
     world.settle(HOUR);
     assert_eq!(world.running(&id, "image:2"), 1);
+}
+
+#[test]
+fn the_remedy_for_a_failed_run_is_another_run() {
+    let (mut world, _) = start(job(|_| {}));
+    world.settle(HOUR);
+    end(&mut world, TaskState::Failed);
+    let query = Query { view: &world.view(), now: world.now, reported: &|_| None, problems: &[] };
+    let findings = query.about(Kind::Any, "job").unwrap();
+    let steps: Vec<_> = findings.into_iter().flat_map(|one| one.remedies).flat_map(|one| one.steps).collect();
+    assert_eq!(steps, ["swarmctl service run job"]);
 }

@@ -64,12 +64,12 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
     if slot.spent().is_some_and(|last| last.id == task.id) {
         finding.details.push(format!("not restarted: {}", policy(task)));
         if task.status.state != TaskState::Complete {
-            let again = || {
-                Remedy::new(
-                    format!("swarmctl service restart {}", service.spec.annotations.name),
-                    "the service's tasks are recreated",
-                )
+            let (verb, effect) = match service.is_scheduled() {
+                true => ("run", "the job runs now"),
+                false => ("restart", "the service's tasks are recreated"),
             };
+            let again =
+                || Remedy::new(format!("swarmctl service {verb} {}", service.spec.annotations.name), effect);
             finding.remedies.push(against_repetition(service, task).unwrap_or_else(again));
         }
     }
