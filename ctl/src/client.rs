@@ -183,7 +183,9 @@ fn endpoint() -> Endpoint {
         .keep_alive_while_idle(true)
 }
 
-fn connector(target: &Target) -> Outcome<BoxService<http::Uri, TokioIo<Box<dyn Stream>>, std::io::Error>> {
+type Connector = BoxService<http::Uri, TokioIo<Box<dyn Stream>>, std::io::Error>;
+
+fn connector(target: &Target) -> Outcome<Connector> {
     let dialer = Arc::new(Dialer::new(target)?);
     Ok(BoxService::new(tower::service_fn(move |_: http::Uri| {
         let dialer = Arc::clone(&dialer);

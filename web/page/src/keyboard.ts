@@ -24,7 +24,7 @@ export function handleKeys(): void {
   });
 }
 
-/** Returns false for a key that is no shortcut. */
+/** Returns false for a key that is not a shortcut. */
 function act(key: string, focused: Element | null): boolean {
   const logs =
     focused?.closest<HTMLElement>("[data-logs]") ?? document.querySelector<HTMLElement>("header[data-logs]");

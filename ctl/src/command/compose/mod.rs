@@ -331,7 +331,7 @@ async fn with_files(command: ComposeCommand, project: &project::Project, node: &
         ComposeCommand::Run(args) => Box::pin(run::run(args, project, node)).await,
         ComposeCommand::Scale(args) => up::set_scale(args, project, node).await,
         ComposeCommand::Up(args) => Box::pin(up::run(args, project, node)).await,
-        ComposeCommand::Watch(args) => watch::run(args, project, node).await,
+        ComposeCommand::Watch(args) => Box::pin(watch::run(args, project, node)).await,
         other => with_name(other, Some(project), node).await,
     }
 }
