@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[ignore = "needs root"]
+    #[ignore = "needs root, docker-registry"]
     async fn old_images_go_unless_a_service_or_a_container_needs_them() {
         drop(rustls::crypto::ring::default_provider().install_default());
         let dir = tempfile::tempdir().unwrap();

@@ -156,7 +156,7 @@ async fn a_damaged_blob_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs root, openssl"]
+#[ignore = "needs root, openssl, docker-registry"]
 async fn a_private_authority_must_be_known() {
     provider();
     let keys = tempfile::tempdir().unwrap();
