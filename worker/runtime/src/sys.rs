@@ -362,9 +362,17 @@ pub(crate) fn resize_loop(device: BorrowedFd<'_>) -> io::Result<()> {
     control(device, 0x4c07, &[]).map(drop)
 }
 
-/// Returns the size of an XFS in blocks (`XFS_IOC_FSGEOMETRY`).
-pub(crate) fn xfs_blocks(root: BorrowedFd<'_>) -> io::Result<u64> {
-    control(root, 0x8100_587e, &[]).map(|(_, geometry)| geometry[4])
+/// Returns the size of an XFS and that of its allocation groups, in blocks (`XFS_IOC_FSGEOMETRY`).
+pub(crate) fn xfs_blocks(root: BorrowedFd<'_>) -> io::Result<(u64, u64)> {
+    control(root, 0x8100_587e, &[]).map(|(_, geometry)| (geometry[4], geometry[1] & 0xffff_ffff))
+}
+
+/// Thaws a file system if it is frozen (`FITHAW`).
+pub(crate) fn thaw_file_system(root: BorrowedFd<'_>) -> io::Result<()> {
+    match control(root, 0xc004_5878, &[]) {
+        Err(e) if e.raw_os_error() != Some(libc::EINVAL) => Err(e),
+        _ => Ok(()),
+    }
 }
 
 /// Sets the label of a file system (`FS_IOC_SETFSLABEL`). XFS then writes its superblock, and not only the journal.

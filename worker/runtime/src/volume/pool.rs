@@ -72,7 +72,9 @@ impl Pool {
             disk_has_reflinks: OnceLock::new(),
         };
         let cleaned = file::remove_if_exists(&image::unfinished(&pool.image));
-        if let Err(error) = pool.mounted().and(cleaned) {
+        let thaw =
+            |root: Option<PathBuf>| root.map_or(Ok(()), |root| image::thaw_if_growing(&pool.image, &root));
+        if let Err(error) = pool.mounted().and_then(thaw).and(cleaned) {
             tracing::error!(%error, "the pool cannot be opened");
         }
         pool

@@ -30,16 +30,16 @@ const ATTEMPTS: (u32, Duration) = (100, Duration::from_millis(20));
 
 /// Returns what this machine lacks for a pool, each with the remedy.
 pub fn missing_for_pool() -> Vec<String> {
-    let missing = [mkfs().err(), loop_control().err(), kernel_has_xfs().err()];
+    let missing = [xfsprogs("mkfs.xfs").err(), loop_control().err(), kernel_has_xfs().err()];
     missing.into_iter().flatten().map(|e| e.to_string()).collect()
 }
 
-fn mkfs() -> io::Result<PathBuf> {
+fn xfsprogs(name: &str) -> io::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let usual = ["/usr/sbin", "/sbin"].map(PathBuf::from);
     let dirs = std::env::split_paths(&path).filter(|dir| dir.is_absolute()).chain(usual);
-    let found = dirs.map(|dir| dir.join("mkfs.xfs")).find(|program| program.is_file());
-    found.ok_or_else(|| io::Error::other("mkfs.xfs is missing: install the package xfsprogs"))
+    let found = dirs.map(|dir| dir.join(name)).find(|program| program.is_file());
+    found.ok_or_else(|| io::Error::other(format!("{name} is missing: install the package xfsprogs")))
 }
 
 fn loop_control() -> io::Result<File> {
@@ -78,7 +78,7 @@ fn format_file(path: &Path, bytes: u64) -> io::Result<()> {
     file::remove_if_exists(path)?;
     let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     allocate(&file, bytes)?;
-    let output = Command::new(mkfs()?)
+    let output = Command::new(xfsprogs("mkfs.xfs")?)
         .args(MKFS_OPTIONS.split(' '))
         .args(["-L", LABEL])
         .arg(path)
@@ -196,8 +196,9 @@ pub(super) fn extend(image: &Path, dir: &Path, bytes: u64) -> io::Result<()> {
         allocate(&File::options().write(true).open(image)?, bytes)?;
     }
     let root = File::open(dir)?;
-    let blocks = bytes / UNIT_BYTES * UNIT_BYTES / BLOCK_BYTES;
-    if sys::xfs_blocks(root.as_fd())? >= blocks {
+    let blocks = usable_blocks(bytes);
+    let (before, group) = sys::xfs_blocks(root.as_fd())?;
+    if before >= blocks {
         return Ok(());
     }
     // An earlier daemon may have ended before the new length was on the disk.
@@ -205,9 +206,49 @@ pub(super) fn extend(image: &Path, dir: &Path, bytes: u64) -> io::Result<()> {
     let (_, device) =
         attached(image)?.ok_or_else(|| io::Error::other("the file is not attached to a loop device"))?;
     sys::resize_loop(device.as_fd())?;
+    // Only the last allocation group may be short. `grow` writes the superblock ahead of older records in the journal, and
+    // recovery rejects those that still have the short length of a group that is no longer the last one.
+    let whole_groups = before.next_multiple_of(group);
+    if blocks > whole_groups {
+        if whole_groups > before {
+            grow(&root, whole_groups)?;
+        }
+        empty_journal(dir, &root)?;
+    }
+    grow(&root, blocks)
+}
+
+fn usable_blocks(bytes: u64) -> u64 {
+    bytes / UNIT_BYTES * UNIT_BYTES / BLOCK_BYTES
+}
+
+fn grow(root: &File, blocks: u64) -> io::Result<()> {
     // XFS records a growth only in its journal, and the next change of the superblock moves that record behind those of
     // the new blocks. Recovery then finds blocks beyond the end, and the mount fails. Setting the label writes the superblock.
     sys::set_label(root.as_fd(), LABEL)?;
     sys::grow_xfs(root.as_fd(), blocks)?;
     sys::set_label(root.as_fd(), LABEL)
+}
+
+/// Writes all metadata to its place, which XFS does on request only when it is frozen. The sync before keeps that short. Another
+/// process does it, so that the pool is thawed even if the daemon ends meanwhile.
+fn empty_journal(dir: &Path, root: &File) -> io::Result<()> {
+    let commands = ["-x", "-c", "syncfs", "-c", "freeze", "-c", "thaw"];
+    let output = Command::new(xfsprogs("xfs_io")?).args(commands).arg(dir).stdin(Stdio::null()).output()?;
+    // Older versions exit with 0 after a command has failed.
+    if output.status.success() && output.stderr.is_empty() {
+        return Ok(());
+    }
+    sys::thaw_file_system(root.as_fd())?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    Err(io::Error::other(format!("run xfs_io ({}): {}", output.status, errors.trim())))
+}
+
+/// Thaws the pool at `dir` if its growth was interrupted: [`empty_journal`] may have been killed together with the daemon.
+pub(super) fn thaw_if_growing(image: &Path, dir: &Path) -> io::Result<()> {
+    let root = File::open(dir)?;
+    if sys::xfs_blocks(root.as_fd())?.0 < usable_blocks(fs::metadata(image)?.len()) {
+        sys::thaw_file_system(root.as_fd())?;
+    }
+    Ok(())
 }

@@ -362,6 +362,54 @@ fn two_growths_in_a_row_survive() {
     assert_eq!(recover(&machine, &machine.boot()), state);
 }
 
+/// Lengthens the file of the pool, as a growth does first.
+fn lengthen(machine: &Machine, bytes: u64) {
+    let image = File::options().write(true).open(machine.path("state/pool.img")).unwrap();
+    image.set_len(image.metadata().unwrap().len() + bytes).unwrap();
+}
+
+#[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
+fn a_growth_past_a_short_allocation_group_survives() {
+    let machine = Machine::new(EXT4);
+    let volumes = machine.open();
+    let first = Step::Receive(1, true);
+    first.run(&volumes).unwrap();
+    let group_bytes = fs::metadata(machine.path("state/pool.img")).unwrap().len() / 2;
+    for bytes in [64 * MIB, group_bytes] {
+        let before = pool_bytes(&volumes);
+        lengthen(&machine, bytes);
+        volumes.measure().unwrap();
+        assert!(pool_bytes(&volumes) > before, "the pool has not grown");
+        // New directories go to all allocation groups in turn, so the journal gets records of the short one.
+        let dirs: Vec<_> = (0..8).map(|number| volumes.data("db").join(format!("dir{number}"))).collect();
+        dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        dirs.iter().for_each(|dir| fs::remove_dir(dir).unwrap());
+        File::open(volumes.data("db")).unwrap().sync_all().unwrap();
+    }
+    machine.cut_power();
+    assert_eq!(recover(&machine, &machine.boot()), first.apply(&State::new(), true));
+}
+
+/// All processes of the daemon were killed while a growth emptied the journal.
+#[test]
+#[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
+fn an_interrupted_growth_does_not_leave_the_pool_frozen() {
+    let machine = Machine::new(EXT4);
+    Step::Receive(1, true).run(&machine.open()).unwrap();
+    lengthen(&machine, 64 * MIB);
+    let fsfreeze =
+        |option| Command::new("fsfreeze").arg(option).arg(machine.path("state/pool")).output().unwrap();
+    assert!(fsfreeze("--freeze").status.success());
+    let (sender, measured) = std::sync::mpsc::channel();
+    thread::scope(|scope| {
+        scope.spawn(|| sender.send(machine.open().measure().is_ok()));
+        let result = measured.recv_timeout(Duration::from_secs(30));
+        let was_frozen = fsfreeze("--unfreeze").status.success();
+        assert_eq!((result, was_frozen), (Ok(true), false));
+    });
+}
+
 #[test]
 #[ignore = "needs root, mkfs.xfs, mkfs.ext4, mkfs.btrfs"]
 fn finished_steps_survive_in_the_pool() {
