@@ -203,7 +203,7 @@ pub(super) fn extend(image: &Path, dir: &Path, bytes: u64) -> io::Result<()> {
     }
     // An earlier daemon may have ended before the new length was on the disk.
     File::open(image)?.sync_all()?;
-    let (_, device) =
+    let (device_path, device) =
         attached(image)?.ok_or_else(|| io::Error::other("the file is not attached to a loop device"))?;
     sys::resize_loop(device.as_fd())?;
     // Only the last allocation group may be short. `grow` writes the superblock ahead of older records in the journal, and
@@ -213,7 +213,7 @@ pub(super) fn extend(image: &Path, dir: &Path, bytes: u64) -> io::Result<()> {
         if whole_groups > before {
             grow(&root, whole_groups)?;
         }
-        empty_journal(dir, &root)?;
+        with_few_retries(&device_path, || empty_journal(dir, &root))?;
     }
     grow(&root, blocks)
 }
@@ -228,6 +228,25 @@ fn grow(root: &File, blocks: u64) -> io::Result<()> {
     sys::set_label(root.as_fd(), LABEL)?;
     sys::grow_xfs(root.as_fd(), blocks)?;
     sys::set_label(root.as_fd(), LABEL)
+}
+
+/// Runs `work` while the XFS on `device` shuts down after a few failed writes of metadata. By default it retries without end, and
+/// a freeze on a failing disk would never return.
+fn with_few_retries<T>(device: &Path, work: impl FnOnce() -> T) -> T {
+    let settings =
+        Path::new("/sys/fs/xfs").join(device.file_name().unwrap_or_default()).join("error/metadata");
+    // Where sysfs is read-only, the pool must still grow.
+    let limit = |error: &str| {
+        let path = settings.join(error).join("max_retries");
+        let before = fs::read(&path).ok()?;
+        fs::write(&path, "3").ok().map(|()| (path, before))
+    };
+    let changed = ["EIO", "ENOSPC", "default"].map(limit);
+    let result = work();
+    for (path, before) in changed.into_iter().flatten() {
+        fs::write(path, before).ok();
+    }
+    result
 }
 
 /// Writes all metadata to its place, which XFS does on request only when it is frozen. The sync before keeps that short. Another
