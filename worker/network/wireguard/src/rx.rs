@@ -282,7 +282,6 @@ fn answer(shared: &Shared, table: &Table, inbox: &mut Inbox, from: SocketAddr, d
         Ok(Some(length)) => {
             send(shared, from, &inbox.opened[..length]);
             locked.confirm();
-            locked.answered();
             // A response is accepted only once, so it cannot be replayed either.
             if entry.record_address(from) {
                 count.roamed.one();

@@ -75,7 +75,7 @@ pub(crate) struct Pair {
 struct State {
     /// State of the protocol, created when it is needed.
     tunn: Option<Tunn>,
-    /// Time when the current handshake began, until it is answered.
+    /// Time when this node's handshake began, until the peer answers it or begins one of its own.
     begun: Option<Instant>,
 }
 
@@ -163,7 +163,12 @@ impl Locked<'_> {
         match self.tunn().decapsulate(Some(from), datagram, to) {
             TunnResult::WriteToTunnelV4(packet, from) => Opened::Packet(packet, from.into()),
             TunnResult::WriteToTunnelV6(packet, from) => Opened::Packet(packet, from.into()),
-            TunnResult::WriteToNetwork(answer) => Opened::Answer(answer),
+            TunnResult::WriteToNetwork(answer) => {
+                // After either message of a handshake, the library neither repeats this node's nor waits for it. The
+                // age of the session cannot show that: the library dates it to the last tick.
+                self.state.begun = None;
+                Opened::Answer(answer)
+            }
             TunnResult::Done if datagram.len() == OVERHEAD => Opened::Keepalive,
             TunnResult::Done => Opened::Nothing,
             TunnResult::Err(err) => Opened::Failed(err),
@@ -184,11 +189,6 @@ impl Locked<'_> {
     /// True if a handshake has had no answer for longer than [`SILENT`].
     pub(crate) fn is_silent(&self) -> bool {
         self.state.begun.is_some_and(|begun| begun.elapsed() > SILENT)
-    }
-
-    /// Records that the peer has answered the handshake.
-    pub(crate) fn answered(&mut self) {
-        self.state.begun = None;
     }
 
     /// Runs the timers, and sends the message that is due. `renews`: packets use this pair, so its session is renewed.
@@ -221,11 +221,9 @@ impl Locked<'_> {
     /// Writes the message that is due into `room`, and returns its length; 0 if there is none.
     fn due(&mut self, now: Instant, renews: bool, room: &mut [u8; HANDSHAKE_ROOM]) -> usize {
         let State { tunn: Some(tunn), begun } = &mut *self.state else { return 0 };
-        let age = tunn.time_since_last_handshake();
+        let has_session = tunn.time_since_last_handshake().is_some();
         let unanswered = begun.map_or(Duration::ZERO, |begun| now.saturating_duration_since(begun));
-        if age.is_some_and(|age| age < unanswered) {
-            *begun = None;
-        } else if unanswered > if age.is_some() { LOST } else { UNANSWERED } {
+        if unanswered > if has_session { LOST } else { UNANSWERED } {
             self.forget();
             return 0;
         }
@@ -254,23 +252,54 @@ impl Locked<'_> {
 mod tests {
     use super::*;
 
+    const FROM: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    /// Returns the pairs of two nodes for each other.
+    fn pairs() -> [Pair; 2] {
+        let keys = [1, 2].map(|number| KeyPair::from_secret(&[number; 32]));
+        [0, 1].map(|own| Pair::new(1, Arc::new(OwnKey::new(&keys[own])), keys[1 - own].public()))
+    }
+
+    fn handshake(initiator: &Pair, responder: &Pair) {
+        let mut room = [0; HANDSHAKE_ROOM];
+        let mut message = initiator.lock().begin(&mut room).unwrap().to_vec();
+        for receiver in [responder, initiator] {
+            let Opened::Answer(answer) = receiver.lock().open(FROM, &message, &mut room) else {
+                panic!("the handshake is not accepted")
+            };
+            message = answer.to_vec();
+        }
+        assert!(matches!(responder.lock().open(FROM, &message, &mut room), Opened::Keepalive));
+    }
+
+    /// True if the peer counts as silent after this many more seconds without a message.
+    fn is_silent_after(pair: &Pair, seconds: u64) -> bool {
+        let mut pair = pair.lock();
+        pair.state.begun = pair.state.begun.map(|begun| begun - Duration::from_secs(seconds));
+        pair.is_silent()
+    }
+
     #[test]
     fn one_lost_handshake_is_no_silence() {
-        let own = KeyPair::generate(|octets| {
-            octets.fill(7);
-            Ok::<_, ()>(())
-        });
-        let own = own.unwrap();
-        let pair = Pair::new(1, Arc::new(OwnKey::new(&own)), own.public());
-        assert!(pair.lock().begin(&mut [0; HANDSHAKE_ROOM]).is_some());
-        let is_silent_after = |seconds| {
-            let mut pair = pair.lock();
-            pair.state.begun = Instant::now().checked_sub(Duration::from_secs(seconds));
-            pair.is_silent()
-        };
+        let [own, peer] = pairs();
+        assert!(own.lock().begin(&mut [0; HANDSHAKE_ROOM]).is_some());
         // The handshake is repeated after five seconds, and may be answered then.
-        assert!(!is_silent_after(0) && !is_silent_after(6) && is_silent_after(16));
-        pair.lock().answered();
-        assert!(!pair.lock().is_silent());
+        assert!(!is_silent_after(&own, 0) && !is_silent_after(&own, 6) && is_silent_after(&own, 10));
+        handshake(&own, &peer);
+        assert!(!is_silent_after(&own, 16));
+    }
+
+    #[test]
+    fn a_handshake_of_the_peer_replaces_an_unanswered_one() {
+        let [early, late] = pairs();
+        let mut room = [0; HANDSHAKE_ROOM];
+        // Two tries are lost, because the peer has no tunnel yet. It starts before the next tick.
+        for _ in 0..2 {
+            early.lock().due(Instant::now(), true, &mut room);
+            assert!(early.lock().begin(&mut room).is_some());
+        }
+        handshake(&late, &early);
+        assert_eq!(early.lock().due(Instant::now(), true, &mut room), 0);
+        assert!(!is_silent_after(&early, 16));
     }
 }
