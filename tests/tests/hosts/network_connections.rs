@@ -1,10 +1,13 @@
 //! Open connections of clients while services start, change and end.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream, UdpSocket};
+use std::os::fd::AsRawFd;
 use std::time::Duration;
 
+use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
+use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrStorage};
 use nix::unistd::Pid;
 use swarm_tests::hosts::{Hosts, TaskRow, until, until_in};
 
@@ -37,13 +40,23 @@ fn connections_avoid_dead_tasks_without_managers() {
     let on_w1 = tasks.iter().find(|task| task.node == "w1").expect("one on each node");
     let program = Pid::from_raw(hosts.pid_of("m1", &on_w1.id));
     hosts.cluster.kill("m1").unwrap();
-    let call = |host: &str| {
+    let call_from = |port, host: &str| {
         let to = SocketAddr::new(address(&hosts, host), 7036);
-        hosts.inside("client").run(|| TcpStream::connect_timeout(&to, TICK * 5).map(drop))
+        hosts.inside("client").run(|| connect_and_close(port, to))
     };
+    let call = |host: &str| call_from(0, host);
+    let mut ports = 20_000..20_200;
+    let hung = ["w1", "w2"].map(|host| {
+        let hangs = |port: &u16| call_from(*port, host).is_err_and(|e| e.kind() == ErrorKind::TimedOut);
+        (host, ports.find(hangs).expect("one in three leads to m1"))
+    });
     // If one in three still led to m1, some of this many would fail.
     let is_served = |host: &&str| (0..30).all(|_| call(host).is_ok());
     until_in(Duration::from_secs(90), "all is served", || HOSTS[1..].iter().all(is_served));
+    // A node would remember for two minutes where it has sent these.
+    for (host, port) in hung {
+        until("a source port that led to m1 is served", || call_from(port, host).is_ok());
+    }
     kill(program, Signal::SIGKILL).unwrap();
     until("w1 does without its own task", || is_served(&"w1"));
     let refused: Vec<_> = (0..30).filter_map(|_| call("w2").err()).map(|error| error.kind()).collect();
@@ -53,6 +66,25 @@ fn connections_avoid_dead_tasks_without_managers() {
     hosts.until_running("m1", "flows", 3);
     until("the node that is back is served too", || is_served(&"m1"));
     hosts.end();
+}
+
+/// Connects within a second from this source port, or from any if it is 0. Waits until the server has closed the
+/// connection too: `httpd` lets only nine wait, and the kernel would drop the next one.
+fn connect_and_close(port: u16, to: SocketAddr) -> io::Result<()> {
+    let flags = SockFlag::SOCK_CLOEXEC;
+    let mut stream = TcpStream::from(socket::socket(AddressFamily::Inet, SockType::Stream, flags, None)?);
+    if port != 0 {
+        let from = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+        socket::bind(stream.as_raw_fd(), &SockaddrStorage::from(from))?;
+    }
+    stream.set_write_timeout(Some(TICK * 5))?;
+    stream.set_read_timeout(Some(TICK * 50))?;
+    match socket::connect(stream.as_raw_fd(), &SockaddrStorage::from(to)) {
+        Err(Errno::EINPROGRESS) => return Err(ErrorKind::TimedOut.into()),
+        other => other?,
+    }
+    stream.shutdown(Shutdown::Write)?;
+    stream.read_to_end(&mut Vec::new()).map(drop)
 }
 
 /// Creates a service on w1 with a web page, so that its task counts as running. The tests open the other ports

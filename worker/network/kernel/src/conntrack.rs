@@ -40,12 +40,19 @@ struct Entry {
     zone: Option<Vec<u8>>,
     id: Option<Vec<u8>>,
     is_established: bool,
+    /// True if a packet has come back.
+    has_reply: bool,
     is_tcp: bool,
     /// True if both ends have closed the TCP connection.
     is_closed: bool,
 }
 
 impl Entry {
+    fn is_udp(&self) -> bool {
+        const UDP: u8 = 17;
+        find(&self.original, 2).and_then(|transport| find(transport, 1)?.first()) == Some(&UDP)
+    }
+
     /// Returns a TCP connection with the addresses that its client uses, if this node is to reset it. None for
     /// entries with a zone: their clients came through another node, which resets the connection itself. (A task
     /// that connected to a published port knows the node's address only, and ignores packets that its network's
@@ -132,7 +139,8 @@ fn entry(body: &[u8]) -> (Entry, Option<IpAddr>, u32) {
             _ => {}
         }
     }
-    entry.is_established = tcp.map_or(status & ANSWERED != 0, |state| state == TCP_ESTABLISHED);
+    entry.has_reply = status & ANSWERED != 0;
+    entry.is_established = tcp.map_or(entry.has_reply, |state| state == TCP_ESTABLISHED);
     entry.is_tcp = tcp.is_some();
     entry.is_closed = tcp == Some(TCP_TIME_WAIT);
     (entry, source, status)
@@ -160,6 +168,13 @@ pub(crate) fn forget(
     Ok((count, entries.iter().filter_map(Entry::connection).collect()))
 }
 
+/// Deletes the UDP flows to these addresses, and the connections that have had no reply from them. Returns their number.
+pub(crate) fn forget_movable(socket: &mut Socket, addrs: &BTreeSet<IpAddr>) -> std::io::Result<u64> {
+    let mut entries = of(socket, addrs)?;
+    entries.retain(|entry| entry.is_udp() || !entry.has_reply);
+    delete(socket, &entries)
+}
+
 /// Deletes the connections that DNAT sent to one of these subnets. Returns those whose clients may wait for data.
 pub(crate) fn forget_led(socket: &mut Socket, to: &[IpNet]) -> std::io::Result<Vec<Connection>> {
     const DESTINATION_CHANGED: u32 = 1 << 5;
@@ -180,14 +195,12 @@ pub(crate) fn flush_unforwarded(socket: &mut Socket, ports: &BTreeSet<u16>) -> s
 }
 
 fn unled(body: &[u8], ports: &BTreeSet<u16>) -> Option<Entry> {
-    const UDP: u8 = 17;
     /// Status bits of an entry whose source or destination NAT has changed.
     const CHANGED: u32 = 1 << 4 | 1 << 5;
     let (entry, _, status) = entry(body);
     let transport = find(&entry.original, 2)?;
     let port = u16::from_be_bytes(find(transport, 3)?.try_into().ok()?);
-    let is_udp = find(transport, 1)?.first() == Some(&UDP);
-    (is_udp && status & CHANGED == 0 && ports.contains(&port)).then_some(entry)
+    (entry.is_udp() && status & CHANGED == 0 && ports.contains(&port)).then_some(entry)
 }
 
 /// Deletes entries, except for those of closed connections, which the kernel replaces when the next one begins. Returns

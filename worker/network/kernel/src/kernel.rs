@@ -200,13 +200,27 @@ impl Kernel {
     ///
     /// Reads the namespace's whole table of connections once, on a thread of its own: changes of the plan do not wait.
     pub async fn reset_connections(&self, place: Place, addrs: BTreeSet<IpAddr>) -> Result<u64, KernelError> {
-        let reset = move || -> io::Result<u64> {
-            let mut table = Socket::open(SockProtocol::NetlinkNetFilter)?;
-            let (count, waiting) = conntrack::forget(&mut table, &addrs)?;
+        let reset = move |table: &mut Socket| {
+            let (count, waiting) = conntrack::forget(table, &addrs)?;
             tickle::all(&waiting)?;
             Ok(count)
         };
-        match self.enter(place, reset).await {
+        self.delete_connections(place, reset).await
+    }
+
+    /// Like [`Self::reset_connections`], for tasks that may still be alive: deletes only UDP flows and connections without
+    /// a reply. Their next packets go to another task, and so does the next connection from the same source port.
+    pub async fn move_connections(&self, place: Place, addrs: BTreeSet<IpAddr>) -> Result<u64, KernelError> {
+        self.delete_connections(place, move |table| conntrack::forget_movable(table, &addrs)).await
+    }
+
+    async fn delete_connections(
+        &self,
+        place: Place,
+        delete: impl FnOnce(&mut Socket) -> io::Result<u64> + Send + 'static,
+    ) -> Result<u64, KernelError> {
+        let act = move || delete(&mut Socket::open(SockProtocol::NetlinkNetFilter)?);
+        match self.enter(place, act).await {
             Err(KernelError::Enter(_, err)) if err.kind() == io::ErrorKind::NotFound => Ok(0),
             other => other?
                 .map_err(|err| KernelError::Query(format!("delete tracked connections in {place}"), err)),

@@ -105,6 +105,9 @@ pub(crate) struct Engine {
     /// Addresses that lost their task since the last pass, and whose connections must be reset.
     left: BTreeSet<(NetworkId, IpAddr)>,
     resets: ConnectionResets,
+    /// Addresses of avoided tasks on silent nodes whose connections have been passed to `moves`.
+    moved: BTreeSet<(Place, IpAddr)>,
+    moves: ConnectionResets,
     planned: Vec<NetworkProblem>,
     /// Networks of local tasks that are missing in the set, and since when.
     unknown: BTreeMap<(TaskId, NetworkId), Instant>,
@@ -146,6 +149,8 @@ impl Engine {
             tunnel: Keeper::new(keys, settings),
             data_addr: None,
             resets: ConnectionResets::new(Arc::clone(&kernel)),
+            moved: BTreeSet::new(),
+            moves: ConnectionResets::moving(Arc::clone(&kernel)),
             kernel,
             planner: Planner::new(),
             plan: Plan::default(),
@@ -331,6 +336,7 @@ impl Engine {
         // Before the set counts as applied: managers then stop the tasks that are not in it any more.
         self.https.update(&self.set);
         self.end_connections();
+        self.move_connections();
         self.until_addresses_are_free().await;
         self.set_out.send_replace(Arc::clone(&self.set));
     }

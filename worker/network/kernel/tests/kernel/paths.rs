@@ -256,6 +256,27 @@ async fn connections_of_a_dead_task_are_counted_and_reset() {
     assert_eq!(left, 1, "the entry of the closed connection may be a new one's soon");
 }
 
+#[tokio::test]
+async fn flows_are_moved_and_established_connections_stay() {
+    let (_world, kernel, mut plan) = world().await;
+    Arc::make_mut(plan.namespaces.get_mut(&sandbox()).unwrap()).tables =
+        vec![services(&[("10.0.1.100", &["10.0.1.11"])])];
+    kernel.apply(plan).await.unwrap();
+    let mut long = kernel.enter(task("t2"), || connect("10.0.1.100:9000").unwrap().0).await.unwrap();
+    let bind = || UdpSocket::bind("0.0.0.0:9053").unwrap();
+    let (server, client) =
+        (kernel.enter(task("t0"), bind).await.unwrap(), kernel.enter(task("t2"), bind).await.unwrap());
+    for socket in [&server, &client] {
+        socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    }
+    client.send_to(b"ping", "10.0.1.100:9053").unwrap();
+    server.send_to(b"pong", server.recv_from(&mut [0; 4]).unwrap().1).unwrap();
+    client.recv(&mut [0; 4]).unwrap();
+    assert_eq!(kernel.move_connections(sandbox(), [ip("10.0.1.11")].into()).await.unwrap(), 1);
+    assert_eq!(kernel.connections(sandbox(), ip("10.0.1.11")).await.unwrap().all, 1);
+    assert!(echo(&mut long));
+}
+
 /// Returns the plan of one host of a network that spans two hosts.
 fn overlay(own: u8, other: u8) -> Plan {
     let (mac, peer) = (|n: u8| Mac([2, 0x53, 3, 0, 1, n]), format!("10.200.0.{other}"));

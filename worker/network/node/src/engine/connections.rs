@@ -1,4 +1,4 @@
-//! Resets connections to tasks that have ended, so that clients do not hang.
+//! Resets connections to tasks that have ended, and moves those to silent nodes, so that clients do not hang.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -49,14 +49,33 @@ impl Engine {
     /// Begins to reset the connections to ended tasks.
     pub(super) fn end_connections(&mut self) {
         let left = std::mem::take(&mut self.left);
+        self.resets.add(self.tracked_at(left));
+    }
+
+    /// Begins to move the connections that were sent to silent nodes before their tasks were avoided. The kernel keeps its
+    /// choice of a task for two minutes, also for a new connection from the same source port.
+    pub(super) fn move_connections(&mut self) {
+        let silent = self.tunnel.silent();
+        let networks =
+            self.set.networks.iter().filter(|(_, entry)| !silent.is_empty() && entry.network.encrypted);
+        let tasks = networks.flat_map(|(id, entry)| entry.endpoints.values().map(move |task| (*id, task)));
+        let tasks = tasks.filter(|(_, task)| !task.serving && silent.contains_key(&task.node));
+        let avoided =
+            self.tracked_at(tasks.flat_map(|(id, task)| task.addrs.iter().map(move |addr| (id, *addr))));
+        self.moves.add(&avoided - &self.moved);
+        self.moved = avoided;
+    }
+
+    /// Returns each address with the namespaces that track connections to it.
+    fn tracked_at(&self, addrs: impl IntoIterator<Item = (NetworkId, IpAddr)>) -> Ended {
         let ingress = self.set.ingress().map(|entry| entry.network.id);
         let places = |(network, addr): (NetworkId, IpAddr)| {
             let was_ingress = !self.set.networks.contains_key(&network);
             let host = (was_ingress || Some(network) == ingress).then_some(Place::Host);
             host.into_iter().chain([Place::Sandbox(network)]).map(move |place| (place, addr))
         };
-        let ended = left.into_iter().flat_map(places);
-        self.resets.add(ended.filter(|(place, _)| self.plan.namespaces.contains_key(place)).collect());
+        let all = addrs.into_iter().flat_map(places);
+        all.filter(|(place, _)| self.plan.namespaces.contains_key(place)).collect()
     }
 
     /// Waits until the addresses of all tasks have lost the connections of their former tasks: a new task must not get
@@ -89,6 +108,11 @@ struct Left {
 impl ConnectionResets {
     pub(super) fn new(kernel: Arc<Kernel>) -> Self {
         Self::by(Arc::new(move |place, addrs| Box::pin(reset(Arc::clone(&kernel), place, addrs))))
+    }
+
+    /// Returns an instance that spares established connections, for tasks that may still be alive.
+    pub(super) fn moving(kernel: Arc<Kernel>) -> Self {
+        Self::by(Arc::new(move |place, addrs| Box::pin(move_away(Arc::clone(&kernel), place, addrs))))
     }
 
     fn by(reset: Arc<Reset>) -> Self {
@@ -155,6 +179,13 @@ async fn reset(kernel: Arc<Kernel>, place: Place, addrs: BTreeSet<IpAddr>) {
         Ok(0) => {}
         Ok(count) => debug!(network.place = %place, count, "reset connections to stopped tasks"),
         Err(e) => warn!(error = chain(&e), "connections to stopped tasks cannot be reset and may hang"),
+    }
+}
+
+async fn move_away(kernel: Arc<Kernel>, place: Place, addrs: BTreeSet<IpAddr>) {
+    match kernel.move_connections(place, addrs).await {
+        Ok(count) => debug!(network.place = %place, count, "moved connections away from silent nodes"),
+        Err(e) => warn!(error = chain(&e), "connections to silent nodes cannot be moved and may hang"),
     }
 }
 
