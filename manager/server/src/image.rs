@@ -209,16 +209,27 @@ fn one(
     };
     let failed = |error: String| v1::ImageProgress { error, ..done(Vec::new()) };
     let unreached = move |error: String| v1::ImageProgress { is_unknown: true, ..failed(error) };
-    let down = view.node(&node).is_none_or(|n| n.status.state != NodeState::Ready);
+    let is_down = move |view: &View| view.node(&node).is_none_or(|n| n.status.state != NodeState::Ready);
     // A removal that is repeated finds no image.
     let mut tries = if matches!(call, ImageCall::Remove(_)) { 1 } else { TRIES };
-    let client = match shared.node_client(node) {
-        Ok(client) => client,
-        Err(_) if down => return stream::iter([named(unreached(NODE_DOWN.into()))]).boxed(),
-        Err(e) => return stream::iter([named(unreached(e.to_string()))]).boxed(),
-    };
+    if is_down(view) && shared.node_client(node).is_err() {
+        return stream::iter([named(unreached(NODE_DOWN.into()))]).boxed();
+    }
     let shared = Arc::clone(shared);
     Box::pin(async_stream::stream! {
+        // One late heartbeat ends a session, and the node opens the next one at once.
+        let client = match shared.node_client(node) {
+            Ok(client) => Ok(client),
+            Err(e) => again(&shared, node).await.ok_or(e),
+        };
+        let client = match client {
+            Ok(client) => client,
+            Err(e) => {
+                let error = if is_down(&shared.state.view()) { NODE_DOWN.into() } else { e.to_string() };
+                yield named(unreached(error));
+                return;
+            }
+        };
         let mut answers = client.image(call.clone());
         loop {
             match answers.next().await {

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
-use swarm_proto::v1;
+use swarm_proto::{NODE_DOWN, v1};
 use swarm_tests::harness::{Cluster, Control, PATIENCE, eventually, service};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::task::state::TaskState;
 use swarm_worker_agent::executor::{ExecError, Executor, LogStream};
 use swarm_worker_agent::fake::Script;
-use tonic::{Code, Status};
+use tonic::{Code, Status, Streaming};
 use v1::logs_message::Message as LogMessage;
 use v1::watch_message::Message;
 
@@ -207,6 +207,37 @@ async fn slow_log_reader_does_not_block_others() {
     drop(slow);
 }
 
+async fn load_image(cluster: &Cluster) -> Streaming<v1::ImageProgress> {
+    let header = v1::load_image_request::Message::Header(v1::LoadImageHeader::default());
+    let chunk = v1::load_image_request::Message::Chunk("demo:1".into());
+    let messages = [header, chunk].map(|m| v1::LoadImageRequest { message: Some(m) });
+    cluster.any().control().load_image(futures::stream::iter(messages)).await.unwrap().into_inner()
+}
+
+/// Returns the last message of each node, by its name.
+async fn results(progress: Streaming<v1::ImageProgress>) -> BTreeMap<String, v1::ImageProgress> {
+    let done = progress.map(Result::unwrap).filter(|p| futures::future::ready(p.done));
+    done.map(|p| (p.node_name.clone(), p)).collect().await
+}
+
+#[tokio::test]
+async fn an_image_reaches_a_node_that_is_between_two_sessions() {
+    let mut cluster = Cluster::start(1, 1).await;
+    cluster.host_mut("w1").kill().await;
+    eventually("the session of w1 has ended", || async {
+        let request = v1::ListImagesRequest { nodes: vec!["w1".into()] };
+        let listed = cluster.any().control().list_images(request).await.map_err(|e| e.to_string())?;
+        let error = &listed.get_ref().nodes[0].error;
+        if error == NODE_DOWN { Ok(()) } else { Err(format!("error: {error:?}")) }
+    })
+    .await;
+    let progress = load_image(&cluster).await;
+    cluster.host_mut("w1").start().await;
+    let done = results(progress).await;
+    assert_eq!(done["w1"].error, "", "{done:?}");
+    assert_eq!(done["w1"].images, ["demo:1"], "{done:?}");
+}
+
 #[tokio::test]
 async fn an_image_goes_to_all_nodes_and_one_that_fails_is_named() {
     let mut cluster = Cluster::with(1, 2, ClusterSpec::default()).await;
@@ -217,17 +248,7 @@ async fn an_image_goes_to_all_nodes_and_one_that_fails_is_named() {
         if ready == 2 { Ok(()) } else { Err(format!("{ready} ready")) }
     })
     .await;
-    let header = v1::load_image_request::Message::Header(v1::LoadImageHeader::default());
-    let chunk = v1::load_image_request::Message::Chunk("demo:1".into());
-    let messages = [header, chunk].map(|m| v1::LoadImageRequest { message: Some(m) });
-    let stream =
-        cluster.any().control().load_image(futures::stream::iter(messages)).await.unwrap().into_inner();
-    let done: BTreeMap<String, v1::ImageProgress> = stream
-        .map(Result::unwrap)
-        .filter(|p| futures::future::ready(p.done))
-        .map(|p| (p.node_name.clone(), p))
-        .collect()
-        .await;
+    let done = results(load_image(&cluster).await).await;
     for name in ["m1", "w1"] {
         assert_eq!(done[name].error, "", "{done:?}");
         assert_eq!(done[name].images, ["demo:1"], "{done:?}");
