@@ -65,17 +65,23 @@ impl Hosts {
     /// Like [`Hosts::up`], with the heartbeat of Docker Swarm, so that a node of a busy machine is not
     /// considered down. For tests that do not measure how soon a lost node is detected.
     pub fn patient(managers: usize, workers: usize) -> Hosts {
-        let hosts = Hosts::up(managers, workers);
+        let hosts = Hosts::bare(managers, workers);
+        hosts.form();
         hosts.ok("m1", "update --dispatcher-heartbeat 5s");
+        hosts.load();
         hosts
     }
 
     /// Like [`Hosts::up`], with other settings.
     pub fn up_with(managers: usize, workers: usize, change: impl FnOnce(&mut Settings)) -> Hosts {
         let hosts = Hosts::bare_with(managers, workers, change);
-        hosts.cluster.form(Instant::now(), &mut |_| {}).unwrap_or_else(|e| panic!("form: {e:#}"));
+        hosts.form();
         hosts.load();
         hosts
+    }
+
+    fn form(&self) {
+        self.cluster.form(Instant::now(), &mut |_| {}).unwrap_or_else(|e| panic!("form: {e:#}"));
     }
 
     /// Creates hosts whose daemons belong to no cluster.

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use swarm_tests::hosts::{Hosts, Inside, Load, Traffic, until, until_in};
 
-use crate::network_update::{SERVER, address, patient, vip};
+use crate::network_update::{SERVER, address, vip};
 
 #[test]
 fn choice_of_the_task_for_a_connection() {
-    let hosts = patient(1, 1);
+    let hosts = Hosts::patient(1, 1);
     hosts.ok("m1", "network create app");
     hosts.ok("m1", "node update --label-add speed=1 m1");
     hosts.ok("m1", "node update --label-add speed=3 w1");

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use swarm_tests::hosts::{Hosts, Inside, Load, Traffic, until, until_in};
 
 use crate::network_names::addrs;
-use crate::network_update::{SERVER, patient};
+use crate::network_update::SERVER;
 
 #[test]
 fn keys_change_and_nothing_is_lost() {
-    let hosts = patient(1, 2);
+    let hosts = Hosts::patient(1, 2);
     hosts.refused("m1", "update --key-rotation 10ms", "must be valid for at least 1s");
     hosts.ok("m1", "network create app");
     let flags = "--name web --mode global --network app --stop-grace-period 200ms";

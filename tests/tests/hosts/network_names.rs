@@ -11,11 +11,10 @@ use hickory_proto::rr::{RData, Record, RecordType};
 use swarm_tests::hosts::{Hosts, Inside, TaskRow, until, until_in};
 
 use crate::dns_query::{self, LOCAL, ask, question, reverse, tcp, udp};
-use crate::network_update::patient;
 
 #[test]
 fn names_of_every_kind() {
-    let mut hosts = patient(1, 1);
+    let mut hosts = Hosts::patient(1, 1);
     hosts.expect_log(&["cannot resolve external names", "no resolver in /etc/resolv.conf"]);
     // logged after the flood, if the machine is fast enough to exceed the limit
     hosts.expect_log(&["DNS queries per second"]);

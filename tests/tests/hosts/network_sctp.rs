@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use swarm_tests::hosts::{Hosts, Said, TaskRow, until};
 
-use crate::network_update::{address, patient};
+use crate::network_update::address;
 
 /// Builds an SCTP packet with a valid checksum for a raw socket, because the kernel may lack the protocol.
 const PACKET: &str = r#"
@@ -48,7 +48,7 @@ print(peer[0], *struct.unpack("!HH", data[20:24]), data[32])
 
 #[test]
 fn sctp_is_led_to_tasks() {
-    let mut hosts = patient(1, 1);
+    let mut hosts = Hosts::patient(1, 1);
     let lacks = !std::path::Path::new("/proc/net/sctp").exists();
     if lacks {
         hosts.expect_log(&["port 8132/sctp"]);

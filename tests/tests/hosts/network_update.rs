@@ -15,7 +15,7 @@ fn wanted_requests() -> u64 {
 
 #[test]
 fn nothing_is_lost_on_change() {
-    let hosts = patient(1, 2);
+    let hosts = Hosts::patient(1, 2);
     hosts.ok("m1", "network create app");
     hosts.ok("m1", "service create -d --stop-grace-period 200ms --name caller --network app --constraint node.hostname==w1 demo:1 sleep 1000");
     let policy = "--update-monitor 500ms --update-parallelism 1 --stop-grace-period 15s";
@@ -62,7 +62,7 @@ fn nothing_is_lost_on_change() {
 /// drained.
 #[test]
 fn slow_starting_program_gets_no_early_connections() {
-    let hosts = patient(1, 1);
+    let hosts = Hosts::patient(1, 1);
     let flags = "--name web -p 8080:80 --update-order start-first --stop-grace-period 10s";
     hosts.ok("m1", &format!("service create -d {}", hosts.server(SERVER, flags, 4000)));
     let first = hosts.until_running("m1", "web", 1);
@@ -92,13 +92,6 @@ fn task_stays_until_its_replacement_serves(h: &Hosts, entries: &[SocketAddr]) {
     for entry in entries {
         assert!(h.inside("client").run(|| TcpStream::connect_timeout(entry, Duration::from_secs(5)).is_ok()));
     }
-}
-
-/// Hosts whose nodes are not soon considered Down: these tests cause load, not failures.
-pub(crate) fn patient(managers: usize, workers: usize) -> Hosts {
-    let hosts = Hosts::up(managers, workers);
-    hosts.ok("m1", "update --dispatcher-heartbeat 5s");
-    hosts
 }
 
 fn tell(from: &str, report: &Report, took: Duration) {
