@@ -19,8 +19,9 @@ use crate::workspace;
 
 /// Test targets of the packages `worker/runtime`, `worker/network/wireguard` and `tests`.
 const TARGETS: &[&str] = &["guest_cgroup", "guest_kernel", "guest_node"];
-/// Programs that the tests call. Their libraries are copied too. Busybox provides all other commands.
-const PROGRAMS: &[&str] = &["ip", "mount", "nsenter", "unshare", "setsid", "ping"];
+/// Programs that the tests call. Their libraries are copied too. Busybox provides all other commands. Its `modprobe` does
+/// not wait for a module that is being loaded, so one of two nodes that need the same module would not find it.
+const PROGRAMS: &[&str] = &["ip", "mount", "nsenter", "unshare", "setsid", "ping", "modprobe"];
 /// Features of AppArmor for which the default profile of containers is written.
 const APPARMOR_ABI: &str = "etc/apparmor.d/abi/3.0";
 /// Debian's kernel for cloud machines: small, but with everything that networks need.
@@ -152,7 +153,7 @@ fn make_root(root: &Path, kernel: &Kernel, programs: &[(PathBuf, String)]) -> Re
         symlink("/bin/busybox", root.join("bin").join(name)).context("link busybox")?;
     }
     // The kernel runs `/sbin/modprobe` to load modules.
-    symlink("/bin/busybox", root.join("sbin/modprobe")).context("link busybox")?;
+    symlink("/bin/modprobe", root.join("sbin/modprobe")).context("link modprobe")?;
     let mut libraries = BTreeSet::new();
     for (program, place) in programs {
         libraries.extend(libraries_of(program)?);
@@ -169,8 +170,8 @@ fn make_root(root: &Path, kernel: &Kernel, programs: &[(PathBuf, String)]) -> Re
     let modules = root.join("lib/modules");
     fs::create_dir_all(&modules).context("make the guest's root")?;
     program::show(Command::new("cp").arg("-a").arg(&kernel.modules).arg(&modules))?;
-    let busybox = root.join("bin/busybox");
-    program::show(Command::new(&busybox).arg("depmod").arg("-b").arg(root).arg(&kernel.version))?;
+    let depmod = package::find("depmod").context("find depmod")?;
+    program::show(Command::new(depmod).arg("-b").arg(root).arg(&kernel.version))?;
     for (name, script) in [("init", INIT), ("start", START)] {
         fs::write(root.join(name), script).context("write the guest's init")?;
         let executable = fs::Permissions::from_mode(0o755);

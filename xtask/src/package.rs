@@ -112,6 +112,7 @@ pub const GUEST: &[Need] = &[
     need("libc-bin", "ldd", "lists the libraries of a program"),
     need("binutils", "strip", "removes symbols from programs"),
     need("busybox-static", "busybox", "commands of the emulated machine"),
+    need("kmod", "modprobe", "loads kernel modules in it"),
     need("iproute2", "ip", "creates networks in it"),
     need("iputils-ping", "ping", "sends packets in it"),
 ];
