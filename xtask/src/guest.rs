@@ -27,13 +27,13 @@ const APPARMOR_ABI: &str = "etc/apparmor.d/abi/3.0";
 /// Debian's kernel for cloud machines: small, but with everything that networks need.
 const KERNEL: &str = "linux-image-cloud-amd64";
 /// Time limit of the emulated machine, longer than the 600 s after which the guest switches itself off. Without
-/// hardware acceleration it boots in five seconds and ends after four minutes.
+/// hardware acceleration it boots in five seconds and ends after five minutes.
 const LIMIT: Duration = Duration::from_secs(720);
 const BOOT: Duration = Duration::from_secs(120);
 
 /// The guest's init. Containers change their root with `pivot_root`, which the kernel refuses on the initial root file
 /// system, so a bind mount of the root replaces it. `SWARM_TEST_SLOWNESS` extends time limits: a step that takes
-/// seconds elsewhere takes a minute here while another ring runs.
+/// seconds elsewhere takes a minute here.
 const INIT: &str = "#!/bin/sh
 export PATH=/bin:/sbin HOME=/ RUST_BACKTRACE=1 SWARM_TEST_SHIM=/bin/swarmd-shim SWARM_BIN_DIR=/bin SWARM_TEST_SLOWNESS=4
 mkdir -p /proc /sys /dev /tmp /run /var /root
@@ -204,8 +204,7 @@ fn pack(work: &Path) -> Result<PathBuf> {
 /// Boots the guest and returns the lines that it printed, or `None` if it had to be killed after [`LIMIT`].
 fn boot(image: &Path, archive: &Path) -> Result<Option<Vec<String>>> {
     let mut machine = Command::new("timeout");
-    // Low priority, because tests of clusters with deadlines run at the same time.
-    machine.args(["--kill-after=10", &LIMIT.as_secs().to_string(), "nice", "-n", "10", "qemu-system-x86_64"]);
+    machine.args(["--kill-after=10", &LIMIT.as_secs().to_string(), "qemu-system-x86_64"]);
     // No KVM: nested virtualization may hang even where it seems to be available.
     machine.args([
         "-accel",
@@ -223,7 +222,9 @@ fn boot(image: &Path, archive: &Path) -> Result<Option<Vec<String>>> {
         "none",
     ]);
     machine.arg("-kernel").arg(image).arg("-initrd").arg(archive);
-    machine.args(["-append", "console=ttyS0 panic=-1 quiet"]).stdin(Stdio::null());
+    // Without `norandmaps`, qemu translates a program again each time it starts. That fills the cache of translations every
+    // minute, and when qemu empties it, the nodes stall for longer than their deadlines.
+    machine.args(["-append", "console=ttyS0 panic=-1 quiet norandmaps"]).stdin(Stdio::null());
     let ran = machine.output().context("run qemu-system-x86_64")?;
     let text = String::from_utf8_lossy(&ran.stdout).replace('\r', "");
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();

@@ -1,4 +1,4 @@
-//! `test`: compiles everything once, then runs the rings (groups of tests), cheapest first, and prints the time of
+//! `test`: compiles everything once, then runs the rings (groups of tests) one after the other, and prints the time of
 //! each.
 //!
 //! [`RINGS`] assigns the test binaries to the rings. The ring `kernel` is `guest.rs`, and the ring `machines` is
@@ -11,7 +11,6 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Sender, channel};
-use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -38,8 +37,8 @@ Rings:
   units      unit tests; as root also real containers and networks
   sim        the simulator, and the rules for the source tree
   cluster    managers and agents in one process
-  hosts      daemons on hosts that are network namespaces; needs root
   kernel     kernel features, in an emulated machine; needs Debian and installs qemu
+  hosts      daemons on hosts that are network namespaces; needs root
   machines   the package on a booted Debian; needs root and installs qemu";
 
 struct Ring {
@@ -62,22 +61,23 @@ const RINGS: &[Ring] = &[
         tools: &[package::TEST_TOOLS],
         servers: &[package::TEST_SERVERS, package::DIST],
     },
-    Ring { name: "kernel", limit_s: 0, binaries: &[], tools: &[package::GUEST], servers: &[] },
-    Ring {
-        name: "machines",
-        limit_s: 0,
-        binaries: &[],
-        tools: &[package::MACHINES, package::DIST],
-        servers: &[],
-    },
     Ring { name: "sim", limit_s: 900, binaries: &["sim", "tidy"], tools: &[], servers: &[] },
     Ring { name: "cluster", limit_s: 900, binaries: &["cluster"], tools: &[], servers: &[] },
+    Ring { name: "kernel", limit_s: 0, binaries: &[], tools: &[package::GUEST], servers: &[] },
     Ring {
         name: "hosts",
         limit_s: 2400,
         binaries: &["hosts"],
         tools: &[package::TEST_TOOLS],
         servers: &[package::TEST_SERVERS, package::HOSTS_SERVERS, package::DIST],
+    },
+    // Last, because its machine has one CPU: the lints end on the other core.
+    Ring {
+        name: "machines",
+        limit_s: 0,
+        binaries: &[],
+        tools: &[package::MACHINES, package::DIST],
+        servers: &[],
     },
 ];
 
@@ -207,7 +207,7 @@ impl Run<'_> {
         self.options.rings().any(|ring| ring.name == name && ring.lack(&self.machine).is_none())
     }
 
-    /// Compiles all that the rings run: a ring that compiled would lock the target directory for the rings beside it.
+    /// Compiles all that the rings run: a ring that compiled would wait for the lints, which lock the target directory.
     /// Meanwhile installs the systems on which packages are tested, which takes longer than a test may.
     fn compile(&mut self) -> Result<()> {
         let has_all_hosts = !self.options.is_quick() && self.is_runnable("hosts");
@@ -232,13 +232,11 @@ impl Run<'_> {
         select::check_tables(&self.tests)
     }
 
-    /// Runs `kernel` and then `machines` at the same time as `sim`, which measures no times, and `cluster`, which mostly waits.
-    /// One after the other, because beside a second emulator the nodes of `kernel` miss their heartbeats. Beside `hosts`, some
-    /// of whose tests measure times, run only the lints, with a priority that takes no time from them.
+    /// Runs the rings one after the other: their nodes have deadlines, which they miss while another ring takes the cores.
+    /// Only the lints run at the same time, from `hosts` on, with a priority that takes no time from the tests.
     fn run_rings(&self) -> Vec<Outcome> {
         std::thread::scope(|scope| {
             let mut outcomes = Vec::new();
-            let mut beside: Option<ScopedJoinHandle<Vec<Outcome>>> = None;
             let (started, start) = channel();
             let lints = self.options.with_lints.then(|| {
                 scope.spawn(move || {
@@ -248,25 +246,14 @@ impl Run<'_> {
                 })
             });
             for ring in self.options.rings() {
-                if ring.is_emulated() {
-                    println!("== {}: runs beside the next ones", ring.name);
-                    let before = beside.take();
-                    beside = Some(scope.spawn(move || {
-                        let mut outcomes = before.map(joined).unwrap_or_default();
-                        outcomes.push(timed(ring.name, |count| self.run_emulated(ring, count)));
-                        outcomes
-                    }));
-                } else {
-                    if ring.name == "hosts" {
-                        outcomes.extend(beside.take().into_iter().flat_map(joined));
-                    }
-                    println!("== {}", ring.name);
-                    outcomes.push(timed(ring.name, |count| self.run_ring(ring, count, &started)));
-                }
+                println!("== {}", ring.name);
+                outcomes.push(timed(ring.name, |count| match ring.is_emulated() {
+                    true => self.run_emulated(ring, count),
+                    false => self.run_ring(ring, count, &started),
+                }));
             }
             drop(started);
-            outcomes.extend(beside.into_iter().flat_map(joined));
-            outcomes.extend(lints.map(joined));
+            outcomes.extend(lints.map(|lints| lints.join().expect("the lints return their errors")));
             outcomes
         })
     }
@@ -313,10 +300,6 @@ impl Run<'_> {
         ensure!(count.passed > 0 || self.options.names.is_empty(), "none of its tests can run here");
         found_tests(count)
     }
-}
-
-fn joined<T>(ring: ScopedJoinHandle<T>) -> T {
-    ring.join().expect("a ring returns its errors")
 }
 
 fn timed(name: &'static str, run: impl FnOnce(&mut Count) -> Result<()>) -> Outcome {
@@ -407,7 +390,7 @@ mod tests {
             |words: &[&str]| Options::parse(words).unwrap().rings().map(|ring| ring.name).collect::<Vec<_>>();
         assert_eq!(rings(&[]), ["units", "sim", "cluster", "hosts"]);
         assert_eq!(rings(&["--lints", "--all"]).len(), RINGS.len());
-        assert_eq!(rings(&["sim", "--all", "kernel"]), ["kernel", "sim"]);
+        assert_eq!(rings(&["sim", "--all", "kernel"]), ["sim", "kernel"]);
         assert!(Options::parse(&["simulator"]).is_err());
     }
 
