@@ -344,6 +344,11 @@ impl NetworkProblem {
         Some(rest.split_once(", ")?.0)
     }
 
+    /// Returns the port on which that task listens instead, if there is exactly one.
+    pub fn open_port(&self) -> Option<u16> {
+        self.text.split_once("; it listens on ")?.1.split_once(':')?.0.parse().ok()
+    }
+
     /// Creates a problem of the connection to another node.
     pub fn of_way_to(node: NodeId, text: String) -> Self {
         Self { subject: format!("{}{node}", Self::PEER), text }

@@ -100,6 +100,23 @@ fn list<T: ToString>(all: &BTreeSet<T>) -> String {
 mod tests {
     use super::*;
 
+    #[test]
+    fn the_only_open_port_is_read_back_from_a_problem() {
+        let open_port = |addrs: &[&str]| {
+            let listener = |addr: &&str| {
+                let addr: std::net::SocketAddr = addr.parse().unwrap();
+                Listener { protocol: Protocol::Tcp, addr: addr.ip(), port: addr.port() }
+            };
+            let port = Port { published: 8080, target: 80, ..Port::default() };
+            let listeners = addrs.iter().map(listener).collect();
+            unanswered("web.1", &[[10, 0, 0, 9].into()], &[port], &listeners)[0].open_port()
+        };
+        assert_eq!(open_port(&["0.0.0.0:3000", "127.0.0.1:9000"]), Some(3000));
+        for unclear in [&["0.0.0.0:3000", "0.0.0.0:3001"][..], &["[::1]:80"], &[]] {
+            assert_eq!(open_port(unclear), None, "{unclear:?}");
+        }
+    }
+
     fn problem_lines(ports: &[Port], listeners: &[(Protocol, &str)]) -> Vec<String> {
         let addrs = ["10.255.0.9", "fd53:255::9"].map(|addr| addr.parse().unwrap());
         let listener = |(protocol, at): &(Protocol, &str)| {

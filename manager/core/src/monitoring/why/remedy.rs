@@ -1,4 +1,4 @@
-//! Remedy: the changes that let waiting tasks start, as commands.
+//! Remedy: the changes that let waiting tasks start or clients reach them, as commands.
 //!
 //! Reads:   a trial and its solutions.
 //! Writes:  nothing.
@@ -8,8 +8,11 @@
 use std::sync::Arc;
 
 use swarm_types::container::CONTAINER_LEVEL;
+use swarm_types::domain::Domain;
+use swarm_types::domain::rule::Rules;
 use swarm_types::id::NodeId;
-use swarm_types::network::endpoint::Port;
+use swarm_types::network::endpoint::{Port, PublishMode};
+use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::Node;
 use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::TaskSpec;
@@ -169,6 +172,31 @@ pub(super) fn rollback(service: &Service) -> Option<Remedy> {
     let step = format!("swarmctl service rollback {}", service.spec.annotations.name);
     (is_paused && service.rollback_spec().is_some())
         .then(|| Remedy::new(step, "all tasks get the spec from before the update"))
+}
+
+/// Returns the update that leads a domain or a published port to the only port on which a task listens. There is none if the
+/// flags would also drop rules, such as a login or the permitted clients.
+pub(super) fn for_closed_port(service: &Service, problem: &NetworkProblem) -> Option<Remedy> {
+    let (spec, open) = (&service.spec, problem.open_port()?);
+    let flags = if problem.domain().is_some() {
+        let flag = |domain: &Domain| {
+            let is_plain = domain.rules == Rules::default() && !domain.is_from_label;
+            let moved = Domain { port: open, ..domain.clone() };
+            is_plain.then(|| format!("--domain-add {}", quoted(&moved.to_string())))
+        };
+        let broken = spec.domains.iter().filter(|domain| problem.breaks(spec, domain));
+        broken.map(flag).collect::<Option<Vec<_>>>()?.join(" ")
+    } else {
+        let name = |port: &Port| format!("port {}/{}", port.published, port.protocol.as_str());
+        let is_plain =
+            |port: &&Port| port.mode == PublishMode::Ingress && port.host_ip.is_none() && !port.is_restricted;
+        let port = spec.endpoint.ports.iter().filter(is_plain).find(|port| name(port) == problem.subject)?;
+        let (published, protocol) = (port.published, port.protocol.as_str());
+        let long = |target| format!("published={published},target={target},protocol={protocol}");
+        format!("--publish-rm {} --publish-add {}", long(port.target), long(open))
+    };
+    (!flags.is_empty())
+        .then(|| Remedy::new(update(service, &flags), &format!("clients reach port {open} of its tasks")))
 }
 
 /// Returns a word for a shell.

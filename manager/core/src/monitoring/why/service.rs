@@ -68,9 +68,13 @@ fn release(view: &View, service: &Service) -> Vec<Finding> {
 fn closed_ports(query: &Query<'_>, service: &Service) -> Option<Finding> {
     let name = &service.spec.annotations.name;
     let own = query.problems.iter().filter(|problem| problem.is_of_service(name)).take(MOST_SHOWN);
-    let details: Vec<String> = own.map(|problem| format!("{} {}", problem.subject, problem.text)).collect();
-    let finding = Finding::new(Topic::Failed, name, "clients cannot reach its tasks".to_owned());
-    (!details.is_empty()).then_some(Finding { details, ..finding })
+    let mut finding = Finding::new(Topic::Failed, name, "clients cannot reach its tasks".to_owned());
+    for problem in own {
+        finding.details.push(format!("{} {}", problem.subject, problem.text));
+        let remedy = remedy::for_closed_port(service, problem).filter(|one| !finding.remedies.contains(one));
+        finding.remedies.extend(remedy);
+    }
+    (!finding.details.is_empty()).then_some(finding)
 }
 
 /// Returns the state of an update that has not completed.

@@ -235,6 +235,34 @@ fn each_remedy_helps_in_each_planted_case() {
 }
 
 #[test]
+fn a_wrong_port_gets_the_open_one_unless_that_would_drop_rules() {
+    const WHY: &str = "where nothing listens; it listens on 80: use that port";
+    let steps = |domains: &[&str], is_restricted: bool| {
+        let world = Testbed::new(&[]);
+        let mut service = Service { spec: web().build(), ..Service::default() };
+        service.spec.domains = domains.iter().map(|text| text.parse().unwrap()).collect();
+        service.spec.endpoint.ports =
+            vec![Port { published: 8000, target: 81, is_restricted, ..Port::default() }];
+        let of_task = |task| match service.spec.domains.first() {
+            Some(domain) => NetworkProblem::of_domain(domain, 81, task, WHY),
+            None => NetworkProblem::of_target("8000/tcp", 81, task, WHY),
+        };
+        let problems = ["web.1", "web.2"].map(of_task);
+        let query = Query { view: &world.view(), now: world.now, reported: &|_| None, problems: &problems };
+        let remedies = query.service(&service).into_iter().flat_map(|finding| finding.remedies);
+        remedies.flat_map(|remedy| remedy.steps).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        steps(&["a.example:81", "*.b.example/api:81", "c.example:82"], false),
+        ["swarmctl service update --domain-add a.example:80 --domain-add '*.b.example/api:80' web"]
+    );
+    let flags = "--publish-rm published=8000,target=81,protocol=tcp --publish-add published=8000,target=80,protocol=tcp";
+    assert_eq!(steps(&[], false), [format!("swarmctl service update {flags} web")]);
+    assert_eq!(steps(&["a.example:81", "b.example:81,compress"], false), [""; 0]);
+    assert_eq!(steps(&[], true), [""; 0]);
+}
+
+#[test]
 fn no_remedy_gives_up_data_or_takes_it_from_another_service() {
     let mut world = Testbed::new(&["w1", "w2"]);
     run(&mut world, case::with_data(web()));
