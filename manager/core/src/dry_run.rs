@@ -109,13 +109,19 @@ impl DryRun {
         Ok(answer)
     }
 
-    /// Runs until nothing is left to do, a limit is reached, or `may_continue` returns false before a round.
-    pub fn finish(mut self, may_continue: &dyn Fn() -> bool) -> Forecast {
+    /// Runs until nothing is left to do, a limit is reached, or `may_continue` returns false before a round. True in the first case.
+    pub fn settle(&mut self, may_continue: &dyn Fn() -> bool) -> bool {
         let mut is_at_rest = false;
         while !is_at_rest && self.is_within_limits() && may_continue() {
             self.report();
             is_at_rest = !(self.pass() || self.end_jobs() || self.move_volumes() || self.jump());
         }
+        is_at_rest
+    }
+
+    /// Does the same as [`DryRun::settle`], and returns all steps.
+    pub fn finish(mut self, may_continue: &dyn Fn() -> bool) -> Forecast {
+        let is_at_rest = self.settle(may_continue);
         if is_at_rest {
             self.steps.add_waiting(&self.store.view(), &self.services);
         }

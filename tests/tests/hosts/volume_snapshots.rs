@@ -201,7 +201,10 @@ fn a_drain_and_a_shutdown_switch_over_to_the_standby_copy_with_every_write() {
             .iter()
             .any(|task| h.ctl("m1", &format!("exec {} touch /dumps/f", task.id)).code == 0)
     });
-    h.ok("m1", &format!("node update --availability drain --move-volumes {second}"));
+    let drain = format!("node update --availability drain --move-volumes {second}");
+    let actions = h.ok("m1", &format!("{drain} --dry-run --format {{{{.Action}}}}"));
+    assert!(actions.contains("move\n") && actions.ends_with("start\n"), "{actions}");
+    h.ok("m1", &drain);
     let task = h.until_running("m1", "db", 1).remove(0);
     assert_eq!((task.node.as_str(), h.ok("m1", &format!("exec {} ls /dumps", task.id)).trim()), (first, "f"));
     h.ok("m1", "service rm db");

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use swarm_proto::v1::UpdateNodeRequest;
+use swarm_proto::v1::{MoveVolumeRequest, UpdateNodeRequest};
 use swarm_types::node::{Availability, Node, NodeSpec, Role};
 
 use super::volumes;
@@ -31,7 +31,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
     /// Before draining, move the volumes that services would otherwise wait for to other nodes
-    #[arg(long, conflicts_with = "dry_run")]
+    #[arg(long)]
     move_volumes: bool,
     /// Only show the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
@@ -86,7 +86,17 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         return Err(Failure::Refused(format!("{} has no label `{key}`: nothing was changed", args.node)));
     }
     if let Some(command) = command {
-        return dry_run::run(client, vec![command], &args.format).await;
+        let mut commands = Vec::new();
+        if args.move_volumes {
+            for one in Box::pin(volumes::moves(client, &args.node, true)).await? {
+                commands.push(Command::MoveVolume(MoveVolumeRequest {
+                    reference: one.volume,
+                    to_node: one.node_id,
+                }));
+            }
+        }
+        commands.push(command);
+        return dry_run::run(client, commands, &args.format).await;
     }
     output::line(&args.node);
     Ok(())

@@ -18,18 +18,18 @@ pub(super) enum Change {
     Remove,
 }
 
-/// Moves the volumes for which services would wait after a drain of the node. Without `is_requested`, only if the user
-/// accepts that on a terminal.
-pub(super) async fn move_away(client: &Client, node: &str, is_requested: bool) -> Outcome {
+/// Returns the moves of the volumes for which services would wait after a drain of the node. Without `is_requested`, only if the
+/// user accepts them on a terminal.
+pub(super) async fn moves(client: &Client, node: &str, is_requested: bool) -> Outcome<Vec<SuggestedMove>> {
     if is_requested {
         Box::pin(crate::level::check_leader(client, "--move-volumes")).await?;
     } else if !is_interactive() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let request =
         PreviewNodeLeaveRequest { reference: client.node_reference(node).await?, is_removed: false };
     let preview = match client.control().preview_node_leave(request).await {
-        Err(_) if !is_requested => return Ok(()),
+        Err(_) if !is_requested => return Ok(Vec::new()),
         answer => answer?.into_inner(),
     };
     if is_requested && !preview.immovable_volume.is_empty() {
@@ -39,9 +39,14 @@ pub(super) async fn move_away(client: &Client, node: &str, is_requested: bool) -
         )));
     }
     if preview.moves.is_empty() || !(is_requested || accepted(&offer(&preview.moves))?) {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    for SuggestedMove { volume, node_id, .. } in &preview.moves {
+    Ok(preview.moves)
+}
+
+/// Carries out the [`moves`].
+pub(super) async fn move_away(client: &Client, node: &str, is_requested: bool) -> Outcome {
+    for SuggestedMove { volume, node_id, .. } in &moves(client, node, is_requested).await? {
         let moved = Box::pin(volume::move_to(client, volume, node_id)).await;
         moved.map_err(|failure| Failure::Refused(format!("node {node} was not drained: {failure}")))?;
     }

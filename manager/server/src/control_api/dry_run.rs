@@ -92,7 +92,12 @@ fn simulate(
     may_continue: &dyn Fn() -> bool,
 ) -> Result<v1::DryRunResponse, Status> {
     let mut response = v1::DryRunResponse::default();
+    let mut follows_move = false;
     for command in commands {
+        // The call of a move returns only when the move has ended.
+        if std::mem::replace(&mut follows_move, matches!(command, Command::MoveVolume(_))) {
+            run.settle(may_continue);
+        }
         if !may_continue() || !run.is_within_limits() {
             return Err(Status::resource_exhausted("the dry run is too large: try it with fewer objects"));
         }
