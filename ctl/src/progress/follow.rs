@@ -90,7 +90,7 @@ impl Watcher {
         let mut retry = Retry::new();
         loop {
             self.progress.restart();
-            let request = WatchRequest { service: self.service.clone(), rollout: true };
+            let request = WatchRequest { service: self.service.clone(), rollout: true, brief_tasks: false };
             let failure = match self.client.control().watch(request).await {
                 Ok(stream) => match self.read(stream.into_inner(), &mut retry).await? {
                     None => return Ok(()),

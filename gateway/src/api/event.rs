@@ -67,7 +67,8 @@ async fn of_cluster(daemon: &Daemon, since_ms: Option<u64>, follow: bool) -> Out
     }
     let after = past.last().and_then(|(_, event)| event.position);
     let since_ms = if after.is_some() { 0 } else { now_ms };
-    let new = cluster_events(daemon, v1::EventsRequest { since_ms, after, follow }).await?;
+    let new =
+        cluster_events(daemon, v1::EventsRequest { since_ms, after, follow, without_tasks: false }).await?;
     Ok((past, new))
 }
 

@@ -441,7 +441,8 @@ impl v1::control_server::Control for ControlApi {
             (view, updates, Some(id))
         };
         let (shared, version) = (self.shared.clone(), view.version());
-        let mut events = watch::watch(view, updates, move |task| shared.passing.overlay(task));
+        let mut events =
+            watch::watch(view, updates, request.brief_tasks, move |task| shared.passing.overlay(task));
         if let Some(service) = service.filter(|_| request.rollout) {
             events = rollout::add_to(events, self.shared.clone(), service, version);
         }

@@ -5886,6 +5886,9 @@ pub struct WatchRequest {
     /// Also send the rollout of that service: before `synced`, and whenever it changes. Older managers send none.
     #[prost(bool, tag = "2")]
     pub rollout: bool,
+    /// Tasks have only the reservations of their spec, only the stack's label, and no attachments. Older managers send all.
+    #[prost(bool, tag = "3")]
+    pub brief_tasks: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchMessage {
@@ -6015,6 +6018,9 @@ pub struct EventsRequest {
     /// Go on with those to come.
     #[prost(bool, tag = "3")]
     pub follow: bool,
+    /// Leave out the events of the type `task`. Older managers send them.
+    #[prost(bool, tag = "4")]
+    pub without_tasks: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventPosition {

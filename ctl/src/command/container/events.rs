@@ -64,6 +64,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         since_ms: since.unwrap_or(now).0,
         after: None,
         follow: until.is_none_or(|until| until > now),
+        without_tasks: false,
     };
     let end = async {
         match until.filter(|until| *until > now) {

@@ -48,7 +48,7 @@ pub(crate) async fn exit_code(client: &Client, mut task: Task) -> Outcome<i32> {
             task = task::get(client, task.id.as_str()).await?;
             continue;
         }
-        let request = WatchRequest { service: task.service.to_string(), rollout: false };
+        let request = WatchRequest { service: task.service.to_string(), ..WatchRequest::default() };
         let failure = match client.control().watch(request).await {
             Ok(stream) => match until_ended(stream.into_inner(), &mut task, &mut retry).await? {
                 None => continue,

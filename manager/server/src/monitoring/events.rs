@@ -139,7 +139,7 @@ pub(crate) fn stream(
             for event in events {
                 at = position(&event);
                 reports_gaps = true;
-                if event.at_ms >= since.0 {
+                if event.at_ms >= since.0 && !(request.without_tasks && event.r#type == "task") {
                     yield Ok(response(Message::Event(event)));
                 }
             }
@@ -214,6 +214,16 @@ mod tests {
         history.add(&many);
         assert_eq!(ids(&history, after(4, 1)).await.first().map(String::as_str), Some("gap"));
         assert_eq!(ids(&history, after(5, 1)).await.len(), KEPT);
+    }
+
+    #[tokio::test]
+    async fn the_events_of_tasks_can_be_left_out() {
+        let history = Arc::new(History::default());
+        let access = v1::TaskAccess { task_id: "t".into(), action: "exec".into(), ..Default::default() };
+        history.add(&[Applied { accesses: vec![access], ..entry(1, &["a"]) }, entry(2, &["b"])]);
+        assert_eq!(ids(&history, v1::EventsRequest::default()).await, ["a", "t", "b"]);
+        let request = v1::EventsRequest { without_tasks: true, ..Default::default() };
+        assert_eq!(ids(&history, request).await, ["a", "b"]);
     }
 
     #[tokio::test]

@@ -11,6 +11,7 @@ use futures::Stream;
 use swarm_manager_core::store::{Event, Object, View};
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
+use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::Task;
 use tokio::sync::broadcast;
 use tonic::Status;
@@ -54,20 +55,24 @@ impl Updates {
 pub(crate) fn watch(
     view: View,
     mut updates: Updates,
+    has_brief_tasks: bool,
     passing: impl Fn(&Task) -> Option<Task> + Send + 'static,
 ) -> WatchStream {
     let service = match &updates {
         Updates::All(_) => None,
         Updates::Service(id, _) => Some(*id),
     };
+    let convert = if has_brief_tasks { brief_object_out } else { object_out };
     Box::pin(async_stream::stream! {
-        for object in current(&view, service.as_ref(), &passing) {
-            yield Ok(message(Message::Current(object)));
-        }
+        let objects = current(&view, service.as_ref(), &passing);
         drop(view);
+        // One at a time: the messages of a large cluster take megabytes for each watcher.
+        for object in objects {
+            yield Ok(message(Message::Current(convert(&object))));
+        }
         yield Ok(message(Message::Synced(true)));
         while let Some(notification) = updates.next().await {
-            yield Ok(message(Message::Event(wire(&notification))));
+            yield Ok(message(Message::Event(wire(&notification, convert))));
         }
         yield Err(Status::data_loss("the watch fell behind: start it again"));
     })
@@ -77,29 +82,25 @@ fn message(message: Message) -> v1::WatchMessage {
     v1::WatchMessage { message: Some(message) }
 }
 
-fn current(
-    view: &View,
-    service: Option<&ServiceId>,
-    passing: &dyn Fn(&Task) -> Option<Task>,
-) -> Vec<v1::Object> {
-    let task = |t: &Arc<Task>| object_out(&Object::Task(passing(t).map_or_else(|| t.clone(), Into::into)));
+fn current(view: &View, service: Option<&ServiceId>, passing: &dyn Fn(&Task) -> Option<Task>) -> Vec<Object> {
+    let task = |t: &Arc<Task>| Object::Task(passing(t).map_or_else(|| t.clone(), Into::into));
     if let Some(id) = service {
-        let own = view.service(id).map(|s| object_out(&Object::Service(s.clone())));
+        let own = view.service(id).cloned().map(Object::Service);
         return own.into_iter().chain(view.tasks_of_service(id).map(task)).collect();
     }
-    let nodes = view.nodes().map(|n| object_out(&Object::Node(n.clone())));
-    let services = view.services().map(|s| object_out(&Object::Service(s.clone())));
-    let cluster = view.cluster().map(|c| object_out(&Object::Cluster(c.clone())));
+    let nodes = view.nodes().cloned().map(Object::Node);
+    let services = view.services().cloned().map(Object::Service);
+    let cluster = view.cluster().cloned().map(Object::Cluster);
     cluster.into_iter().chain(nodes).chain(services).chain(view.tasks().map(task)).collect()
 }
 
-fn wire(notification: &Notification) -> v1::WatchEvent {
+fn wire(notification: &Notification, convert: fn(&Object) -> v1::Object) -> v1::WatchEvent {
     let (kind, object) = match notification {
         Notification::Committed(event) => {
             let (kind, object) = change(event);
-            (kind, object_out(object))
+            (kind, convert(object))
         }
-        Notification::Passing(task) => (Kind::Passing, object_out(&Object::Task(task.clone()))),
+        Notification::Passing(task) => (Kind::Passing, convert(&Object::Task(task.clone()))),
     };
     v1::WatchEvent { kind: kind.into(), object: Some(object) }
 }
@@ -126,4 +127,40 @@ pub fn object_out(object: &Object) -> v1::Object {
         Object::Volume(v) => Wire::Volume(v.as_ref().into()),
     };
     v1::Object { object: Some(object) }
+}
+
+/// Does the same as [`object_out`], but leaves out most of what a task repeats of its service.
+fn brief_object_out(object: &Object) -> v1::Object {
+    let mut converted = object_out(object);
+    if let Some(v1::object::Object::Task(task)) = &mut converted.object {
+        let reservations = task.spec.take().and_then(|spec| spec.reservations);
+        let reservations = reservations.filter(|reserved| *reserved != v1::Resources::default());
+        task.spec = reservations.map(|_| v1::TaskSpec { reservations, ..v1::TaskSpec::default() });
+        task.attachments.clear();
+        // The filter for users of single stacks reads this label.
+        task.service_annotations.iter_mut().for_each(|all| all.labels.retain(|key, _| key == STACK_LABEL));
+    }
+    converted
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::testing;
+
+    use super::*;
+
+    #[test]
+    fn a_brief_task_keeps_its_reservations_and_its_stack() {
+        let mut spec = testing::service("web").reserve(1, 64).build();
+        spec.annotations.labels.extend([(STACK_LABEL.into(), "shop".into()), ("team".into(), "a".into())]);
+        let task = Task { spec: spec.task, service_annotations: spec.annotations.into(), ..Task::default() };
+        let Some(v1::object::Object::Task(brief)) = brief_object_out(&Object::Task(task.into())).object
+        else {
+            panic!("a task stays a task");
+        };
+        let (spec, annotations) = (brief.spec.unwrap(), brief.service_annotations.unwrap());
+        assert_eq!((spec.container, spec.reservations.unwrap().memory_bytes), (None, 64 << 20));
+        assert_eq!(annotations.name, "web");
+        assert_eq!(Vec::from_iter(annotations.labels), [(STACK_LABEL.to_owned(), "shop".to_owned())]);
+    }
 }
