@@ -96,6 +96,8 @@ const options = {
   format: "esm",
   target: "es2023",
   bundle: true,
+  splitting: true,
+  chunkNames: "[name]",
   minify: true,
   legalComments: "none",
   metafile: true,

@@ -12,6 +12,7 @@ macro_rules! files {
 const FILES: &[(&str, &str, &[u8])] = files![
     "index.html" "text/html; charset=utf-8",
     "main.js" "text/javascript; charset=utf-8",
+    "terminal.js" "text/javascript; charset=utf-8",
     "main.css" "text/css; charset=utf-8",
     "icon.svg" "image/svg+xml",
     "inter.woff2" "font/woff2",

@@ -18,6 +18,8 @@ const CANCEL: u8 = 3;
 const CREDIT: u8 = 4;
 /// To the page, which cannot see the pings of WebSocket.
 const HEARTBEAT: u8 = 5;
+/// From the page: a further request of a call that takes a stream.
+const INPUT: u8 = 6;
 
 /// The method of a call, and all metadata that a page may set.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
@@ -37,6 +39,7 @@ pub(crate) enum Frame {
     Open(Target, Bytes),
     Cancel,
     Credit(u32),
+    Input(Bytes),
 }
 
 /// Returns the number of the call and the message; `None` if it is malformed.
@@ -49,6 +52,7 @@ pub(crate) fn parse(mut bytes: Bytes) -> Option<(u32, Frame)> {
         }
         CANCEL => Frame::Cancel,
         CREDIT => Frame::Credit(bytes.try_get_u32().ok()?),
+        INPUT => Frame::Input(bytes),
         _ => return None,
     };
     Some((call, frame))
@@ -95,6 +99,10 @@ pub(crate) mod page {
 
     pub(crate) fn credit(call: u32, bytes: u32) -> Bytes {
         encode(CREDIT, call, &bytes.to_be_bytes())
+    }
+
+    pub(crate) fn input(call: u32, request: &[u8]) -> Bytes {
+        encode(INPUT, call, request)
     }
 
     pub(crate) fn cancel(call: u32) -> Bytes {

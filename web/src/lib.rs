@@ -1,12 +1,15 @@
 //! The server of `swarmctl ui`: serves the page on loopback, and relays its calls to a daemon with the user's own
 //! credentials. The daemon checks the rights of each call, as it does for every other client.
 //!
-//! In reading order: `request` (HTTP), `keys` (login), `session` (the WebSocket), `frame` (its messages), `relay` (one call).
+//! In reading order: `request` (HTTP), `keys` (login), `session` (the WebSocket), `frame` (its messages), `relay` (one call),
+//! `action` (the permitted commands), `process` (one command).
 //! The page is in `web/page`, and its bundle in `web/gen`.
 
+mod action;
 mod assets;
 mod frame;
 mod keys;
+mod process;
 mod relay;
 mod request;
 mod session;
@@ -25,8 +28,10 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
+pub use action::{ACTIONS, Action};
 pub use keys::KEY_LIFETIME;
 use keys::Keys;
+use process::Processes;
 
 /// Most connections at a time. Further ones wait in the listener's queue.
 const MOST_CONNECTIONS: usize = 512;
@@ -42,6 +47,12 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Returns the versions of a service with the differences between them, which the API does not compute.
     fn versions<'a>(&'a self, service: &'a str) -> BoxFuture<'a, Result<serde_json::Value, String>>;
+
+    /// Returns `swarmctl` for this cluster, without the arguments of a command.
+    ///
+    /// # Errors
+    /// The context has changed or is gone.
+    fn program(&self) -> Result<std::process::Command, String>;
 }
 
 /// Settings of a [`Server`].
@@ -61,6 +72,7 @@ pub struct Server {
     cluster: Box<dyn Cluster>,
     settings: Settings,
     keys: Keys,
+    processes: Processes,
 }
 
 impl Server {
@@ -69,7 +81,8 @@ impl Server {
     /// # Errors
     /// The system has no random numbers.
     pub fn new(cluster: impl Cluster, settings: Settings) -> io::Result<Arc<Server>> {
-        Ok(Arc::new(Server { cluster: Box::new(cluster), settings, keys: Keys::new()? }))
+        let (keys, processes) = (Keys::new()?, Processes::default());
+        Ok(Arc::new(Server { cluster: Box::new(cluster), settings, keys, processes }))
     }
 
     /// Returns a link that logs in one browser. The key is in the fragment, which browsers send to no server or proxy.

@@ -1,11 +1,12 @@
 //! One call of the page: passes the request to the daemon and the response back, both without decoding them.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, stream};
 use http::header::{CONTENT_TYPE, TE};
-use http_body_util::{BodyStream, Full};
+use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use swarm_proto::{NODE_METADATA, STALE_METADATA};
 use swarm_sys::error::chain;
@@ -16,13 +17,20 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use crate::Server;
+use crate::action;
 use crate::frame::{self, Target};
 
 /// The RPCs that a page may call, one on each line; its types are generated from the same list. The viewer role is not narrow
 /// enough: with `RenewAdminCertificate`, a page could obtain a certificate that outlives this process.
 pub(crate) const CALLS: &str = include_str!("../calls.txt");
-/// The call that this process answers itself. Its request is the ID of a service, and its response is JSON.
+/// The only call with more than one request.
+pub(crate) const EXEC: &str = "swarm.v1.NodeApi/Exec";
+/// A call that this process answers itself. Its request is the ID of a service, and its response is JSON.
 const VERSIONS: &str = "swarmctl/Versions";
+/// The call that runs a command. Its request ([`action::Request`]) and its responses are JSON.
+const RUN: &str = "swarmctl/Run";
+/// The call that runs `events --audit`, because the API does not compute the differences. Its request is a time, such as `24h`.
+const AUDIT: &str = "swarmctl/Audit";
 
 /// Most bytes of a response that the page has not yet processed, so that a flood of logs cannot delay other calls.
 pub(crate) const WINDOW: usize = 256 << 10;
@@ -55,13 +63,19 @@ pub(crate) async fn run(
     server: Arc<Server>,
     channel: Channel,
     target: Target,
-    request: Bytes,
+    (request, input): (Bytes, mpsc::Receiver<Bytes>),
     reply: Reply,
 ) -> u32 {
     let result = if target.method == VERSIONS {
         versions(&server, &request, &reply).await
+    } else if target.method == RUN {
+        command(&server, &request, &reply).await
+    } else if target.method == AUDIT {
+        let since = format!("--since={}", String::from_utf8_lossy(&request));
+        process(&server, &["events".into(), "--audit".into(), "--format=json".into(), since], true, &reply)
+            .await
     } else if CALLS.lines().any(|call| call == target.method) {
-        forward(channel, &target, &request, &reply).await
+        forward(channel, &target, body(request, input), &reply).await
     } else {
         Err(Status::permission_denied(format!("the web interface may not call {}", target.method)))
     };
@@ -76,7 +90,37 @@ async fn versions(server: &Server, request: &[u8], reply: &Reply) -> Result<(), 
     reply.send(&frame::grpc(versions.to_string().as_bytes())).await
 }
 
-async fn forward(channel: Channel, target: &Target, request: &[u8], reply: &Reply) -> Result<(), Status> {
+async fn command(server: &Server, request: &[u8], reply: &Reply) -> Result<(), Status> {
+    let request: action::Request = serde_json::from_slice(request)
+        .map_err(|e| Status::invalid_argument(format!("invalid command: {e}")))?;
+    let arguments = request.arguments(&server.settings.rights).map_err(Status::permission_denied)?;
+    process(server, &arguments, request.is_dry_run, reply).await
+}
+
+async fn process(
+    server: &Server,
+    arguments: &[String],
+    only_reads: bool,
+    reply: &Reply,
+) -> Result<(), Status> {
+    let mut program = server.cluster.program().map_err(Status::failed_precondition)?;
+    program.args(arguments);
+    let mut messages = server.processes.start(program, only_reads)?;
+    while let Some(message) = messages.recv().await {
+        reply.send(&frame::grpc(message.to_string().as_bytes())).await?;
+    }
+    Ok(())
+}
+
+/// Returns the requests of a call. They end when the sender of `input` is dropped.
+fn body(first: Bytes, mut input: mpsc::Receiver<Bytes>) -> Body {
+    let requests = stream::iter([first]).chain(stream::poll_fn(move |context| input.poll_recv(context)));
+    Body::new(StreamBody::new(
+        requests.map(|request| Ok::<_, Infallible>(Frame::data(frame::grpc(&request)))),
+    ))
+}
+
+async fn forward(channel: Channel, target: &Target, body: Body, reply: &Reply) -> Result<(), Status> {
     let mut head = http::Request::post(format!("/{}", target.method))
         .header(CONTENT_TYPE, "application/grpc")
         .header(TE, "trailers");
@@ -86,8 +130,7 @@ async fn forward(channel: Channel, target: &Target, request: &[u8], reply: &Repl
     if target.stale {
         head = head.header(STALE_METADATA, "1");
     }
-    let request = head.body(Body::new(Full::new(frame::grpc(request))));
-    let request = request.map_err(|e| Status::invalid_argument(format!("invalid node ID: {e}")))?;
+    let request = head.body(body).map_err(|e| Status::invalid_argument(format!("invalid node ID: {e}")))?;
     let (head, body) = channel.oneshot(request).await.map_err(|e| unreachable(&e))?.into_parts();
     // A call that fails at once has its status in the headers.
     let mut status = Status::from_header_map(&head.headers);

@@ -10,6 +10,7 @@ use swarm_types::alert::AlertKind;
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::state::TaskState;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_tungstenite::WebSocketStream;
@@ -20,13 +21,15 @@ use tonic::transport::Channel;
 use crate::frame::{self, Frame};
 use crate::keys::Login;
 use crate::relay::{self, Reply, WINDOW};
-use crate::{Server, Settings};
+use crate::{ACTIONS, Action, Server, Settings};
 
 const LOGIN_WITHIN: Duration = Duration::from_secs(10);
 const HEARTBEAT: Duration = Duration::from_secs(5);
 const MOST_MESSAGE_BYTES: usize = 64 << 10;
 /// Most open calls of a tab.
 pub(crate) const MOST_CALLS: usize = 128;
+/// Most requests of a call that wait for the daemon.
+pub(crate) const MOST_INPUTS: usize = 256;
 /// Close code after a wrong key or token. The page does not connect again.
 pub(crate) const REFUSED: u16 = 4001;
 
@@ -59,12 +62,18 @@ fn welcome(settings: &Settings, token: &str) -> Value {
         })
     };
     let kind = |kind: &AlertKind| json!({ "number": kind.number(), "name": kind.as_str() });
+    let actions = ACTIONS.iter().filter(|action| action.check_rights(&settings.rights).is_ok());
+    let action =
+        |action: &Action| json!({ "command": action.command, "losesData": action.confirmed_flags.is_some() });
     json!({
         "token": token,
         "title": settings.title,
         "user": settings.user,
         "stacks": settings.rights.stacks(),
         "calls": relay::CALLS.lines().filter(is_permitted).collect::<Vec<_>>(),
+        "actions": actions.map(action).collect::<Vec<_>>(),
+        "hasDryRuns": is_permitted(&"swarm.v1.Control/DryRun"),
+        "hasAuditLog": is_permitted(&"swarm.v1.Control/ListAuditRecords"),
         "taskStates": TaskState::ALL.iter().map(state).collect::<Vec<_>>(),
         "alertKinds": AlertKind::ALL.iter().map(kind).collect::<Vec<_>>(),
         "stackLabel": STACK_LABEL,
@@ -105,13 +114,19 @@ struct Calls<'a> {
     /// Created for the first call, which reports an error.
     channel: Option<Channel>,
     frames: mpsc::Sender<bytes::Bytes>,
-    /// Credit and task of each open call.
-    open: HashMap<u32, (Arc<Semaphore>, AbortHandle)>,
+    open: HashMap<u32, OpenCall>,
     tasks: JoinSet<u32>,
 }
 
+struct OpenCall {
+    credit: Arc<Semaphore>,
+    /// None if the call has only one request.
+    input: Option<mpsc::Sender<bytes::Bytes>>,
+    task: AbortHandle,
+}
+
 impl Calls<'_> {
-    /// Acts on a message. Returns the status of a call that cannot be opened.
+    /// Acts on a message. Returns the status of a call that cannot be opened or continued.
     fn receive(&mut self, call: u32, frame: Frame) -> Result<(), Status> {
         match frame {
             Frame::Open(..) if self.open.contains_key(&call) => {
@@ -127,17 +142,32 @@ impl Calls<'_> {
                 };
                 let credit = Arc::new(Semaphore::new(WINDOW));
                 let reply = Reply { call, credit: Arc::clone(&credit), frames: self.frames.clone() };
-                let task = relay::run(Arc::clone(self.server), channel.clone(), target, request, reply);
-                self.open.insert(call, (credit, self.tasks.spawn(task)));
+                let (input, inputs) = mpsc::channel(MOST_INPUTS);
+                let input = (target.method == relay::EXEC).then_some(input);
+                let task =
+                    relay::run(Arc::clone(self.server), channel.clone(), target, (request, inputs), reply);
+                self.open.insert(call, OpenCall { credit, input, task: self.tasks.spawn(task) });
             }
-            Frame::Cancel => self.open.remove(&call).iter().for_each(|(_, task)| task.abort()),
+            Frame::Cancel => self.cancel(call),
+            Frame::Input(request) => {
+                let input = self.open.get(&call).and_then(|open| open.input.as_ref());
+                // Waiting would stall the other calls, and a gap could change the meaning of what was typed.
+                if let Some(Err(TrySendError::Full(_))) = input.map(|input| input.try_send(request)) {
+                    self.cancel(call);
+                    return Err(Status::resource_exhausted("the program does not read its input"));
+                }
+            }
             Frame::Credit(bytes) => {
-                if let Some((credit, _)) = self.open.get(&call) {
+                if let Some(OpenCall { credit, .. }) = self.open.get(&call) {
                     credit
                         .add_permits((bytes as usize).min(WINDOW.saturating_sub(credit.available_permits())));
                 }
             }
         }
         Ok(())
+    }
+
+    fn cancel(&mut self, call: u32) {
+        self.open.remove(&call).iter().for_each(|open| open.task.abort());
     }
 }

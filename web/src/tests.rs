@@ -22,7 +22,7 @@ use crate::frame::page;
 const LOGS: &str = "swarm.v1.Control/Logs";
 const NODES: &str = "swarm.v1.Control/ListNodes";
 
-/// A daemon that answers `Logs` without end, and every other call with its path, metadata and request.
+/// A daemon that answers `Logs` without end, `Exec` with its requests, and every other call with its path, metadata and request.
 struct Daemon {
     tasks: Arc<Mutex<JoinSet<()>>>,
     /// Each open response has a clone.
@@ -34,6 +34,9 @@ async fn answer(
     open: Option<mpsc::Sender<()>>,
 ) -> Result<http::Response<tonic::body::Body>, Infallible> {
     let (head, body) = request.into_parts();
+    if head.uri.path().ends_with(relay::EXEC) {
+        return Ok(http::Response::new(tonic::body::Body::new(body)));
+    }
     let metadata =
         ["swarm-node", "swarm-stale"].map(|name| head.headers.get(name).map(|one| one.to_str().unwrap()));
     let text = format!("{} {metadata:?} {:?}", head.uri.path(), body.collect().await.unwrap().to_bytes());
@@ -64,6 +67,10 @@ impl Cluster for Daemon {
 
     fn versions<'a>(&'a self, service: &'a str) -> BoxFuture<'a, Result<Value, String>> {
         Box::pin(std::future::ready(Err(format!("no such service: {service}"))))
+    }
+
+    fn program(&self) -> Result<std::process::Command, String> {
+        Err("the program was requested".into())
     }
 }
 
@@ -167,11 +174,41 @@ async fn other_calls_are_refused_even_for_an_admin() {
 }
 
 #[test]
-fn the_allowed_calls_only_read() {
-    for call in relay::CALLS.lines() {
-        let row = swarm_proto::rights::RIGHTS.iter().find(|(path, ..)| path[1..] == *call);
-        assert!(matches!(row, Some((_, Right::View, _))) && !call.contains("Certificate"), "{call}");
+fn the_allowed_calls_only_read_except_for_the_shell() {
+    let needs_more = |call: &&str| {
+        let row = swarm_proto::rights::RIGHTS.iter().find(|(path, ..)| path[1..] == **call);
+        !matches!(row, Some((_, Right::View, _))) || call.contains("Certificate")
+    };
+    let others: Vec<&str> = relay::CALLS.lines().filter(needs_more).collect();
+    assert_eq!(others, [relay::EXEC]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_viewer_is_offered_no_command_and_is_refused() {
+    let request = br#"{"words": ["service", "restart", "web"]}"#;
+    for (rights, count, code) in [
+        (Rights::viewer(), 0, Code::PermissionDenied),
+        (Rights::default(), ACTIONS.len(), Code::FailedPrecondition),
+    ] {
+        let (mut tab, answer) = Tab::connect(rights, with_key).await;
+        let welcome: Value = serde_json::from_slice(&answer.into_data()).unwrap();
+        assert_eq!(welcome["actions"].as_array().unwrap().len(), count);
+        let ends = tab.send(page::open(1, &json!({ "method": "swarmctl/Run" }), request)).await.ends;
+        assert_eq!(ends[0].1, code, "{ends:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shell_gets_its_input_until_it_falls_behind() {
+    let mut tab = Tab::new().await;
+    assert_eq!(tab.open(1, relay::EXEC).await.data, frame::grpc(b"web"));
+    assert_eq!(tab.send(page::input(1, b"ls")).await.data, frame::grpc(b"ls"));
+    // Without credit for its answers, the daemon stops reading.
+    let mut ends = Vec::new();
+    for _ in 0..4 * session::MOST_INPUTS {
+        ends.extend(tab.send(page::input(1, &[0; 32 << 10])).await.ends);
+    }
+    assert_eq!(ends, [(1, Code::ResourceExhausted, "the program does not read its input".to_owned())]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,9 @@
 use std::io::{self, BufRead};
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -18,13 +20,13 @@ use tonic::transport::Channel;
 
 use crate::client::Client;
 use crate::command::service::history;
-use crate::endpoint::Globals;
+use crate::endpoint::{Globals, Target};
 use crate::error::{Failure, Outcome};
 use crate::{output, own_certificate};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Prints a link that logs in one browser. The page has your permissions, and changes nothing.\n\
+    after_help = "Prints a link that logs in one browser. The page has your permissions, and shows each command before it runs.\n\
                         \n\
                         Examples:\n\
                         \x20 swarmctl ui\n\
@@ -39,13 +41,55 @@ pub(crate) struct Args {
     directory: Option<PathBuf>,
 }
 
-impl Cluster for Client {
+/// The variables that commands inherit. They locate contexts, registry logins with their helpers, and the time zone.
+const VARIABLES: [&str; 8] = [
+    "DBUS_SESSION_BUS_ADDRESS",
+    "DOCKER_CONFIG",
+    "GNUPGHOME",
+    "HOME",
+    "PATH",
+    "SWARM_CONFIG_DIR",
+    "SWARM_DEV_ROOT",
+    "TZ",
+];
+
+/// The cluster that was selected at the start. A later `context use` does not redirect the page's commands.
+struct Selected {
+    client: Client,
+    /// Either a context or an address.
+    globals: Globals,
+    target: Target,
+}
+
+impl Selected {
+    fn new(globals: &Globals, client: Client) -> Outcome<Selected> {
+        let target = globals.target()?;
+        let context = context(globals).filter(|_| !target.credentials.is_empty());
+        let host = context.is_none().then(|| target.url.clone());
+        Ok(Selected { client, globals: Globals { host, context, ..Globals::default() }, target })
+    }
+}
+
+impl Cluster for Selected {
     fn connect(&self) -> Result<Channel, String> {
-        self.new_channel().map_err(|e| e.to_string())
+        self.client.new_channel().map_err(|e| e.to_string())
     }
 
     fn versions<'a>(&'a self, service: &'a str) -> BoxFuture<'a, Result<serde_json::Value, String>> {
-        Box::pin(async { history::as_json(self, service).await.map_err(|e| e.to_string()) })
+        Box::pin(async { history::as_json(&self.client, service).await.map_err(|e| e.to_string()) })
+    }
+
+    fn program(&self) -> Result<Command, String> {
+        if self.globals.target().map_err(|e| e.to_string())?.url != self.target.url {
+            return Err("the context has changed: start `swarmctl ui` again".into());
+        }
+        // This link stays valid when an upgrade replaces the file.
+        let mut program = Command::new("/proc/self/exe");
+        let variables = VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
+        program.arg0("swarmctl").env_clear().envs(variables);
+        program.args(self.globals.context.iter().map(|name| format!("--context={name}")));
+        program.args(self.globals.host.iter().map(|url| format!("-H{url}")));
+        Ok(program)
     }
 }
 
@@ -61,7 +105,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let (user, rights) = own_certificate::user(&globals.target()?).unwrap_or_default();
     let settings = Settings { title: title(globals, &client).await, user, rights, directory: args.directory };
     let failed = |e: io::Error| Failure::Refused(format!("serve the web interface: {e}"));
-    let server = Server::new(client, settings).map_err(failed)?;
+    let server = Server::new(Selected::new(globals, client)?, settings).map_err(failed)?;
     let port = args.port.unwrap_or(0);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|e| {
         Failure::Refused(format!("listen on 127.0.0.1:{port}: {e}. Choose another port with --port"))
@@ -86,10 +130,16 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     }
 }
 
+/// Returns the context that selects the daemon; none if an address does.
+fn context(globals: &Globals) -> Option<String> {
+    let has_address =
+        globals.host.is_some() || (globals.context.is_none() && Globals::variable() == Some("SWARM_HOST"));
+    globals.context().filter(|_| !has_address)
+}
+
 /// Returns the name of the context, or else that of the connected node.
 async fn title(globals: &Globals, client: &Client) -> String {
-    let has_address = globals.host.is_some() || Globals::variable() == Some("SWARM_HOST");
-    match globals.context().filter(|name| !has_address && name != "default") {
+    match context(globals).filter(|name| name != "default") {
         Some(name) => name,
         None => client.own_node_name().await,
     }
@@ -118,4 +168,30 @@ fn events() -> mpsc::Receiver<Event> {
         closed.blocking_send(Event::OutputClosed).ok();
     });
     events
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsString;
+
+    use swarm_web::ACTIONS;
+
+    #[test]
+    fn the_commands_of_the_page_exist_with_their_flags_and_a_dry_run() {
+        let mut root = crate::parse::command();
+        for action in ACTIONS {
+            let command =
+                action.command.split(' ').fold(&root, |command, word| command.find_subcommand(word).unwrap());
+            for flag in action.flags.iter().chain(action.confirmed_flags.unwrap_or_default()) {
+                let name = flag.trim_start_matches('-').trim_end_matches('=');
+                let argument = command.get_arguments().find(|argument| argument.get_long() == Some(name));
+                let takes_value = argument.map(|argument| argument.get_action().takes_values());
+                assert_eq!(takes_value, Some(flag.ends_with('=')), "{} {flag}", action.command);
+            }
+            let line = format!("swarmctl {} --dry-run --format=json -- --name", action.command);
+            let line = line.replace("move", "move --to=w1");
+            let words: Vec<OsString> = line.split(' ').map(Into::into).collect();
+            assert!(crate::parse::parse_by(&mut root, &words).is_ok(), "{line}");
+        }
+    }
 }

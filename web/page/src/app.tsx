@@ -3,9 +3,14 @@
 import { useEffect } from "preact/hooks";
 import { Command } from "./components/command";
 import { Empty } from "./components/empty";
+import { isPaletteOpen, Palette } from "./components/palette";
+import { Sheet } from "./components/sheet";
 import { session, socketState } from "./connection/socket";
 import { sentence, time } from "./format";
-import { url } from "./router";
+import { SCREENS, url } from "./router";
+import { Activity } from "./screens/activity";
+import { Data } from "./screens/data";
+import { Node } from "./screens/node";
 import { Nodes } from "./screens/nodes";
 import { Now } from "./screens/now";
 import { Service } from "./screens/service/service";
@@ -13,17 +18,13 @@ import { Services } from "./screens/services";
 import { problems } from "./state/problems";
 import { freshness, objects } from "./state/store";
 
-const SCREENS = [
-  { path: "/", label: "Now" },
-  { path: "/services", label: "Services" },
-  { path: "/nodes", label: "Nodes" },
-];
-
 const SHORTCUTS = [
-  ["1 2 3", "screens"],
+  ["Ctrl-K", "find"],
+  ["1–5", "screens"],
   ["j k", "move"],
-  ["/", "search"],
+  ["/", "filter"],
   ["l", "logs"],
+  ["s", "shell"],
 ];
 
 function segments(path: string): string[] {
@@ -56,6 +57,9 @@ export function App() {
             </a>
           ))}
         </nav>
+        <button class="find" onClick={() => (isPaletteOpen.value = true)}>
+          Search
+        </button>
         <span class="user">{stacks.length > 0 ? `${user} · ${stacks.join(", ")}` : user}</span>
         <span class={`status ${isOutdated ? "off" : ""}`}>{status}</span>
       </header>
@@ -67,6 +71,8 @@ export function App() {
           !isOutdated && <div class="placeholder" aria-busy="true" />
         )}
       </main>
+      <Sheet />
+      {isPaletteOpen.value && <Palette />}
       <footer>
         <span class="keys">
           {SHORTCUTS.map(([keys, action]) => (
@@ -87,7 +93,9 @@ function Screen({ screen, name, tab = "" }: { screen: string; name?: string; tab
   if (screen === "") return <Now />;
   if (screen === "services")
     return name === undefined ? <Services /> : <Service key={name} name={name} tab={tab} />;
-  if (screen === "nodes") return <Nodes />;
+  if (screen === "nodes") return name === undefined ? <Nodes /> : <Node reference={name} />;
+  if (screen === "data") return <Data />;
+  if (screen === "activity") return <Activity />;
   return <Empty text="There is no such page." />;
 }
 

@@ -53,10 +53,13 @@ export function time(ms: number | bigint, withSeconds = false): string {
 
 /** Converts the times in a text of the managers, so that all times on the page are local. */
 export const withLocalTimes = (text: string) =>
-  text.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d)(?::\d\d)? UTC/g, (whole, day: string, clock: string) => {
-    const at = Date.parse(`${day}T${clock}Z`);
-    return Number.isNaN(at) ? whole : time(at);
-  });
+  text.replace(
+    /(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(?::[\d.]+)?(?: UTC|Z)/g,
+    (whole, day: string, clock: string) => {
+      const at = Date.parse(`${day}T${clock}Z`);
+      return Number.isNaN(at) ? whole : time(at);
+    },
+  );
 
 /** Removes the digest, which follows the tag of most images. */
 export const withoutDigest = (image: string) => image.replace(/@sha256:\w+$/, "");

@@ -1,17 +1,19 @@
 // Shortcuts. Screens take part with attributes: `data-item` on what j and k visit, `data-logs` with the path that l opens.
+// s opens the shell beside those logs.
 
-import { navigate } from "./router";
-
-const SCREENS = new Map([
-  ["1", "/"],
-  ["2", "/services"],
-  ["3", "/nodes"],
-]);
+import { isPaletteOpen } from "./components/palette";
+import { navigate, SCREENS } from "./router";
 
 export function handleKeys(): void {
   addEventListener("keydown", (event) => {
-    if (event.ctrlKey || event.metaKey || event.altKey) return;
     const focused = document.activeElement;
+    // A terminal and a dialog have their own keys.
+    if (focused instanceof HTMLTextAreaElement || document.querySelector("dialog[open]")) return;
+    if ((event.ctrlKey || event.metaKey) && event.key === "k") {
+      event.preventDefault();
+      isPaletteOpen.value = true;
+    }
+    if (event.ctrlKey || event.metaKey || event.altKey) return;
     const isTyping = focused instanceof HTMLInputElement || focused instanceof HTMLSelectElement;
     if (!isTyping) {
       if (act(event.key, focused)) event.preventDefault();
@@ -28,7 +30,12 @@ export function handleKeys(): void {
 function act(key: string, focused: Element | null): boolean {
   const logs =
     focused?.closest<HTMLElement>("[data-logs]") ?? document.querySelector<HTMLElement>("header[data-logs]");
-  const path = key === "l" ? logs?.dataset.logs : SCREENS.get(key);
+  const path =
+    key === "l"
+      ? logs?.dataset.logs
+      : key === "s"
+        ? logs?.dataset.logs?.replace(/logs$/, "shell")
+        : SCREENS[Number(key) - 1]?.path;
   const search = document.querySelector<HTMLInputElement>("input[type=search]");
   if (path) navigate(path);
   else if (key === "j" || key === "k") move(key === "j" ? 1 : -1, focused);

@@ -2,6 +2,14 @@
 
 import { signal } from "@preact/signals";
 
+export const SCREENS = [
+  { path: "/", label: "Now" },
+  { path: "/services", label: "Services" },
+  { path: "/nodes", label: "Nodes" },
+  { path: "/data", label: "Data" },
+  { path: "/activity", label: "Activity" },
+];
+
 export const url = signal(new URL(location.href));
 
 export function navigate(to: string): void {

@@ -29,6 +29,14 @@ export class Ui {
     this.lines = createInterface(this.process.stdout)[Symbol.asyncIterator]();
   }
 
+  /** Starts it for a new user with these flags of `admin-cert`. */
+  static of(user: string, flags: string): Ui {
+    const file = `${variable("SWARM_CONFIG_DIR")}/${user}.pem`;
+    swarmctl(`admin-cert ${user} ${flags} -o`, file);
+    swarmctl(`context import ${user}`, file);
+    return new Ui("--context", user);
+  }
+
   /** Returns a link that has not been used, and presses Enter for the next one. */
   async link(path = "/"): Promise<string> {
     const { value } = await this.lines.next();
@@ -61,3 +69,10 @@ export const test = base.extend<{ ui: Ui }>({
 export const heading = (page: Page) => page.getByRole("heading", { level: 1 });
 export const row = (page: Page, service: string) => page.locator(`a.row[href="/services/${service}"]`);
 export const problem = (page: Page, name: string) => page.getByRole("article", { name: `Problem: ${name}` });
+
+export const dev = (verb: string, host: string) =>
+  swarmctl(`dev ${verb} --name ${variable("SWARM_CLUSTER")} ${host}`);
+/** Without these flags, each change would be watched for five seconds. */
+export const UNMONITORED = "--update-monitor 1ms --rollback-monitor 1ms";
+export const create = (flags: string, ...rest: string[]) =>
+  swarmctl(`service create -d --no-resolve-image ${UNMONITORED} ${flags}`, ...rest);

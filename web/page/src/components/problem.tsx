@@ -1,8 +1,10 @@
 import { usePolled } from "../connection/polling";
 import { counted, duration, now, withLocalTimes } from "../format";
+import { ofRemedy } from "../state/actions";
 import { servicePath } from "../state/cluster";
 import { lastLines } from "../state/logs";
 import type { Problem } from "../state/problems";
+import { ActionButtons } from "./action-buttons";
 import { Command } from "./command";
 
 /** Most reasons and remedies on a card that links to the complete one. */
@@ -53,14 +55,17 @@ export function ProblemCard({ problem, isBrief = false }: { problem: Problem; is
         </div>
       ))}
       {problem.failedTaskId && <Output taskId={problem.failedTaskId} />}
-      {remedies.slice(0, most).map(({ steps, effect }, at) => (
-        <div key={steps.join()} class="remedy">
+      {remedies.slice(0, most).map((remedy, at) => (
+        <div key={remedy.steps.join()} class="remedy">
           <span class="label">{at === 0 ? "Remedy" : "Or"}</span>
           <div>
-            {steps.map((step) =>
+            {remedy.steps.map((step) =>
               step.startsWith("swarmctl ") ? <Command key={step} text={step} /> : <p key={step}>{step}</p>,
             )}
-            <p class="muted">Result: {effect}</p>
+            <div class="result">
+              <span class="muted">Result: {remedy.effect}</span>
+              <ActionButtons actions={[ofRemedy(name, remedy)]} />
+            </div>
           </div>
         </div>
       ))}

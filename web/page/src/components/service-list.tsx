@@ -1,13 +1,14 @@
-import { useMemo } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { bytes, groupBy, percent, withoutDigest } from "../format";
 import { servicePath, summary, type ServiceView } from "../state/cluster";
 import { problemById } from "../state/problems";
 import {
   curves,
   latest,
-  MINUTE_MS,
+  HOUR_MS,
   stepOf,
   stepsOf,
+  useHistory,
   type Curve,
   type FromNodes,
   type History,
@@ -15,10 +16,10 @@ import {
 import { Cells } from "./cells";
 import { toneOf } from "./problem";
 
-export const HOUR_MS = 60 * MINUTE_MS;
-
-/** Above this number of rows, the browser only lays out the visible ones. */
 const LONG_LIST = 100;
+const BLOCK_ROWS = 10;
+const MANY_TASKS = 200;
+const SETTLE_MS = 300;
 
 export function addressesOf({ service }: ServiceView): string[] {
   const domains = service.spec?.domains.map((domain) => domain.name + domain.path) ?? [];
@@ -26,26 +27,44 @@ export function addressesOf({ service }: ServiceView): string[] {
   return [...new Set([...domains, ...ports])].filter((address) => address !== ":0");
 }
 
-/** Rows of services, by stack. `usage`: that of the last hour. */
-export function ServiceList({ services, usage }: { services: ServiceView[]; usage?: FromNodes<History> }) {
+/** Rows of services, by stack, with their usage of the last hour. A long list draws and measures only what is near the window. */
+export function ServiceList({ services }: { services: ServiceView[] }) {
+  const isLong = services.length > LONG_LIST;
+  const stacks = [...groupBy(services, (view) => view.stack)].map(([stack, views]) => ({
+    stack,
+    blocks: [...groupBy(views.entries(), ([at]) => Math.floor(at / BLOCK_ROWS))].map(([number, rows]) => ({
+      key: `${stack} ${number}`,
+      views: rows.map(([, view]) => view),
+    })),
+  }));
+  const blocks = stacks.flatMap((one) => one.blocks);
+  const near = useNearBlocks(isLong ? blocks.map(({ key }) => key) : []);
+  const isDrawn = (key: string) => !isLong || near.has(key);
+  const measured = useSettled(blocks.flatMap(({ key, views }) => (isDrawn(key) ? views : [])));
+  const isLarge = measured.reduce((sum, view) => sum + view.tasks.length, 0) > MANY_TASKS;
+  const usage = useHistory(
+    HOUR_MS,
+    isLarge ? 12 : 60,
+    measured.map((view) => view.name),
+  );
   const byService = useMemo(() => curves(usage?.answers.values() ?? [], (series) => series.service), [usage]);
-  const stacks = [...groupBy(services, (view) => view.stack)];
   return (
     <>
-      {stacks.map(([stack, views]) => (
-        <section
-          key={stack}
-          class={services.length > LONG_LIST ? "stack long" : "stack"}
-          aria-label={stack || "No stack"}
-        >
+      {stacks.map(({ stack, blocks }) => (
+        <section key={stack} class="stack" aria-label={stack || "No stack"}>
           <div class="row columns">
             <h2>{stack || (stacks.length > 1 ? "No stack" : "Services")}</h2>
             <span class="cpu">CPU</span>
             <span class="memory">Memory</span>
           </div>
           <div class="panel rows">
-            {views.map((view) => (
-              <Row key={view.id} view={view} curve={byService.get(view.name)} stepMs={stepOf(usage)} />
+            {blocks.map(({ key, views }) => (
+              <div key={key} class="block" data-block={key} style={{ "--rows": views.length }}>
+                {isDrawn(key) &&
+                  views.map((view) => (
+                    <Row key={view.id} view={view} curve={byService.get(view.name)} stepMs={stepOf(usage)} />
+                  ))}
+              </div>
             ))}
           </div>
         </section>
@@ -53,6 +72,34 @@ export function ServiceList({ services, usage }: { services: ServiceView[]; usag
       <Partial usage={usage} />
     </>
   );
+}
+
+/** Returns the keys of the blocks that are in the window or close to it. */
+function useNearBlocks(keys: string[]): Set<string> {
+  const [near, setNear] = useState(() => new Set(keys.slice(0, 2)));
+  useLayoutEffect(() => {
+    const found = new Set<string>();
+    const update = (entries: IntersectionObserverEntry[]) => {
+      for (const { target, isIntersecting } of entries)
+        found[isIntersecting ? "add" : "delete"](target.getAttribute("data-block") ?? "");
+      setNear(new Set(found));
+    };
+    const observer = new IntersectionObserver(update, { rootMargin: "600px" });
+    if (keys.length > 0)
+      for (const block of document.querySelectorAll("[data-block]")) observer.observe(block);
+    return () => observer.disconnect();
+  }, [keys.join()]);
+  return near;
+}
+
+/** Returns the services after scrolling or typing has paused, because each change costs a call to every node. */
+function useSettled(views: ServiceView[]): ServiceView[] {
+  const [settled, setSettled] = useState(views);
+  useEffect(() => {
+    const timer = setTimeout(setSettled, SETTLE_MS, views);
+    return () => clearTimeout(timer);
+  }, [views.map((view) => view.name).join()]);
+  return settled;
 }
 
 export function Partial({ usage }: { usage?: FromNodes<History> }) {

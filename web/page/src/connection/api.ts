@@ -10,7 +10,11 @@ export const control = Control.method;
 export const nodeApi = NodeApi.method;
 
 type Method<I, O> = DescMethod & { input: I; output: O };
-type Options = Omit<Target, "method"> & { abort?: AbortSignal };
+type Options<I extends DescMessage> = Omit<Target, "method"> & {
+  abort?: AbortSignal;
+  /** Gets a function for further requests, if the call takes a stream. */
+  onOpen?: (input: (request: MessageInitShape<I>) => void) => void;
+};
 
 const path = (method: DescMethod) => `${method.parent.typeName}/${method.name}`;
 
@@ -23,17 +27,19 @@ export function stream<I extends DescMessage, O extends DescMessage>(
   method: Method<I, O>,
   request: MessageInitShape<I>,
   onMessage: (message: MessageShape<O>) => void,
-  { abort, ...target }: Options = {},
+  { abort, onOpen, ...target }: Options<I> = {},
 ): Promise<void> {
-  const bytes = toBinary<I>(method.input, create<I>(method.input, request));
+  const encode = (one: MessageInitShape<I>) => toBinary<I>(method.input, create<I>(method.input, one));
   const decode = (message: Uint8Array) => onMessage(fromBinary<O>(method.output, message));
-  return call({ method: path(method), ...target }, bytes, decode, abort);
+  return call({ method: path(method), ...target }, encode(request), decode, abort, (input) =>
+    onOpen?.((more) => input(encode(more))),
+  );
 }
 
 export async function unary<I extends DescMessage, O extends DescMessage>(
   method: Method<I, O>,
   request: MessageInitShape<I>,
-  options?: Options,
+  options?: Options<I>,
 ): Promise<MessageShape<O>> {
   let response = create<O>(method.output);
   await stream(method, request, (message) => (response = message), options);

@@ -2,6 +2,9 @@
 
 import { useEffect, useState } from "preact/hooks";
 
+const ITEM_TIMEOUT_MS = 5000;
+const PARALLEL_ITEMS = 8;
+
 export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
 export const messageOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
@@ -20,6 +23,25 @@ export async function repeat(
       await sleep(pauseMs);
     }
   }
+}
+
+/** Calls `load` for a few items at a time. Returns the results of those that succeed within the time limit. */
+export async function loadEach<K, T>(
+  items: K[],
+  abort: AbortSignal,
+  load: (item: K, abort: AbortSignal) => Promise<T>,
+): Promise<Map<K, T>> {
+  const [results, queue] = [new Map<K, T>(), [...items]];
+  const work = async () => {
+    for (let item = queue.pop(); item !== undefined; item = queue.pop()) {
+      const result = await load(item, AbortSignal.any([abort, AbortSignal.timeout(ITEM_TIMEOUT_MS)])).catch(
+        () => undefined,
+      );
+      if (result !== undefined) results.set(item, result);
+    }
+  };
+  await Promise.all(Array.from({ length: PARALLEL_ITEMS }, work));
+  return results;
 }
 
 export interface Polled<T> {

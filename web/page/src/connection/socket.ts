@@ -11,6 +11,10 @@ export interface Session {
   stacks: string[];
   /** The methods that the user may call. */
   calls: string[];
+  /** The commands that the user may run. */
+  actions: { command: string; losesData: boolean }[];
+  hasDryRuns: boolean;
+  hasAuditLog: boolean;
   taskStates: TaskState[];
   alertKinds: { number: number; name: string }[];
   stackLabel: string;
@@ -33,7 +37,7 @@ export interface Target {
 export const session = signal<Session>();
 export const socketState = signal<"connecting" | "open" | "closed" | "refused">("connecting");
 
-const [OPEN, DATA, END, CANCEL, CREDIT] = [0, 1, 2, 3, 4];
+const [OPEN, DATA, END, CANCEL, CREDIT, INPUT] = [0, 1, 2, 3, 4, 6];
 const HEADER_BYTES = 5;
 const CREDIT_BYTES = 64 << 10;
 const REFUSED = 4001;
@@ -165,12 +169,14 @@ function send(kind: number, id: number, ...payload: Uint8Array[]): void {
   socket?.send(concat([header, ...payload]));
 }
 
-/** Runs a call as soon as the socket is open. Fails with the daemon's message, or after `abort`. */
+/** Runs a call as soon as the socket is open. Fails with the daemon's message, or after `abort`.
+ * `onOpen` gets a function for further requests. */
 export async function call(
   target: Target,
   request: Uint8Array,
   onMessage: Call["onMessage"],
   abort?: AbortSignal,
+  onOpen?: (input: (request: Uint8Array) => void) => void,
 ): Promise<void> {
   while (socketState.peek() !== "open") await new Promise<void>((resolve) => waiting.push(resolve));
   abort?.throwIfAborted();
@@ -189,5 +195,8 @@ export async function call(
     abort?.addEventListener("abort", cancel);
     calls.set(id, { pieces: [], buffered: 0, needed: HEADER_BYTES, uncredited: 0, onMessage, end });
     send(OPEN, id, new TextEncoder().encode(`${JSON.stringify(target)}\n`), request);
+    onOpen?.((more) => {
+      if (calls.has(id)) send(INPUT, id, more);
+    });
   });
 }

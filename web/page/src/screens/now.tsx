@@ -1,16 +1,15 @@
 // Now: what needs attention, and why.
 
 import { Cells } from "../components/cells";
+import { differencesOf, EventText } from "../components/event";
+import { statusOf } from "../components/node-card";
 import { ProblemCard, toneOf } from "../components/problem";
-import { HOUR_MS, ServiceList } from "../components/service-list";
-import { counted, time, withoutDigest } from "../format";
-import type { ClusterEvent } from "../gen/control_pb";
-import { changes } from "../state/changes";
-import { nameOfNode, nodePath, nodes, servicePath, services } from "../state/cluster";
+import { ServiceList } from "../components/service-list";
+import { counted, time } from "../format";
+import { changes, keyOf } from "../state/changes";
+import { nodePath, nodes, services } from "../state/cluster";
 import { isDiagnosed, problemById, problems } from "../state/problems";
 import { freshness } from "../state/store";
-import { useHistory } from "../state/usage";
-import { statusOf } from "./nodes";
 import { NoServices } from "./services";
 
 /** Larger clusters have a link to the lists instead. */
@@ -60,7 +59,7 @@ export function Now() {
           {all.length === 0 ? (
             <NoServices />
           ) : all.length <= MOST_SERVICES ? (
-            <AllServices />
+            <ServiceList services={all} />
           ) : (
             <a class="more" href="/services" data-item>
               Show all {all.length} services
@@ -73,17 +72,16 @@ export function Now() {
           {changes.value.length === 0 && <p class="muted">None in the last 24 hours.</p>}
           <ol class="changes">
             {changes.value.map((event) => (
-              <Change key={`${event.position?.index ?? 0} ${event.position?.number ?? 0}`} event={event} />
+              <li key={keyOf(event)}>
+                <time class="muted">{time(event.atMs)}</time>
+                <EventText event={event} lines={differencesOf(event)} />
+              </li>
             ))}
           </ol>
         </aside>
       </div>
     </>
   );
-}
-
-function AllServices() {
-  return <ServiceList services={services.value} usage={useHistory(HOUR_MS)} />;
 }
 
 function NodeTiles() {
@@ -93,7 +91,7 @@ function NodeTiles() {
       <h2>Nodes</h2>
       <div class="tiles">
         {all.slice(0, MOST_NODES).map((view) => (
-          <a key={view.id} class="panel tile" href={nodePath(view.name)} data-item>
+          <a key={view.id} class="panel tile" href={nodePath(view.reference)} data-item>
             <span class="title">
               <span class={`name ${toneOf(problemById.value.get(view.id))}`}>{view.name}</span>{" "}
               <span class="muted">{statusOf(view)}</span>
@@ -108,54 +106,5 @@ function NodeTiles() {
         </a>
       )}
     </section>
-  );
-}
-
-const ACTIONS = new Map([
-  ["create", "created"],
-  ["update", "updated"],
-  ["remove", "removed"],
-]);
-
-function Change({ event: { id, type, action, atMs, attributes } }: { event: ClusterEvent }) {
-  const update = attributes["updatestate.new"];
-  // A node reports its name after it has joined.
-  const name = attributes.name || (type === "node" ? nameOfNode(id) : "");
-  const fields = Object.keys(attributes).filter(
-    (key) => key.endsWith(".new") && !key.startsWith("updatestate"),
-  );
-  const lines = fields.sort().map((key) => {
-    const field = key.slice(0, -".new".length);
-    return `${field} ${withoutDigest(attributes[`${field}.old`] || "none")} → ${withoutDigest(attributes[key] || "none")}`;
-  });
-  const progress =
-    update &&
-    fields.length === 0 &&
-    `${update.startsWith("rollback") || update === "updating" ? "" : "update "}${update}`;
-  const verb = progress ? progress.replace("_", " ") : (ACTIONS.get(action) ?? action);
-  const path =
-    action === "remove"
-      ? undefined
-      : type === "service"
-        ? servicePath(name)
-        : type === "node"
-          ? nodePath(name)
-          : undefined;
-  return (
-    <li>
-      <time class="muted">{time(atMs)}</time>
-      <div>
-        {type !== "service" && `${type} `}
-        <a class="name" href={path}>
-          {name}
-        </a>{" "}
-        {verb}
-        {lines.map((line) => (
-          <code key={line} class="muted">
-            {line}
-          </code>
-        ))}
-      </div>
-    </li>
   );
 }

@@ -2,17 +2,15 @@
 
 import { Choice, matches, Search } from "../components/controls";
 import { Empty } from "../components/empty";
-import { addressesOf, HOUR_MS, ServiceList } from "../components/service-list";
+import { addressesOf, ServiceList } from "../components/service-list";
 import { session } from "../connection/socket";
 import { counted } from "../format";
 import { parameter } from "../router";
 import { services } from "../state/cluster";
 import { problemById } from "../state/problems";
-import { useHistory } from "../state/usage";
 
 export function Services() {
   const all = services.value;
-  const usage = useHistory(HOUR_MS);
   const onlyProblems = parameter("show") === "problems";
   const shown = all
     .filter((view) => !onlyProblems || problemById.value.has(view.id))
@@ -39,7 +37,7 @@ export function Services() {
       </header>
       {all.length === 0 && <NoServices />}
       {all.length > 0 && shown.length === 0 && <Empty text="No service matches the filter." />}
-      <ServiceList services={shown} usage={usage} />
+      <ServiceList services={shown} />
     </>
   );
 }

@@ -1,4 +1,4 @@
-// The last changes of the cluster.
+// The events of the cluster, and its last changes.
 
 import { signal } from "@preact/signals";
 import { control, stream } from "../connection/api";
@@ -15,26 +15,54 @@ export const changes = signal<ClusterEvent[]>([]);
 function isNotable({ type, action, attributes }: ClusterEvent): boolean {
   const isStart = attributes["updatestate.new"] === "updating" && !attributes["image.new"];
   const isRegistration = attributes["state.old"] === "unknown" && attributes["state.new"] === "ready";
-  return (
-    type !== "task" &&
-    action !== "run" &&
-    !(type === "network" && action === "update") &&
-    !isStart &&
-    !isRegistration
-  );
+  return action !== "run" && !(type === "network" && action === "update") && !isStart && !isRegistration;
 }
 
-export async function followChanges(): Promise<never> {
+export const keyOf = ({ position }: ClusterEvent) => `${position?.index ?? 0} ${position?.number ?? 0}`;
+
+interface Selection {
+  sinceMs: number;
+  withoutTasks: boolean;
+  most: number;
+  isWanted: (event: ClusterEvent) => boolean;
+}
+
+/** Follows events until `abort`. `show` gets the newest first, at most once for each frame. */
+export async function followEvents(
+  { sinceMs, withoutTasks, most, isWanted }: Selection,
+  show: (events: ClusterEvent[]) => void,
+  abort?: AbortSignal,
+): Promise<void> {
   let after: EventPosition | undefined;
+  const events: ClusterEvent[] = [];
+  let isPending = false;
+  const draw = () => {
+    isPending = false;
+    if (!abort?.aborted) show(events.toReversed());
+  };
   const receive = ({ message }: EventsResponse) => {
     if (message.case !== "event") return;
     after = message.value.position;
-    if (isNotable(message.value)) changes.value = [message.value, ...changes.peek()].slice(0, MOST_CHANGES);
+    // Older managers do not know the option.
+    if ((withoutTasks && message.value.type === "task") || !isWanted(message.value)) return;
+    if (events.push(message.value) > most) events.shift();
+    if (!isPending) requestAnimationFrame(draw);
+    isPending = true;
   };
-  for (;;) {
-    const request = { sinceMs: BigInt(Date.now() - DAY_MS), after, follow: true };
+  while (!abort?.aborted) {
+    const request = { sinceMs: BigInt(sinceMs), after, follow: true, withoutTasks };
     // The banner reports a lost connection.
-    await stream(control.events, request, receive).catch(() => undefined);
+    await stream(control.events, request, receive, { abort }).catch(() => undefined);
     await sleep(2000);
   }
+}
+
+export function followChanges(): Promise<void> {
+  const selection = {
+    sinceMs: Date.now() - DAY_MS,
+    withoutTasks: true,
+    most: MOST_CHANGES,
+    isWanted: isNotable,
+  };
+  return followEvents(selection, (events) => (changes.value = events));
 }

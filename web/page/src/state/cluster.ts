@@ -33,6 +33,8 @@ export interface ServiceView {
 export interface NodeView {
   id: string;
   name: string;
+  /** The name, or the ID if another node has the same name. */
+  reference: string;
   node: Node;
   entry?: NodeEntry;
   isReady: boolean;
@@ -86,9 +88,11 @@ export const nodes = computed((): NodeView[] => {
     services.value.flatMap((view) => view.cells).filter((cell) => cell.look !== "complete"),
     (cell) => cell.task.nodeId,
   );
+  const byName = groupBy(nodes.values(), nodeName);
   const views = [...nodes.values()].map((node) => ({
     id: node.id,
     name: nodeName(node),
+    reference: byName.get(nodeName(node))?.length === 1 ? nodeName(node) : node.id,
     node,
     entry: nodeEntries.get(node.id),
     isReady: node.status?.state === NodeStatus_State.READY,
@@ -100,7 +104,9 @@ export const nodes = computed((): NodeView[] => {
 
 export const servicePath = (name: string, tab = "") =>
   `/services/${encodeURIComponent(name)}${tab && `/${tab}`}`;
-export const nodePath = (name: string) => `/nodes?q=${encodeURIComponent(name)}`;
+/** Leads to the list if several nodes have the name, or none. */
+export const nodePath = (reference: string) =>
+  `/nodes${nodes.peek().some((view) => view.reference === reference) ? "/" : "?q="}${encodeURIComponent(reference)}`;
 
 /** Returns the number of tasks in words, such as `2 of 3 running`. */
 export function summary({ service, counts, isJob, isUpdating }: ServiceView): string {

@@ -87,13 +87,13 @@ export const problems = computed((): Problem[] => {
     const isFailure = reasons.some((reason) => reason.topic === "failed") || head.since !== undefined;
     return reasons.length > 0 ? [{ ...head, since, isFailure, reasons }] : [];
   };
-  const ofNodes = nodes.value.flatMap(({ id, name, node, isReady }) => {
+  const ofNodes = nodes.value.flatMap(({ id, name, reference, node, isReady }) => {
     const since = isReady ? undefined : Number(node.status?.sinceMs);
     return problem({
       id,
       kind: "node",
       name,
-      path: nodePath(name),
+      path: nodePath(reference),
       headline: isReady ? "needs attention" : "is down",
       since,
     });

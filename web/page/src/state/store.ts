@@ -1,8 +1,9 @@
 // The objects of the cluster: followed by a watch, or without a quorum polled from one manager.
 
-import { batch, signal } from "@preact/signals";
+import { batch, computed, signal } from "@preact/signals";
 import { control, stream, unary } from "../connection/api";
 import { messageOf, repeat, sleep } from "../connection/polling";
+import { socketState } from "../connection/socket";
 import { WatchEvent_Kind, type NodeEntry, type ServiceEntry } from "../gen/control_pb";
 import type { Node, Object$, Service, Task } from "../gen/objects_pb";
 
@@ -24,6 +25,8 @@ export type Freshness =
 /** Undefined until the first complete state has arrived. Changes at most once for each frame. */
 export const objects = signal<Objects>();
 export const freshness = signal<Freshness>({ state: "loading" });
+/** False while the page may be outdated: actions are off then. */
+export const isLive = computed(() => freshness.value.state === "live" && socketState.value === "open");
 /** Number of changes of each service and its tasks, and of each node, by ID. */
 export const revisions = new Map<string, number>();
 
@@ -83,7 +86,7 @@ async function watch(): Promise<void> {
   const { promise: synced, resolve } = withResolver();
   const watching = stream(
     control.watch,
-    {},
+    { briefTasks: true },
     ({ message }) => {
       if (message.case === "current") apply(next, message.value, false);
       if (message.case === "synced") resolve();

@@ -1,16 +1,15 @@
 // CPU and memory over time. Each node keeps its own history.
 
 import { isPermitted, nodeApi, unary } from "../connection/api";
-import { usePolled } from "../connection/polling";
+import { loadEach, usePolled } from "../connection/polling";
 import { groupBy } from "../format";
 import type { GetMachineStateResponse, UsageSeries } from "../gen/reach_pb";
 import { nodes } from "./cluster";
-import { freshness, objects } from "./store";
+import { freshness } from "./store";
 
 export const MINUTE_MS = 60_000;
+export const HOUR_MS = 60 * MINUTE_MS;
 const POLL_MS = 30_000;
-const NODE_TIMEOUT_MS = 5000;
-const PARALLEL_NODES = 8;
 
 /** Answers by the ID of the node. */
 export interface FromNodes<T> {
@@ -27,16 +26,7 @@ function useNodes<T>(
   const isLive = freshness.value.state === "live";
   return usePolled(`${key} ${String(isLive)} ${ready.join()}`, POLL_MS, async (abort) => {
     if (!isLive) throw new Error("nodes are called through the leader");
-    const [answers, queue] = [new Map<string, T>(), [...ready]];
-    const work = async () => {
-      for (let id = queue.pop(); id !== undefined; id = queue.pop()) {
-        const answer = await call(id, AbortSignal.any([abort, AbortSignal.timeout(NODE_TIMEOUT_MS)])).catch(
-          () => undefined,
-        );
-        if (answer !== undefined) answers.set(id, answer);
-      }
-    };
-    await Promise.all(Array.from({ length: PARALLEL_NODES }, work));
+    const answers = await loadEach(ready, abort, call);
     const silent = nodes.peek().filter((view) => !answers.has(view.id));
     return { answers, silent: silent.map((view) => view.name) };
   }).value;
@@ -47,16 +37,16 @@ export interface History {
   series: UsageSeries[];
 }
 
-/** Returns the history of one service, or without a name that of all tasks and of the nodes themselves. */
-export function useHistory(lengthMs: number, service?: string): FromNodes<History> | undefined {
-  return useNodes(`${lengthMs} ${service ?? ""}`, async (node, abort) => {
-    const steps = service ? 120 : (objects.peek()?.tasks.size ?? 0) > 500 ? 12 : 60;
+/** Returns the history of some services, or without a list that of all tasks and of the nodes themselves. */
+export function useHistory(
+  lengthMs: number,
+  steps: number,
+  services?: string[],
+): FromNodes<History> | undefined {
+  return useNodes(`${lengthMs} ${services?.join() ?? ""}`, async (node, abort) => {
     const stepMs = Math.ceil(lengthMs / steps / MINUTE_MS) * MINUTE_MS;
-    const request = {
-      sinceMs: BigInt(Date.now() - lengthMs),
-      stepMs: BigInt(stepMs),
-      references: service ? [service] : [],
-    };
+    if (services?.length === 0) return { stepMs, series: [] };
+    const request = { sinceMs: BigInt(Date.now() - lengthMs), stepMs: BigInt(stepMs), references: services };
     return { stepMs, series: (await unary(nodeApi.getUsageHistory, request, { node, abort })).series };
   });
 }

@@ -1,18 +1,21 @@
 // One service: its heading and its tabs.
 
+import { ActionButtons } from "../../components/action-buttons";
 import { Cells } from "../../components/cells";
 import { Empty } from "../../components/empty";
-import { getVersions } from "../../connection/api";
+import { getVersions, isPermitted, nodeApi } from "../../connection/api";
 import { usePolled } from "../../connection/polling";
 import { sentence, withoutDigest } from "../../format";
+import { serviceActions } from "../../state/actions";
 import { servicePath, services, summary, type ServiceView } from "../../state/cluster";
 import { freshness } from "../../state/store";
 import { Logs } from "./logs";
 import { Overview } from "./overview";
 import { Settings } from "./settings";
+import { Shell } from "./shell";
 import { Versions } from "./versions";
 
-const TABS = ["", "logs", "versions", "settings"];
+const tabs = () => ["", "logs", ...(isPermitted(nodeApi.exec) ? ["shell"] : []), "versions", "settings"];
 
 export function Service({ name, tab }: { name: string; tab: string }) {
   const view = services.value.find((view) => view.name === name);
@@ -23,7 +26,7 @@ export function Service({ name, tab }: { name: string; tab: string }) {
         command="swarmctl service ls"
       />
     );
-  return <Tabs key={view.id} view={view} tab={TABS.includes(tab) ? tab : ""} />;
+  return <Tabs key={view.id} view={view} tab={tabs().includes(tab) ? tab : ""} />;
 }
 
 function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
@@ -34,7 +37,10 @@ function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
   return (
     <>
       <header class="service" data-logs={servicePath(name, "logs")}>
-        <h1>{name}</h1>
+        <div class="heading">
+          <h1>{name}</h1>
+          <ActionButtons actions={serviceActions(view)} />
+        </div>
         <p class="facts">
           <Cells cells={view.cells} />
           <span>{summary(view)}</span>
@@ -46,7 +52,7 @@ function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
           )}
         </p>
         <nav class="tabs" aria-label="Service">
-          {TABS.map((one) => (
+          {tabs().map((one) => (
             <a
               key={one}
               href={servicePath(name, one)}
@@ -60,6 +66,7 @@ function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
       </header>
       {tab === "" && <Overview view={view} versions={versions.value ?? []} />}
       {tab === "logs" && <Logs view={view} />}
+      {tab === "shell" && <Shell view={view} />}
       {tab === "versions" && <Versions name={name} versions={versions} />}
       {tab === "settings" && <Settings view={view} />}
     </>

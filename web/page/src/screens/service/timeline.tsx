@@ -4,7 +4,7 @@ import { useMemo } from "preact/hooks";
 import { describe, slotName } from "../../components/cells";
 import { Chart } from "../../components/chart";
 import { Choice } from "../../components/controls";
-import { HOUR_MS, Partial } from "../../components/service-list";
+import { Partial } from "../../components/service-list";
 import type { Version } from "../../connection/api";
 import { bytes, groupBy, now, percent, time } from "../../format";
 import type { Task } from "../../gen/objects_pb";
@@ -12,7 +12,16 @@ import { navigate, parameter } from "../../router";
 import { servicePath, type ServiceView } from "../../state/cluster";
 import { freshness, objects } from "../../state/store";
 import { isWanted, lookOf, slotOf, stateOf, type Look } from "../../state/tasks";
-import { curves, MINUTE_MS, stepOf, stepsOf, useHistory, type Curve, type Sample } from "../../state/usage";
+import {
+  curves,
+  MINUTE_MS,
+  stepOf,
+  stepsOf,
+  HOUR_MS,
+  useHistory,
+  type Curve,
+  type Sample,
+} from "../../state/usage";
 
 export const PERIODS = new Map([
   ["15m", { label: "Last 15 minutes", ms: 15 * MINUTE_MS }],
@@ -38,7 +47,7 @@ export function Timeline({ view, versions }: { view: ServiceView; versions: Vers
     freshness.value.state === "outdated" ? (freshness.value.asOf ?? freshness.value.lastChange) : undefined;
   const to = known ?? Math.max(now.value, Date.now());
   const from = to - lengthMs;
-  const usage = useHistory(lengthMs, view.name);
+  const usage = useHistory(lengthMs, 120, [view.name]);
   const [lines, total] = useMemo(() => {
     const histories = [...(usage?.answers.values() ?? [])];
     const peak = (curve: Curve) => Math.max(...[...curve.values()].map((sample) => sample.memory));

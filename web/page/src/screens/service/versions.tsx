@@ -1,10 +1,11 @@
 // The versions of a service, with their authors and differences.
 
-import { Command } from "../../components/command";
+import { ActionButtons } from "../../components/action-buttons";
 import { Empty } from "../../components/empty";
 import type { Version } from "../../connection/api";
 import type { Polled } from "../../connection/polling";
 import { time, withoutDigest } from "../../format";
+import { rollbackTo } from "../../state/actions";
 
 export function Versions({
   name,
@@ -50,12 +51,7 @@ export function Versions({
             {version.missing.length > 0 ? (
               <p class="muted">Needs removed objects: {version.missing.join(", ")}</p>
             ) : (
-              at > 0 && (
-                <details>
-                  <summary>Return to this version</summary>
-                  <Command text={`swarmctl service rollback --to ${version.number} ${name}`} />
-                </details>
-              )
+              at > 0 && <ActionButtons actions={[rollbackTo(name, version.number)]} />
             )}
           </div>
         </li>

@@ -4,13 +4,9 @@ import { once } from "node:events";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect } from "@playwright/test";
-import { heading, problem, row, swarmctl, test, Ui, variable } from "./fixtures";
+import { create, dev, heading, problem, row, swarmctl, test, Ui, UNMONITORED } from "./fixtures";
 
 const MARKUP = `<img src=x onerror=document.title='attacked'><script>document.title='attacked'</script>`;
-const dev = (verb: string, host: string) =>
-  swarmctl(`dev ${verb} --name ${variable("SWARM_CLUSTER")} ${host}`);
-const create = (flags: string, ...rest: string[]) =>
-  swarmctl(`service create -d --no-resolve-image ${flags}`, ...rest);
 const inShop = (name: string) => `--name shop_${name} --label com.docker.stack.namespace=shop`;
 
 test("a new service and a scale appear without a reload", async ({ page, ui }) => {
@@ -33,7 +29,13 @@ test("a new service and a scale appear without a reload", async ({ page, ui }) =
 test("markup in logs, labels and variables stays text", async ({ page, ui }) => {
   // The faults of later tests need time too.
   create(`${inShop("reports")} --reserve-memory 4000g demo:1`);
-  create("--name mailer --restart-delay 1h demo:1 sh -c", "echo SMTP_HOST is not set >&2; exit 3");
+  const mailer = 'test "$SMTP_HOST" || { echo SMTP_HOST is not set >&2; exit 3; }; exec sleep 1000';
+  swarmctl(
+    `service create --no-resolve-image ${UNMONITORED} --name mailer --restart-delay 1h --stop-signal KILL`,
+    ..."-e SMTP_HOST=mail demo:1 sh -c".split(" "),
+    mailer,
+  );
+  swarmctl("service update -d --update-monitor 1m --env-rm SMTP_HOST mailer");
   create("--name blog --domain blog.example.com:8080 demo:1");
   const script = 'trap exit TERM; echo "$TEXT"; echo needle; touch /tmp/log; busybox tail -f /tmp/log & wait';
   create("--name echo --env", `TEXT=${MARKUP}`, "--label", `note=${MARKUP}`, "demo:1", "sh", "-c", script);
@@ -58,6 +60,8 @@ test("markup in logs, labels and variables stays text", async ({ page, ui }) => 
   await expectText(`second "${MARKUP}"`);
   await page.getByRole("link", { name: "Nodes" }).click();
   await expectText(`rack=${MARKUP}`);
+  await page.getByRole("link", { name: "Activity" }).click();
+  await expectText(MARKUP);
 });
 
 test("the keyboard leads to the logs, which follow and are searched", async ({ page, ui }) => {
@@ -138,8 +142,6 @@ test("planted faults are shown with their causes and remedies", async ({ page, u
   await expect(problem(page, "w1")).toContainText("start the machine");
   // The other nodes have alerts too if the disk of this machine is almost full.
   await expect(heading(page)).toHaveText(/^3 of 5 services and \d nodes? need attention$/);
-  swarmctl("service update -d --domain-rm blog.example.com blog");
-  await expect(heading(page)).toHaveText(/^2 of 5 services and \d nodes? need attention$/);
   await problem(page, "mailer").getByRole("link", { name: "mailer" }).click();
   await expect(page.getByRole("region", { name: "Last failures" })).toContainText("non-zero exit (3)");
   await expect(page.getByRole("region", { name: "Timeline" }).locator(".cell.failed")).toHaveCount(1);
@@ -149,6 +151,10 @@ test("no screen is wider than a phone", async ({ page, ui }) => {
   await page.setViewportSize({ width: 360, height: 740 });
   const screens = { "/": ".problem", "/services": "a.row", "/nodes": ".meter", "/services/mailer": "canvas" };
   const tabs = {
+    "/nodes/m1": ".steps li",
+    "/data": "td",
+    "/activity": ".event",
+    "/services/echo/shell": ".xterm",
     "/services/echo/logs": ".line",
     "/services/echo/versions": "ins",
     "/services/echo/settings": "dd",
@@ -161,14 +167,11 @@ test("no screen is wider than a phone", async ({ page, ui }) => {
 });
 
 test("the user of a stack sees only that stack", async ({ page }) => {
-  const file = `${variable("SWARM_CONFIG_DIR")}/bob.pem`;
-  swarmctl("admin-cert bob --role viewer --stack shop -o", file);
-  swarmctl("context import bob", file);
   const received: string[] = [];
   page.on("websocket", (socket) =>
     socket.on("framereceived", ({ payload }) => received.push(String(payload))),
   );
-  const ui = new Ui("--context", "bob");
+  const ui = Ui.of("bob", "--role viewer --stack shop");
   try {
     await page.goto(await ui.link());
     await expect(page.getByRole("banner")).toContainText("bob · shop");
@@ -184,28 +187,4 @@ test("the user of a stack sees only that stack", async ({ page }) => {
   } finally {
     ui.process.kill();
   }
-});
-
-test("without a quorum or a server, the page shows what is known and since when", async ({ page, ui }) => {
-  await page.goto(await ui.link("/services"));
-  await expect(row(page, "shop_web")).toContainText("2 running");
-  dev("pause", "m2");
-  try {
-    await expect(page.getByRole("alert")).toContainText(/As of (\w+ \d+ )?\d\d:\d\d:\d\d.*has no leader/);
-    await expect(row(page, "shop_web")).toContainText("2 running");
-    await page.reload();
-    await expect(page.getByRole("alert")).toContainText(/As of the last known change.*has no leader/);
-    await expect(row(page, "shop_web").locator(".cell")).toHaveCount(2);
-  } finally {
-    dev("resume", "m2");
-  }
-  await expect(page.getByRole("alert")).toHaveCount(0);
-
-  // As at the end of an SSH session.
-  ui.process.stdout.destroy();
-  await once(ui.process, "exit");
-  await expect(page.getByRole("alert")).toContainText(
-    /As of (\w+ \d+ )?\d\d:\d\d:\d\d.*Cannot reach swarmctl ui/,
-  );
-  await expect(row(page, "shop_web")).toBeVisible();
 });

@@ -1,0 +1,257 @@
+// The preview of an action: its commands and their dry runs, and after Apply the real tasks.
+
+import { useEffect, useState } from "preact/hooks";
+import { dryRun, lineOf, permitted, run, type Plan, type Words } from "../connection/commands";
+import { messageOf, sleep } from "../connection/polling";
+import { session } from "../connection/socket";
+import { sentence } from "../format";
+import { opened, type Action, type Field } from "../state/actions";
+import { summary } from "../state/cluster";
+import { isLive, objects } from "../state/store";
+import { Command } from "./command";
+import { Dialog } from "./dialog";
+import { affectedBy, isWarning, Notes, Picture, Steps } from "./plan";
+
+const TYPING_MS = 300;
+const MOST_LINES = 200;
+const MOST_SERVICES = 6;
+
+interface Preview {
+  plan?: Plan;
+  error?: string;
+}
+
+interface Progress {
+  state: "running" | "done" | "failed";
+  /** IDs of the tasks from before. */
+  earlier: Set<string>;
+  lines: string[];
+  error?: string;
+}
+
+export function Sheet() {
+  const action = opened.value;
+  return action ? <Content key={action} action={action} /> : null;
+}
+
+/** Returns the dry run of each command; undefined until all of these commands have one. */
+function usePreviews(commands: Words[], attempt: number): Preview[] | undefined {
+  const key = JSON.stringify([commands, attempt]);
+  const [last, setLast] = useState<{ key: string; previews: Preview[] }>();
+  useEffect(() => {
+    const controller = new AbortController();
+    const load = async () => {
+      if (last) await sleep(TYPING_MS);
+      const previews: Preview[] = [];
+      for (const words of session.peek()?.hasDryRuns ? commands : []) {
+        const preview = dryRun(words, controller.signal).then((plan) => ({ plan }));
+        previews.push(await preview.catch((error: unknown) => ({ error: messageOf(error) })));
+      }
+      if (!controller.signal.aborted) setLast({ key, previews });
+    };
+    void load();
+    return () => controller.abort();
+  }, [key]);
+  return last?.key === key ? last.previews : undefined;
+}
+
+function Content({ action }: { action: Action }) {
+  const { title, description, field, loss } = action;
+  const [value, setValue] = useState(field?.initial ?? "");
+  const [confirmation, setConfirmation] = useState("");
+  const [attempt, setAttempt] = useState(0);
+  const [progress, setProgress] = useState<Progress>();
+  const isMissing = field && field.type !== "checkbox" && !field.placeholder && !value.trim();
+  const commands = isMissing ? [] : action.commands(value.trim());
+  const previews = usePreviews(commands, attempt);
+  const steps = previews?.flatMap((preview) => preview.plan?.steps ?? []) ?? [];
+  const subjects = commands
+    .filter((words) => words[0] === "service")
+    .map((words) => words.at(-1)?.replace(/=.*/, "") ?? "");
+  const views = affectedBy(steps, subjects);
+  const isEdit = commands.some(([, verb]) => verb !== "restart" && verb !== "run");
+  const stack = isEdit && views.find((view) => subjects.includes(view.name))?.stack;
+  const name = commands.find((words) => permitted(words)?.losesData)?.at(-1);
+  // A later command may be refused only because it needs the ones before it.
+  const isRefused = previews?.[0]?.error !== undefined;
+  const isReady =
+    isLive.value && !isMissing && previews && !isRefused && (name ?? confirmation) === confirmation;
+  const close = () => (opened.value = undefined);
+  const apply = async () => {
+    let current: Progress = { state: "running", earlier: new Set(objects.peek()?.tasks.keys()), lines: [] };
+    const update = (change: Partial<Progress>) => setProgress((current = { ...current, ...change }));
+    update({});
+    try {
+      for (const words of commands)
+        await run(words, confirmation, (line) => update({ lines: [...current.lines, line] }));
+      update({ state: "done" });
+    } catch (error) {
+      update({ state: "failed", error: messageOf(error) });
+    }
+  };
+  return (
+    <Dialog kind="sheet" label={title} onClose={close}>
+      <form
+        class={isLive.value ? "" : "outdated"}
+        onSubmit={(event) => {
+          event.preventDefault();
+          if (isReady && !progress) void apply();
+        }}
+      >
+        <div class="body">
+          <h2 tabIndex={-1} autofocus={!field}>
+            {title}
+          </h2>
+          {description && <p class="muted">{description}</p>}
+          {field && (
+            <Input field={field} value={value} onChange={setValue} isLocked={progress !== undefined} />
+          )}
+          {commands.map((words, at) => (
+            <Command key={at} text={lineOf(words)} />
+          ))}
+          {stack && (
+            <p class="muted">
+              The next deploy of stack {stack} may revert this, unless you change its file too.
+            </p>
+          )}
+          <h3>{progress ? "Tasks" : "Dry run"}</h3>
+          <Picture
+            views={views}
+            steps={progress && progress.state !== "running" ? [] : steps}
+            earlier={progress?.earlier}
+          />
+          {progress ? (
+            <>
+              {views.slice(0, MOST_SERVICES).map((view) => (
+                <p key={view.id}>
+                  <span class="name">{view.name}</span> <span class="muted">{summary(view)}</span>
+                </p>
+              ))}
+              {progress.error && <Refusal text={progress.error} />}
+              <Notes notes={progress.lines.filter(isWarning)} />
+              <details>
+                <summary>Output</summary>
+                <code class="output">{progress.lines.slice(-MOST_LINES).join("\n")}</code>
+              </details>
+            </>
+          ) : (
+            <Previews commands={commands} previews={previews} />
+          )}
+        </div>
+        {name !== undefined && !progress && !isRefused && (
+          <label class="loss">
+            <span>
+              {loss} Type <strong>{name}</strong> to confirm.
+            </span>
+            <input
+              autocapitalize="off"
+              spellcheck={false}
+              value={confirmation}
+              onInput={(event) => setConfirmation(event.currentTarget.value.trim())}
+            />
+          </label>
+        )}
+        <div class="buttons">
+          <span role="status" class={progress?.state === "failed" ? "name failure" : "muted"}>
+            {statusOf(progress)}
+          </span>
+          <button type="button" onClick={close}>
+            {progress ? "Close" : "Cancel"}
+          </button>
+          {isRefused && !progress && (
+            <button type="button" onClick={() => setAttempt(attempt + 1)}>
+              Try again
+            </button>
+          )}
+          {!progress && (
+            <button class={name === undefined ? "primary" : "primary danger"} disabled={!isReady}>
+              Apply
+            </button>
+          )}
+        </div>
+      </form>
+    </Dialog>
+  );
+}
+
+function statusOf(progress: Progress | undefined): string {
+  if (!isLive.value) return progress ? "Not live. The change may continue." : "Not live: actions are off.";
+  if (!progress) return "Nothing has changed yet.";
+  return { running: "Running. It continues if you close this.", done: "Applied.", failed: "Failed." }[
+    progress.state
+  ];
+}
+
+function Refusal({ text }: { text: string }) {
+  return (
+    <p class="refusal" role="alert">
+      {sentence(text)}
+    </p>
+  );
+}
+
+function Previews({ commands, previews }: { commands: Words[]; previews?: Preview[] }) {
+  if (!session.value?.hasDryRuns)
+    return <p class="note">Dry runs need a certificate that is not limited to stacks.</p>;
+  if (!previews)
+    return (
+      <p class="note" aria-busy="true">
+        Planning…
+      </p>
+    );
+  return (
+    <>
+      {previews.map(({ plan, error = "" }, at) => (
+        <div key={at}>
+          {previews.length > 1 && (
+            <code class="muted">
+              {commands[at]?.join(" ")}
+              {at > 0 && ", if it ran alone"}
+            </code>
+          )}
+          {plan ? <Steps plan={plan} /> : <Refusal text={error} />}
+        </div>
+      ))}
+    </>
+  );
+}
+
+interface InputProps {
+  field: Field;
+  value: string;
+  isLocked: boolean;
+  onChange: (value: string) => void;
+}
+
+function Input({ field: { type, label, placeholder }, value, isLocked, onChange }: InputProps) {
+  if (type === "checkbox")
+    return (
+      <label class="check">
+        <input
+          type="checkbox"
+          disabled={isLocked}
+          checked={value !== ""}
+          onChange={(event) => onChange(event.currentTarget.checked ? "on" : "")}
+        />
+        {label}
+      </label>
+    );
+  return (
+    <label class="field">
+      {label}
+      <input
+        {...(type === "number" ? { type, min: 0 } : { type })}
+        autofocus
+        autocapitalize="off"
+        spellcheck={false}
+        placeholder={placeholder}
+        disabled={isLocked}
+        value={value}
+        onFocus={(event) => {
+          if (type === "number") event.currentTarget.select();
+        }}
+        onInput={(event) => onChange(event.currentTarget.value)}
+      />
+    </label>
+  );
+}

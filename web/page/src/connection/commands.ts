@@ -1,0 +1,100 @@
+// Commands of swarmctl, which its server runs for the page. web/src/action.rs has the permitted ones.
+
+import { call, session } from "./socket";
+
+/** The words after `swarmctl`: a command, its flags, and its argument last. */
+export type Words = string[];
+
+/** A line of standard output or standard error, or the end. */
+interface Message {
+  output?: string;
+  note?: string;
+  code?: number;
+}
+
+/** A row of `--dry-run`. */
+export interface Step {
+  Step: number;
+  Action: string;
+  Name: string;
+  Node: string;
+  Image: string;
+  Reason: string;
+}
+
+export interface Plan {
+  steps: Step[];
+  notes: string[];
+}
+
+/** A line of `events --audit`. */
+export interface AuditRecord {
+  Type: string;
+  Action: string;
+  Actor: { ID: string; Attributes: Record<string, string> };
+  time: number;
+  Differences: { Field: string; Old: string; New: string }[];
+}
+
+/** Returns the server's description of a command, if the user may run it. */
+export const permitted = (words: Words) =>
+  session.value?.actions.find(({ command }) => command === words.slice(0, 2).join(" "));
+
+const quoted = (word: string) => (/^[\w.:/=,@+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+export const lineOf = (words: Words) => ["swarmctl", ...words].map(quoted).join(" ");
+
+/** Splits a step of a remedy, which the managers quote as `lineOf` does. Returns undefined for an instruction. */
+export function wordsOf(line: string): Words | undefined {
+  const words = line.match(/(?:'[^']*'|\\'|[^ '])+/g) ?? [];
+  const plain = (word: string) => word.replace(/'([^']*)'|\\(')/g, "$1$2");
+  return words[0] === "swarmctl" ? words.slice(1).map(plain) : undefined;
+}
+
+/** Passes on the messages of a process. Fails with its error message unless it exits with 0. */
+async function follow(
+  method: string,
+  request: string,
+  onMessage: (message: Message) => void,
+  abort?: AbortSignal,
+): Promise<void> {
+  const errors: string[] = [];
+  let code: number | undefined;
+  const receive = (bytes: Uint8Array) => {
+    const message = JSON.parse(new TextDecoder().decode(bytes)) as Message;
+    code = message.code;
+    if (message.note !== undefined && (errors.length > 0 || /^error: /i.test(message.note)))
+      errors.push(message.note.replace(/^error: /i, ""));
+    else onMessage(message);
+  };
+  await call({ method }, new TextEncoder().encode(request), receive, abort);
+  if (code !== 0) throw new Error(errors.join("\n").trim() || `swarmctl exited with code ${code ?? -1}`);
+}
+
+export function run(words: Words, confirmation: string, onLine: (line: string) => void): Promise<void> {
+  return follow("swarmctl/Run", JSON.stringify({ words, confirmation }), ({ output, note }) => {
+    const line = output ?? note;
+    if (line) onLine(line);
+  });
+}
+
+/** Returns the JSON lines of a command's output, and its notes. */
+async function read(method: string, request: string, abort: AbortSignal) {
+  const [rows, notes]: [unknown[], string[]] = [[], []];
+  const receive = ({ output, note }: Message) => {
+    if (output) rows.push(JSON.parse(output));
+    if (note) notes.push(note);
+  };
+  await follow(method, request, receive, abort);
+  return { rows, notes };
+}
+
+export async function dryRun(words: Words, abort: AbortSignal): Promise<Plan> {
+  const { rows, notes } = await read("swarmctl/Run", JSON.stringify({ words, isDryRun: true }), abort);
+  return { steps: rows as Step[], notes };
+}
+
+export async function readAuditLog(sinceMs: number, abort: AbortSignal) {
+  const { rows, notes } = await read("swarmctl/Audit", new Date(sinceMs).toISOString(), abort);
+  return { records: rows as AuditRecord[], notes };
+}

@@ -1,0 +1,244 @@
+// Data: volumes with the age of their copies, domains, secrets, configs and networks.
+
+import type { ComponentChildren } from "preact";
+import { ActionButtons } from "../components/action-buttons";
+import { matches, Search } from "../components/controls";
+import { Empty } from "../components/empty";
+import { ServiceLinks } from "../components/service-links";
+import { duration, now, time, withLocalTimes } from "../format";
+import type { DataEntry } from "../gen/control_pb";
+import type { Network } from "../gen/objects_pb";
+import { NetworkSpec_Driver, Port_Mode } from "../gen/specs_pb";
+import { parameter } from "../router";
+import { restore } from "../state/actions";
+import { nameOfNode, nodePath, services } from "../state/cluster";
+import { nameOf, useData, useSnapshots, type Data as Lists, type VolumeView } from "../state/data";
+
+const MOST_ROWS = 100;
+/** The axis of ages is logarithmic, from a second to a month. */
+const MONTH_MS = 30 * 86_400_000;
+
+export function Data() {
+  const { value, error } = useData();
+  return (
+    <>
+      <header class="heading">
+        <h1>Data</h1>
+        <Search label="Filter by name or service" />
+      </header>
+      {error && <Empty text={`The lists cannot be read: ${error}`} />}
+      {value ? <Sections lists={value} /> : !error && <div class="placeholder" aria-busy="true" />}
+    </>
+  );
+}
+
+function Sections({ lists }: { lists: Lists }) {
+  const volumes = lists.volumes.filter((view) => matches([view.name, ...view.services]));
+  const snapshots = useSnapshots(volumes.slice(0, MOST_ROWS).map((view) => view.name));
+  const usersOf = ({ id, spec }: Network) =>
+    services.value
+      .filter(({ service }) =>
+        spec?.ingress
+          ? service.endpoint?.ports.some((port) => port.mode === Port_Mode.INGRESS)
+          : service.spec?.task?.networks.some((one) => one.networkId === id),
+      )
+      .map((view) => view.name);
+  return (
+    <>
+      <Table
+        title="Volumes"
+        columns={["Node", "Services", "Snapshot", "Standby copy", "Backup", "Age: 1 s to 30 days", ""]}
+        command="swarmctl volume create NAME"
+        items={volumes}
+        row={(view) => volumeCells(view, snapshots)}
+      />
+      <Table
+        title="Domains"
+        columns={["Service", "Certificate"]}
+        command="swarmctl service update --domain-add app.example.com SERVICE"
+        items={lists.domains.filter(({ domain, service }) => matches([domain?.name ?? "", service]))}
+        row={({ domain, service, issuer, expiresMs, problem }) => [
+          `${domain?.name ?? ""}${domain?.path ?? ""}`,
+          <ServiceLinks names={[service]} />,
+          <>
+            {issuer ? `${issuer}, until ${time(expiresMs)}` : "the cluster's own authority"}
+            {problem && <p class="name warning">{withLocalTimes(problem)}</p>}
+          </>,
+        ]}
+      />
+      <DataTable title="Secrets" noun="secret" entries={lists.secrets} />
+      <DataTable title="Configs" noun="config" entries={lists.configs} />
+      <Table
+        title="Networks"
+        columns={["Services", "Subnets", "Kind"]}
+        command="swarmctl network create NAME"
+        items={lists.networks.filter((network) => matches([nameOf(network), ...usersOf(network)]))}
+        row={(network) => [
+          nameOf(network),
+          <ServiceLinks names={usersOf(network)} />,
+          <code>{network.subnets.map((subnet) => subnet.net).join(" ")}</code>,
+          [
+            NetworkSpec_Driver[network.spec?.driver ?? NetworkSpec_Driver.OVERLAY].toLowerCase(),
+            network.spec?.ingress && "published ports",
+            network.spec?.internal && "internal",
+            network.spec?.notEncrypted && "not encrypted",
+          ]
+            .filter(Boolean)
+            .join(", "),
+        ]}
+      />
+    </>
+  );
+}
+
+function volumeCells(
+  { name, volume, services, isShared, nodeId }: VolumeView,
+  snapshots?: Map<string, number>,
+) {
+  const { standby, backups, spec } = volume;
+  const snapshot = snapshots?.get(name);
+  const standbyAt = standby?.copy?.current ? now.value : Number(standby?.copy?.takenAtMs ?? 0);
+  const backupAt = Number(backups?.newestMs ?? 0);
+  const marks = Object.entries({ snapshot: snapshot ?? 0, standby: standbyAt, backup: backupAt }).filter(
+    ([, at]) => at > 0,
+  );
+  const left = (at: number) =>
+    Math.min(1, Math.log(Math.max(1, (now.value - at) / 1000)) / Math.log(MONTH_MS / 1000));
+  return [
+    name,
+    nodeId ? (
+      <a href={nodePath(nameOfNode(nodeId))}>{nameOfNode(nodeId)}</a>
+    ) : (
+      <span class="muted">{isShared ? "shared" : "no data yet"}</span>
+    ),
+    <ServiceLinks names={services} />,
+    snapshot === undefined ? (
+      <span class="muted">{snapshots ? "unknown" : "…"}</span>
+    ) : (
+      <Age kind="snapshot" at={snapshot} />
+    ),
+    <Age
+      kind="standby"
+      at={standbyAt}
+      text={
+        standby?.copy &&
+        `${standby.copy.current ? "current" : duration(now.value - standbyAt)} on ${nameOfNode(standby.nodeId)}`
+      }
+      problem={standby?.error || standby?.obstacle}
+      isDue={standby !== undefined}
+    />,
+    <Age
+      kind="backup"
+      at={backupAt}
+      problem={backups?.error}
+      isDue={!!(spec?.backup?.schedule || spec?.backup?.extendedSchedule)}
+    />,
+    marks.length > 0 && (
+      <span class="ages" aria-hidden="true">
+        {marks.map(([kind, at]) => (
+          <i key={kind} class={`copy ${kind}`} style={{ left: `${100 * left(at)}%` }} />
+        ))}
+      </span>
+    ),
+    (!!snapshot || backupAt > 0) && <ActionButtons actions={[restore(name)]} />,
+  ];
+}
+
+interface AgeProps {
+  kind: string;
+  /** 0: there is no copy. */
+  at: number;
+  text?: string;
+  problem?: string;
+  /** The volume is set up for this copy. */
+  isDue?: boolean;
+}
+
+function Age({ kind, at, text, problem, isDue }: AgeProps) {
+  return (
+    <>
+      {at > 0 ? (
+        <span title={time(at, true)}>
+          <i class={`copy ${kind}`} /> {text ?? duration(now.value - at)}
+        </span>
+      ) : (
+        <span class="muted">{isDue ? "not yet" : "none"}</span>
+      )}
+      {problem && <p class="name warning">{withLocalTimes(problem)}</p>}
+    </>
+  );
+}
+
+function DataTable({ title, noun, entries }: { title: string; noun: string; entries: DataEntry[] }) {
+  return (
+    <Table
+      title={title}
+      columns={["Services", "Version", "Changed"]}
+      command={`swarmctl ${noun} create NAME FILE`}
+      items={entries.filter((entry) => matches([nameOf(entry.object), ...entry.services]))}
+      row={({ object, services }) => [
+        nameOf(object),
+        <ServiceLinks names={services} />,
+        String(object?.revision || 1),
+        time(object?.meta?.updatedAtMs ?? 0),
+      ]}
+    />
+  );
+}
+
+interface TableProps<T> {
+  title: string;
+  /** Those after the name. */
+  columns: string[];
+  /** Creates the first item. */
+  command: string;
+  items: T[];
+  row: (item: T) => ComponentChildren[];
+}
+
+function Table<T>({ title, columns, command, items, row }: TableProps<T>) {
+  return (
+    <section aria-label={title}>
+      <h2>{title}</h2>
+      {items.length === 0 ? (
+        <p class="muted">
+          {parameter("q") ? (
+            "None matches the filter."
+          ) : (
+            <>
+              None yet: <code>{command}</code>
+            </>
+          )}
+        </p>
+      ) : (
+        <div class="panel rows">
+          <table class={title.toLowerCase()}>
+            <thead>
+              <tr>
+                {["Name", ...columns].map((column) => (
+                  <th key={column}>{column}</th>
+                ))}
+              </tr>
+            </thead>
+            <tbody>
+              {items.slice(0, MOST_ROWS).map((item, at) => (
+                <tr key={at} tabIndex={-1} data-item>
+                  {row(item).map((cell, column) => (
+                    <td key={column} class={column === 0 ? "name" : ""} data-label={columns[column - 1]}>
+                      {cell}
+                    </td>
+                  ))}
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+      {items.length > MOST_ROWS && (
+        <p class="note">
+          Showing {MOST_ROWS} of {items.length}. Use the filter to find the others.
+        </p>
+      )}
+    </section>
+  );
+}

@@ -1,0 +1,38 @@
+// The terminal emulator. It is a file of its own in the bundle, and loads with the first shell.
+
+import { FitAddon } from "@xterm/addon-fit";
+import { Terminal } from "@xterm/xterm";
+
+/** Opens a terminal that fills its parent until `abort`. */
+export async function openTerminal(parent: HTMLElement, abort: AbortSignal): Promise<Terminal> {
+  const fontFamily = '"JetBrains Mono", monospace';
+  // The terminal measures its font once.
+  await document.fonts.load(`13px ${fontFamily}`);
+  abort.throwIfAborted();
+  const { color, backgroundColor } = getComputedStyle(parent);
+  const terminal = new Terminal({
+    fontFamily,
+    fontSize: 13,
+    scrollback: 5000,
+    minimumContrastRatio: 4.5,
+    theme: {
+      foreground: color,
+      cursor: color,
+      background: backgroundColor,
+      selectionBackground: "#86a6ff66",
+    },
+    // The output of a task opens no links.
+    linkHandler: { activate: () => undefined },
+  });
+  const fit = new FitAddon();
+  terminal.loadAddon(fit);
+  terminal.open(parent);
+  fit.fit();
+  const observer = new ResizeObserver(() => fit.fit());
+  observer.observe(parent);
+  abort.addEventListener("abort", () => {
+    observer.disconnect();
+    terminal.dispose();
+  });
+  return terminal;
+}

@@ -1,0 +1,158 @@
+// What a user can do, as commands of swarmctl. The sheet shows them with their dry runs, and runs them.
+
+import { signal } from "@preact/signals";
+import { control, isPermitted, unary } from "../connection/api";
+import { permitted, wordsOf, type Words } from "../connection/commands";
+import { withoutDigest } from "../format";
+import type { Remedy } from "../gen/control_pb";
+import { Availability } from "../gen/specs_pb";
+import type { NodeView, ServiceView } from "./cluster";
+
+export interface Field {
+  type: "number" | "text" | "checkbox";
+  label: string;
+  /** A checkbox has `on`, or nothing. */
+  initial: string;
+  /** If there is one, the field may stay empty. */
+  placeholder?: string;
+}
+
+export interface Action {
+  /** Text of its button. */
+  label: string;
+  title: string;
+  description?: string;
+  field?: Field;
+  /** Returns the commands for a value of the field, in order. */
+  commands: (value: string) => Words[];
+  /** What it loses, if the server needs a confirmation. */
+  loss?: string;
+  /** Returns the action with details that cost a call. */
+  complete?: () => Promise<Action>;
+}
+
+/** The action in the sheet. */
+export const opened = signal<Action>();
+
+export async function open(action: Action): Promise<void> {
+  opened.value = (await action.complete?.().catch(() => undefined)) ?? action;
+}
+
+export const isOffered = (action: Action | false | undefined): action is Action =>
+  !!action && action.commands("").every(permitted);
+
+export function serviceActions({ name, service, isJob }: ServiceView): Action[] {
+  const mode = service.spec?.mode;
+  const command = (verb: string) => () => [["service", verb, name]];
+  const all: (Action | false)[] = [
+    mode?.case === "replicated" && {
+      label: "Scale",
+      title: `Scale ${name}`,
+      field: { type: "number", label: "Tasks", initial: String(mode.value.replicas) },
+      commands: (count) => [["service", "scale", `${name}=${count}`]],
+    },
+    {
+      label: "Change image",
+      title: `Change the image of ${name}`,
+      field: {
+        type: "text",
+        label: "Image",
+        initial: withoutDigest(service.spec?.task?.container?.image ?? ""),
+      },
+      commands: (image) => [["service", "update", "--image", image, name]],
+    },
+    isJob
+      ? { label: "Run now", title: `Run ${name} now`, commands: command("run") }
+      : { label: "Restart", title: `Restart ${name}`, commands: command("restart") },
+    (service.previousSpec !== undefined || service.pending.length > 0) && {
+      label: "Roll back",
+      title: `Roll back ${name}`,
+      description: "Undoes the last change of the service. Its data stays as it is.",
+      commands: command("rollback"),
+    },
+  ];
+  return all.filter(isOffered);
+}
+
+export const rollbackTo = (name: string, version: number): Action => ({
+  label: "Roll back",
+  title: `Roll back ${name} to version ${version}`,
+  commands: () => [["service", "rollback", "--to", String(version), name]],
+});
+
+export const drainCommand = (view: NodeView) => ["node", "update", "--availability", "drain", view.reference];
+
+function drain(view: NodeView): Action {
+  const action = { label: "Drain", title: `Drain ${view.name}`, commands: () => [drainCommand(view)] };
+  const complete = async (): Promise<Action> => {
+    if (!isPermitted(control.previewNodeLeave)) return action;
+    const { moves } = await unary(
+      control.previewNodeLeave,
+      { reference: view.id },
+      { abort: AbortSignal.timeout(5000) },
+    );
+    if (moves.length === 0) return action;
+    const names = moves.map(({ volume, nodeName }) => `${volume} to ${nodeName}`).join(", ");
+    return {
+      ...action,
+      field: {
+        type: "checkbox",
+        label: `First move the volumes that services would wait for: ${names}`,
+        initial: "on",
+      },
+      commands: (value) => [drainCommand(view).toSpliced(-1, 0, ...(value ? ["--move-volumes"] : []))],
+    };
+  };
+  return { ...action, complete };
+}
+
+export function nodeActions(view: NodeView): Action[] {
+  const { name, reference, node, isReady } = view;
+  const all: (Action | false)[] = [
+    node.spec?.availability !== Availability.ACTIVE && {
+      label: "Activate",
+      title: `Activate ${name}`,
+      description: "It accepts new tasks. Running tasks stay where they are.",
+      commands: () => [["node", "update", "--availability", "active", reference]],
+    },
+    node.spec?.availability !== Availability.DRAIN && drain(view),
+    !isReady && {
+      label: "Remove",
+      title: `Remove ${name}`,
+      loss: `Services lose the data of the volumes on ${name}. The host can return only by joining again.`,
+      commands: () => [["node", "rm", reference]],
+    },
+  ];
+  return all.filter(isOffered);
+}
+
+export const restore = (volume: string): Action => ({
+  label: "Restore",
+  title: `Restore ${volume}`,
+  field: {
+    type: "text",
+    label: "Snapshot or backup from before",
+    initial: "",
+    placeholder: "now; or 2h, 14:02",
+  },
+  loss: `Services lose all that they have written to ${volume} since then. The replaced data is kept on its node for 7 days.`,
+  commands: (at) => [["volume", "restore", ...(at ? ["--at", at] : []), volume]],
+});
+
+/** Returns undefined if a step is not a command, such as starting a machine. */
+export function ofRemedy(subject: string, { steps, effect }: Remedy): Action | undefined {
+  const commands = steps.map(wordsOf);
+  if (!commands.every((words) => words !== undefined)) return undefined;
+  // An update cannot succeed before the steps after it, so it must not wait for its tasks.
+  const detached = commands.map((words, at) =>
+    words[0] === "service" && words[1] === "update" && at < commands.length - 1
+      ? words.toSpliced(2, 0, "--detach")
+      : words,
+  );
+  return {
+    label: "Preview",
+    title: `Remedy for ${subject}`,
+    description: `Result: ${effect}.`,
+    commands: () => detached,
+  };
+}

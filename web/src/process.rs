@@ -1,0 +1,89 @@
+//! Runs the commands of pages, and passes on their output.
+
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+use tokio::process::Child;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tonic::Status;
+
+/// Most commands at a time, of all tabs.
+const MOST_PROCESSES: usize = 32;
+
+/// The running commands. They belong to the server, so that closing a tab does not interrupt the move of a volume.
+#[derive(Default)]
+pub(crate) struct Processes(Mutex<JoinSet<()>>);
+
+impl Processes {
+    /// Starts a command. The receiver gets `{"output": LINE}` and `{"note": LINE}` for standard output and error, and last
+    /// `{"code": EXIT_CODE}`. `only_reads`: the command is killed when the receiver is dropped.
+    pub(crate) fn start(&self, command: Command, only_reads: bool) -> Result<mpsc::Receiver<Value>, Status> {
+        let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        while tasks.try_join_next().is_some() {}
+        if tasks.len() >= MOST_PROCESSES {
+            return Err(Status::resource_exhausted(format!("{MOST_PROCESSES} commands are still running")));
+        }
+        let mut command = tokio::process::Command::from(command);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        let child = command.spawn().map_err(|e| Status::internal(format!("start swarmctl: {e}")))?;
+        let (sender, receiver) = mpsc::channel(64);
+        tasks.spawn(async move {
+            tokio::select! {
+                () = follow(child, &sender) => {}
+                () = sender.closed(), if only_reads => {}
+            }
+        });
+        Ok(receiver)
+    }
+}
+
+async fn follow(mut child: Child, sender: &mpsc::Sender<Value>) {
+    let (output, notes) = (child.stdout.take(), child.stderr.take());
+    tokio::join!(send_lines("output", output, sender), send_lines("note", notes, sender));
+    let code = child.wait().await.ok().and_then(|status| status.code());
+    // Without a code, a signal has ended it.
+    sender.send(json!({ "code": code.unwrap_or(-1) })).await.ok();
+}
+
+/// Reads to the end even if the page has gone, because a closed pipe would end the command.
+async fn send_lines(key: &str, pipe: Option<impl AsyncRead + Unpin>, sender: &mpsc::Sender<Value>) {
+    let Some(pipe) = pipe else { return };
+    let mut lines = BufReader::new(pipe).split(b'\n');
+    while let Ok(Some(line)) = lines.next_segment().await {
+        sender.send(json!({ key: String::from_utf8_lossy(&line) })).await.ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell(script: &str) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        command
+    }
+
+    #[tokio::test]
+    async fn lines_arrive_before_the_exit_code() {
+        let processes = Processes::default();
+        let mut messages = processes.start(shell("printf 'no \\377' >&2; exit 3"), false).unwrap();
+        assert_eq!(messages.recv().await, Some(json!({ "note": "no \u{fffd}" })));
+        assert_eq!(messages.recv().await, Some(json!({ "code": 3 })));
+    }
+
+    #[tokio::test]
+    async fn a_change_outlives_its_page_and_a_dry_run_does_not() {
+        let (processes, folder) = (Processes::default(), tempfile::tempdir().unwrap());
+        let done = folder.path().join("done");
+        // More than a pipe holds.
+        drop(processes.start(shell(&format!("seq 30000 && touch {}", done.display())), false).unwrap());
+        drop(processes.start(shell("exec sleep 1000"), true).unwrap());
+        let tasks = processes.0.into_inner().unwrap();
+        tokio::time::timeout(std::time::Duration::from_secs(60), tasks.join_all()).await.unwrap();
+        assert!(done.exists());
+    }
+}
