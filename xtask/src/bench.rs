@@ -4,13 +4,16 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::package;
 use crate::program::{built, cargo, show};
+use crate::{package, web};
 
 pub fn run(words: &[&str]) -> Result<()> {
     package::install(package::BUILD)?;
     package::install(package::DEMO)?;
     package::install(package::BENCH)?;
+    if web::has_node() {
+        web::install()?;
+    }
     cargo(&["build", "--release", "-p", "swarm-node", "-p", "swarm-worker-shim", "-p", "swarm-ctl"])?;
     cargo(&["build", "--release", "-p", "swarm-manager-core", "--example", "schedule_bench"])?;
     let names = ["-p", "swarm-worker-network-dns", "--features", "testing", "--example", "dns_bench"];

@@ -52,7 +52,10 @@ pub const ARM64: &[Need] = &[
     need("libc6-dev-arm64-cross", "/usr/aarch64-linux-gnu/include/stdlib.h", "C library for arm64"),
 ];
 
-pub const BENCH: &[Need] = &[need("nftables", "nft", "flushes and lists firewall rules")];
+pub const BENCH: &[Need] = &[
+    need("nftables", "nft", "flushes and lists firewall rules"),
+    need("chromium", "chromium", "browser for the web interface"),
+];
 
 /// Small command-line tools, which the quick tests may install.
 pub const TEST_TOOLS: &[Need] = &[

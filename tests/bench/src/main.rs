@@ -33,6 +33,7 @@ mod size;
 mod standby;
 mod start;
 mod table;
+mod ui;
 mod web_server;
 mod writes;
 
@@ -64,6 +65,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   api        `docker service ls` and `docker ps`, against dockerd
   reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
   stack      `stack deploy` of 50 services until they are submitted, against Docker Swarm
+  ui         the web interface with 500 services and 5 000 tasks: first picture, scrolling, a change, ten tabs
   images     pull of 200 MB in ten layers, build of ten steps, against dockerd
   standby    age of a standby copy, freeze and CPU with 50 000 files and with 100 000 extents, written and idle
   http       requests by HTTPS through the proxy of a node, against nginx and haproxy; Caddy and Traefik if in PATH
@@ -110,6 +112,7 @@ const BENCHES: &[(&str, Bench)] = &[
     ("api", |order| Box::pin(client::api(order))),
     ("reach", |order| Box::pin(client::reach(order))),
     ("stack", |order| Box::pin(client::stack(order))),
+    ("ui", |order| Box::pin(ui::run(order))),
     ("images", |order| Box::pin(images::run(order))),
     ("standby", |order| Box::pin(standby::files(order))),
     ("standby", |order| Box::pin(standby::extents(order))),

@@ -8,7 +8,7 @@ mod client;
 mod deaths;
 mod floor;
 mod names;
-mod nodes;
+pub(crate) mod nodes;
 mod paths;
 mod proxy;
 mod repair;
@@ -50,6 +50,7 @@ pub(crate) fn part(word: &str, words: &[String]) -> Option<Result<()>> {
         client::WORD => client::run,
         client::SOURCE => client::pour,
         nodes::WORD => nodes::run,
+        crate::ui::WORD => crate::ui::simulate,
         _ => return None,
     };
     Some(spot::end_with_parent().and_then(|()| part(words)))

@@ -130,13 +130,14 @@ impl Host {
     }
 }
 
-struct Cluster {
+/// The daemons of all nodes.
+pub(crate) struct Cluster {
     hosts: Vec<Host>,
-    api: Api,
+    pub(crate) api: Api,
 }
 
 impl Cluster {
-    async fn start(disk: &Path, memory: &Path, managers: usize, nodes: usize) -> Result<Cluster> {
+    pub(crate) async fn start(disk: &Path, memory: &Path, managers: usize, nodes: usize) -> Result<Cluster> {
         let mut hosts = Vec::new();
         for n in 0..nodes {
             let dir = if n < managers { disk } else { memory };
@@ -160,6 +161,11 @@ impl Cluster {
             try_join_all(some.iter().map(|host| host.join(&tokens.worker, &first.addr))).await?;
         }
         Ok(Cluster { hosts, api })
+    }
+
+    /// Returns the socket of the first manager.
+    pub(crate) fn socket(&self) -> &Path {
+        &self.hosts[0].socket
     }
 
     /// Creates a network, and a service with a task on each node.
@@ -193,7 +199,7 @@ impl Cluster {
     }
 
     /// Waits until every node has a session, which begins after its join.
-    async fn joined(&self) -> Result<()> {
+    pub(crate) async fn joined(&self) -> Result<()> {
         let end = Instant::now() + LIMIT;
         loop {
             let listed = self.api.control.clone().list_nodes(v1::ListNodesRequest::default()).await;
