@@ -45,6 +45,8 @@ export function App() {
   }, [count, label, title]);
   if (socketState.value === "refused") return <Login />;
   const isOutdated = freshness.value.state === "outdated" || socketState.value === "closed";
+  // The only screen that is of use without tasks.
+  const isList = screen === "services" && name === undefined && !url.value.searchParams.has("show");
   const status = isOutdated ? "not live" : freshness.value.state === "live" ? "live" : "connecting";
   return (
     <>
@@ -65,7 +67,7 @@ export function App() {
       </header>
       {isOutdated && <Banner />}
       <main class={isOutdated ? "outdated" : ""}>
-        {objects.value ? (
+        {objects.value && (freshness.value.state !== "loading" || isList) ? (
           <Screen screen={screen} name={name} tab={tab} />
         ) : (
           !isOutdated && <div class="placeholder" aria-busy="true" />

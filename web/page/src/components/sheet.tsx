@@ -1,7 +1,7 @@
 // The preview of an action: its commands and their dry runs, and after Apply the real tasks.
 
 import { useEffect, useState } from "preact/hooks";
-import { dryRun, lineOf, permitted, run, type Plan, type Words } from "../connection/commands";
+import { dryRun, lineOf, permitted, run, type Plan, type Step, type Words } from "../connection/commands";
 import { messageOf, sleep } from "../connection/polling";
 import { session } from "../connection/socket";
 import { sentence } from "../format";
@@ -23,6 +23,7 @@ interface Preview {
 
 interface Progress {
   state: "running" | "done" | "failed";
+  steps: Step[];
   /** IDs of the tasks from before. */
   earlier: Set<string>;
   lines: string[];
@@ -34,9 +35,9 @@ export function Sheet() {
   return action ? <Content key={action} action={action} /> : null;
 }
 
-/** Returns the dry run of each command; undefined until all of these commands have one. */
-function usePreviews(commands: Words[], attempt: number): Preview[] | undefined {
-  const key = JSON.stringify([commands, attempt]);
+/** Returns the dry run of each command; undefined until all have one. A new `revision` repeats them. */
+function usePreviews(commands: Words[], revision: string): Preview[] | undefined {
+  const key = JSON.stringify([commands, revision]);
   const [last, setLast] = useState<{ key: string; previews: Preview[] }>();
   useEffect(() => {
     const controller = new AbortController();
@@ -63,11 +64,13 @@ function Content({ action }: { action: Action }) {
   const [progress, setProgress] = useState<Progress>();
   const isMissing = field && field.type !== "checkbox" && !field.placeholder && !value.trim();
   const commands = isMissing ? [] : action.commands(value.trim());
-  const previews = usePreviews(commands, attempt);
-  const steps = previews?.flatMap((preview) => preview.plan?.steps ?? []) ?? [];
   const subjects = commands
     .filter((words) => words[0] === "service")
     .map((words) => words.at(-1)?.replace(/=.*/, "") ?? "");
+  // After a change by someone else, a rollback would undo that one instead.
+  const changedAt = affectedBy([], subjects).map((view) => view.service.specAt);
+  const previews = usePreviews(progress ? [] : commands, `${attempt} ${changedAt.join()}`);
+  const steps = progress?.steps ?? previews?.flatMap((preview) => preview.plan?.steps ?? []) ?? [];
   const views = affectedBy(steps, subjects);
   const isEdit = commands.some(([, verb]) => verb !== "restart" && verb !== "run");
   const stack = isEdit && views.find((view) => subjects.includes(view.name))?.stack;
@@ -78,7 +81,12 @@ function Content({ action }: { action: Action }) {
     isLive.value && !isMissing && previews && !isRefused && (name ?? confirmation) === confirmation;
   const close = () => (opened.value = undefined);
   const apply = async () => {
-    let current: Progress = { state: "running", earlier: new Set(objects.peek()?.tasks.keys()), lines: [] };
+    let current: Progress = {
+      state: "running",
+      steps,
+      earlier: new Set(objects.peek()?.tasks.keys()),
+      lines: [],
+    };
     const update = (change: Partial<Progress>) => setProgress((current = { ...current, ...change }));
     update({});
     try {

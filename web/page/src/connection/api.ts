@@ -26,7 +26,7 @@ export function isPermitted(method: DescMethod): boolean {
 export function stream<I extends DescMessage, O extends DescMessage>(
   method: Method<I, O>,
   request: MessageInitShape<I>,
-  onMessage: (message: MessageShape<O>) => void,
+  onMessage: (message: MessageShape<O>) => unknown,
   { abort, onOpen, ...target }: Options<I> = {},
 ): Promise<void> {
   const encode = (one: MessageInitShape<I>) => toBinary<I>(method.input, create<I>(method.input, one));

@@ -53,7 +53,9 @@ interface Call {
   /** Bytes needed before the next message can be complete. */
   needed: number;
   uncredited: number;
-  onMessage: (message: Uint8Array) => void;
+  /** Returns a promise if the server must wait until the message is processed. */
+  onMessage: (message: Uint8Array) => unknown;
+  processed?: unknown;
   end: (error?: Error) => void;
 }
 
@@ -133,7 +135,9 @@ function receive(frame: ArrayBuffer): void {
     if (call.uncredited >= CREDIT_BYTES) {
       const amount = new Uint8Array(4);
       new DataView(amount.buffer).setUint32(0, call.uncredited);
-      send(CREDIT, id, amount);
+      void Promise.resolve(call.processed).then(() => {
+        if (calls.has(id)) send(CREDIT, id, amount);
+      });
       call.uncredited = 0;
     }
   }
@@ -146,7 +150,7 @@ function deliver(id: number, call: Call): void {
     const length = rest.length < HEADER_BYTES ? 0 : new DataView(rest.buffer, rest.byteOffset).getUint32(1);
     call.needed = HEADER_BYTES + length;
     if (rest.length < call.needed) break;
-    call.onMessage(rest.subarray(HEADER_BYTES, call.needed));
+    call.processed = call.onMessage(rest.subarray(HEADER_BYTES, call.needed));
     rest = rest.subarray(call.needed);
   }
   call.pieces = [rest];

@@ -22,7 +22,7 @@ export type Freshness =
   /** `asOf`: the last contact with a leader. If the page has had none, `lastChange` is the newest time in the data. */
   | { state: "outdated"; reason: string; asOf?: number; lastChange?: number };
 
-/** Undefined until the first complete state has arrived. Changes at most once for each frame. */
+/** While `freshness` is loading, it is undefined or has only services. Changes at most once for each frame. */
 export const objects = signal<Objects>();
 export const freshness = signal<Freshness>({ state: "loading" });
 /** False while the page may be outdated: actions are off then. */
@@ -59,6 +59,7 @@ function publish(next: Objects, state: Freshness): void {
 }
 
 export async function followCluster(): Promise<never> {
+  void showServicesEarly().catch(() => undefined);
   // Also confirms that the leader answers, while nothing changes.
   void repeat(NODES_POLL_MS, async () => {
     if (freshness.peek().state !== "live") return;
@@ -77,6 +78,14 @@ export async function followCluster(): Promise<never> {
       await sleep(1000);
     }
   }
+}
+
+/** In a large cluster, the list of services arrives long before the last task. */
+async function showServicesEarly(): Promise<void> {
+  const early = empty();
+  await listServices(early, false);
+  for (const { service } of early.counts.values()) if (service) early.services.set(service.id, service);
+  if (freshness.peek().state === "loading") objects.value = early;
 }
 
 /** Follows the cluster until an error. The old objects stay visible until the new ones are complete. */

@@ -89,7 +89,9 @@ async function attach(parent: HTMLElement, task: Task, program: string, abort: A
     { message: { case: "start", value: start } },
     ({ message }) => {
       if (message.case === "exitCode") code = message.value;
-      else if (message.case) terminal.write(message.value);
+      if (message.case !== "stdout" && message.case !== "stderr") return undefined;
+      // Without waiting, a flood of output would queue up in front of the answer to Ctrl-C.
+      return new Promise<void>((resolve) => terminal.write(message.value, resolve));
     },
     {
       node: task.nodeId,
