@@ -16,14 +16,17 @@ const megabytes = () =>
   (Number(/RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1024) / 1e6;
 
 /**
- * Runs in the page. Returns the time of the frame after the one in which a row has got this number of cells.
+ * Runs in the page. Returns the times of the frames after a row has appeared, and after it has got this number of cells.
  * @param {[string, number]} wanted
  */
 async function drawn([row, count]) {
   const frame = () => new Promise(requestAnimationFrame);
+  while (!document.querySelector(row)) await frame();
+  await frame();
+  const rows = performance.now();
   while (document.querySelectorAll(`${row} .cell`).length !== count) await frame();
   await frame();
-  return { sinceLoad: performance.now(), at: Date.now() };
+  return { rows, cells: performance.now(), at: Date.now() };
 }
 
 /** Runs in the page. Scrolls through the list at 6000 px/s, and returns the length of each frame. */
@@ -57,17 +60,22 @@ try {
   const before = megabytes();
   let most = before;
   const sampler = setInterval(() => (most = Math.max(most, megabytes())), 10);
-  const first = await open(link);
-  const others = await Promise.all(Array.from({ length: 9 }, () => open()));
+  const pages = [await open(link)];
+  while (pages.length < 10) pages.push(await open());
+  await sleep(6000);
+  const tabs = [most - before];
+  await Promise.all(pages.map(({ page }) => page.close()));
+  const again = await Promise.all(pages.map(() => open()));
   await sleep(6000);
   clearInterval(sampler);
-  for (const { page } of [first, ...others]) await page.close();
+  await Promise.all(again.map(({ page }) => page.close()));
 
-  const firstPicture = [];
+  const [firstPicture, allTasks] = [/** @type {number[]} */ ([]), /** @type {number[]} */ ([])];
   for (let round = 0; round < Number(repetitions); round++) {
     await sleep(1000);
-    const { page, sinceLoad } = await open();
-    firstPicture.push(sinceLoad);
+    const { page, rows, cells } = await open();
+    firstPicture.push(rows);
+    allTasks.push(cells);
     await page.close();
   }
 
@@ -85,7 +93,7 @@ try {
     await promisify(execFile)(swarmctl, ["service", "scale", "-d", `app0_part0=${count}`]);
     change.push((await visible).at - start);
   }
-  console.log(JSON.stringify({ firstPicture, frame, change, tabs: [most - before] }));
+  console.log(JSON.stringify({ firstPicture, allTasks, frame, change, tabs, tabsAtOnce: [most - before] }));
 } finally {
   await browser.close();
   ui.kill();

@@ -41,15 +41,17 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     nodes.kill().await.context("stop the nodes")?;
     ensure!(output.status.success(), "the browser: {}", output.status);
     let mut figures: BTreeMap<String, Vec<f64>> = serde_json::from_slice(&output.stdout)?;
-    let mut row = |key: &str, name: &str, unit, most| {
+    let mut row = |key: &str, name: &str, unit, target| {
         let values = figures.remove(key).with_context(|| format!("no figure for {key}"))?;
-        anyhow::Ok(Row::new(name, unit, Sample::of(values)).target(Target::AtMost(most)))
+        anyhow::Ok(Row::new(name, unit, Sample::of(values)).target(target))
     };
     Ok(vec![
-        row("firstPicture", "ui, 5 000 tasks: first picture", Unit::Milliseconds, 1000.0)?,
-        row("frame", "  frame while scrolling, p99", Unit::Milliseconds, 50.0)?.p99(),
-        row("change", "  `service scale` started -> visible", Unit::Milliseconds, 200.0)?,
-        row("tabs", "  memory of the daemons for ten tabs", Unit::Megabytes, 10.0)?,
+        row("firstPicture", "ui, 5 000 tasks: first picture", Unit::Milliseconds, Target::AtMost(1000.0))?,
+        row("allTasks", "  with all tasks", Unit::Milliseconds, Target::None)?,
+        row("frame", "  frame while scrolling, p99", Unit::Milliseconds, Target::AtMost(50.0))?.p99(),
+        row("change", "  `service scale` started -> visible", Unit::Milliseconds, Target::AtMost(200.0))?,
+        row("tabs", "  memory of the daemons for ten tabs", Unit::Megabytes, Target::AtMost(10.0))?,
+        row("tabsAtOnce", "  if they open at once", Unit::Megabytes, Target::AtMost(10.0))?,
     ])
 }
 
