@@ -89,7 +89,7 @@ function drain(view: NodeView): Action {
     const { moves } = await unary(
       control.previewNodeLeave,
       { reference: view.id },
-      { abort: AbortSignal.timeout(5000) },
+      { abort: AbortSignal.timeout(20_000) },
     );
     if (moves.length === 0) return action;
     const names = moves.map(({ volume, nodeName }) => `${volume} to ${nodeName}`).join(", ");
