@@ -117,7 +117,7 @@ test("a drain moves the volume and the tasks of a node", async ({ page, ui }) =>
   await volume.getByRole("link", { name: "m2" }).click();
   const loss = page.getByRole("region", { name: "If this host is lost" });
   await expect(loss).toContainText("orders loses all its data");
-  await expect(loss).toContainText("The quorum is lost");
+  await expect(loss).toContainText("The quorum would be lost");
   await button(page, "Drain").click();
   await expect(sheet(page)).toContainText("swarmctl node update --availability drain --move-volumes m2");
   await expect(sheet(page)).toContainText(/move orders to m1.*start db.1 on m1/);

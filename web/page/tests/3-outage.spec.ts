@@ -12,6 +12,9 @@ test("without a quorum or a server, the page shows what is known and since when"
     await page.reload();
     await expect(page.getByRole("alert")).toContainText(/As of the last known change.*has no leader/);
     await expect(row(page, "shop_web").locator(".cell")).toHaveCount(2);
+    await page.keyboard.press("4");
+    await expect(page.getByRole("row", { name: "orders" })).toContainText("m1");
+    await page.keyboard.press("2");
   } finally {
     dev("resume", "m2");
   }

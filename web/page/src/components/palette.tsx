@@ -20,7 +20,7 @@ interface Entry {
   target: string | Action;
 }
 
-function entries(data: Data | undefined): Entry[] {
+function entries(data: Data): Entry[] {
   const link = (kind: string, text: string, target: string) => ({ kind, text, target });
   const inData = (kind: string, names: string[] = []) =>
     names.map((name) => link(kind, name, `/data?q=${encodeURIComponent(name)}`));
@@ -35,18 +35,18 @@ function entries(data: Data | undefined): Entry[] {
     ...stacks.map((stack) => link("stack", stack, `/services?q=${encodeURIComponent(`${stack}_`)}`)),
     ...inData(
       "volume",
-      data?.volumes.map(({ name }) => name),
+      data.volumes.value?.map(({ name }) => name),
     ),
-    ...inData("domain", [...new Set(data?.domains.map(({ domain }) => domain?.name ?? ""))]),
+    ...inData("domain", [...new Set(data.domains.value?.map(({ domain }) => domain?.name ?? ""))]),
     ...inData(
       "secret",
-      data?.secrets.map(({ object }) => nameOf(object)),
+      data.secrets.value?.map(({ object }) => nameOf(object)),
     ),
     ...inData(
       "config",
-      data?.configs.map(({ object }) => nameOf(object)),
+      data.configs.value?.map(({ object }) => nameOf(object)),
     ),
-    ...inData("network", data?.networks.map(nameOf)),
+    ...inData("network", data.networks.value?.map(nameOf)),
     ...services.value.map(({ name }) => link("", `Logs of ${name}`, servicePath(name, "logs"))),
     ...(isPermitted(nodeApi.exec) ? services.value : []).map(({ name }) =>
       link("", `Shell in ${name}`, servicePath(name, "shell")),
@@ -78,7 +78,7 @@ function search(all: Entry[], query: string): Entry[] {
 export function Palette() {
   const [query, setQuery] = useState("");
   const [wanted, setWanted] = useState(0);
-  const results = search(entries(useData().value), query).slice(0, MOST_RESULTS);
+  const results = search(entries(useData()), query).slice(0, MOST_RESULTS);
   const selected = Math.min(wanted, results.length - 1);
   const close = () => (isPaletteOpen.value = false);
   const choose = ({ target }: Entry) => {

@@ -3,8 +3,8 @@
 import type { ComponentChildren } from "preact";
 import { ActionButtons } from "../components/action-buttons";
 import { matches, Search } from "../components/controls";
-import { Empty } from "../components/empty";
 import { ServiceLinks } from "../components/service-links";
+import type { Polled } from "../connection/polling";
 import { duration, now, time, withLocalTimes } from "../format";
 import type { DataEntry } from "../gen/control_pb";
 import type { Network } from "../gen/objects_pb";
@@ -12,28 +12,16 @@ import { NetworkSpec_Driver, Port_Mode } from "../gen/specs_pb";
 import { parameter } from "../router";
 import { restore } from "../state/actions";
 import { nameOfNode, nodePath, services } from "../state/cluster";
-import { nameOf, useData, useSnapshots, type Data as Lists, type VolumeView } from "../state/data";
+import { nameOf, useData, useSnapshots, type VolumeView } from "../state/data";
 
 const MOST_ROWS = 100;
 /** The axis of ages is logarithmic, from a second to a month. */
 const MONTH_MS = 30 * 86_400_000;
 
 export function Data() {
-  const { value, error } = useData();
-  return (
-    <>
-      <header class="heading">
-        <h1>Data</h1>
-        <Search label="Filter by name or service" />
-      </header>
-      {error && <Empty text={`The lists cannot be read: ${error}`} />}
-      {value ? <Sections lists={value} /> : !error && <div class="placeholder" aria-busy="true" />}
-    </>
-  );
-}
-
-function Sections({ lists }: { lists: Lists }) {
-  const volumes = lists.volumes.filter((view) => matches([view.name, ...view.services]));
+  const lists = useData();
+  const isShown = (view: VolumeView) => matches([view.name, ...view.services]);
+  const volumes = lists.volumes.value?.filter(isShown) ?? [];
   const snapshots = useSnapshots(volumes.slice(0, MOST_ROWS).map((view) => view.name));
   const usersOf = ({ id, spec }: Network) =>
     services.value
@@ -45,18 +33,24 @@ function Sections({ lists }: { lists: Lists }) {
       .map((view) => view.name);
   return (
     <>
+      <header class="heading">
+        <h1>Data</h1>
+        <Search label="Filter by name or service" />
+      </header>
       <Table
         title="Volumes"
         columns={["Node", "Services", "Snapshot", "Standby copy", "Backup", "Age: 1 s to 30 days", ""]}
         command="swarmctl volume create NAME"
-        items={volumes}
+        list={lists.volumes}
+        isShown={isShown}
         row={(view) => volumeCells(view, snapshots)}
       />
       <Table
         title="Domains"
         columns={["Service", "Certificate"]}
         command="swarmctl service update --domain-add app.example.com SERVICE"
-        items={lists.domains.filter(({ domain, service }) => matches([domain?.name ?? "", service]))}
+        list={lists.domains}
+        isShown={({ domain, service }) => matches([domain?.name ?? "", service])}
         row={({ domain, service, issuer, expiresMs, problem }) => [
           `${domain?.name ?? ""}${domain?.path ?? ""}`,
           <ServiceLinks names={[service]} />,
@@ -72,7 +66,8 @@ function Sections({ lists }: { lists: Lists }) {
         title="Networks"
         columns={["Services", "Subnets", "Kind"]}
         command="swarmctl network create NAME"
-        items={lists.networks.filter((network) => matches([nameOf(network), ...usersOf(network)]))}
+        list={lists.networks}
+        isShown={(network) => matches([nameOf(network), ...usersOf(network)])}
         row={(network) => [
           nameOf(network),
           <ServiceLinks names={usersOf(network)} />,
@@ -169,13 +164,14 @@ function Age({ kind, at, text, problem, isDue }: AgeProps) {
   );
 }
 
-function DataTable({ title, noun, entries }: { title: string; noun: string; entries: DataEntry[] }) {
+function DataTable({ title, noun, entries }: { title: string; noun: string; entries: Polled<DataEntry[]> }) {
   return (
     <Table
       title={title}
       columns={["Services", "Version", "Changed"]}
       command={`swarmctl ${noun} create NAME FILE`}
-      items={entries.filter((entry) => matches([nameOf(entry.object), ...entry.services]))}
+      list={entries}
+      isShown={(entry) => matches([nameOf(entry.object), ...entry.services])}
       row={({ object, services }) => [
         nameOf(object),
         <ServiceLinks names={services} />,
@@ -192,15 +188,20 @@ interface TableProps<T> {
   columns: string[];
   /** Creates the first item. */
   command: string;
-  items: T[];
+  list: Polled<T[]>;
+  isShown: (item: T) => boolean;
   row: (item: T) => ComponentChildren[];
 }
 
-function Table<T>({ title, columns, command, items, row }: TableProps<T>) {
+function Table<T>({ title, columns, command, list, isShown, row }: TableProps<T>) {
+  const items = list.value?.filter(isShown) ?? [];
   return (
     <section aria-label={title}>
       <h2>{title}</h2>
-      {items.length === 0 ? (
+      {list.error && <p class="muted">Cannot be read now: {list.error}.</p>}
+      {!list.value ? (
+        !list.error && <p class="muted">…</p>
+      ) : items.length === 0 ? (
         <p class="muted">
           {parameter("q") ? (
             "None matches the filter."

@@ -111,12 +111,12 @@ function Quorum({ view }: { view: NodeView }) {
       <span class="name failure">It is the only manager: the cluster must be restored from a backup.</span>
     );
   const left = managers.filter((one) => one.id !== view.id && one.entry?.manager?.reachable).length;
-  const text = `${left} of ${counted(managers.length, "manager")} would be left`;
+  const text = `${left} of ${counted(managers.length, "manager")} left`;
   return 2 * left > managers.length ? (
-    <>The quorum holds: {text}.</>
+    <>The quorum would hold: {text}.</>
   ) : (
     <span class="name failure">
-      The quorum is lost: {text}. Tasks are not replaced, and nothing can be changed.
+      The quorum would be lost: {text}. No task could be replaced, and nothing changed.
     </span>
   );
 }

@@ -6,10 +6,11 @@ import { compare } from "../format";
 import type { VolumeEntry } from "../gen/control_pb";
 import type { Volume } from "../gen/objects_pb";
 import { DataKind } from "../gen/specs_pb";
-import { freshness, isLive } from "./store";
+import { isLive } from "./store";
 
 const POLL_MS = 3000;
-const SNAPSHOTS_POLL_MS = 30_000;
+/** For the calls that a manager passes on to nodes. */
+const NODES_POLL_MS = 30_000;
 /** Types of file systems that every node mounts. */
 const SHARED = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "9p"];
 
@@ -35,39 +36,49 @@ function viewOf({ volume, services }: VolumeEntry): VolumeView[] {
   ];
 }
 
-const optionsFor = (abort: AbortSignal) => ({ abort, stale: freshness.peek().state !== "live" });
-
-async function listVolumes(abort: AbortSignal): Promise<VolumeView[]> {
-  const { volumes } = await unary(control.listVolumes, {}, optionsFor(abort));
-  return volumes.flatMap(viewOf).sort((a, b) => compare(a.name, b.name));
+/** Each list has its own result, because only volumes and networks can be read without a leader. */
+function useList<T>(
+  pauseMs: number,
+  list: (options: { abort: AbortSignal; stale: boolean }) => Promise<T[]>,
+  name: (item: T) => string,
+): Polled<T[]> {
+  const stale = !isLive.value;
+  return usePolled(String(stale), pauseMs, async (abort) =>
+    (await list({ abort, stale })).sort((a, b) => compare(name(a), name(b))),
+  );
 }
 
-async function listAll(abort: AbortSignal) {
-  const options = optionsFor(abort);
-  const listData = async (kind: DataKind) =>
-    (await unary(control.listData, { kind }, options)).data.sort((a, b) =>
-      compare(nameOf(a.object), nameOf(b.object)),
-    );
-  const [volumes, { domains }, secrets, configs, { networks }] = await Promise.all([
-    listVolumes(abort),
-    unary(control.listDomains, {}, options),
-    listData(DataKind.SECRET),
-    listData(DataKind.CONFIG),
-    unary(control.listNetworks, {}, options),
-  ]);
-  return {
-    volumes,
-    domains,
-    secrets,
-    configs,
-    networks: networks.sort((a, b) => compare(nameOf(a), nameOf(b))),
-  };
-}
+export const useVolumes = () =>
+  useList(
+    POLL_MS,
+    async (options) => (await unary(control.listVolumes, {}, options)).volumes.flatMap(viewOf),
+    (view) => view.name,
+  );
 
-export type Data = Awaited<ReturnType<typeof listAll>>;
+const useDataObjects = (kind: DataKind) =>
+  useList(
+    POLL_MS,
+    async (options) => (await unary(control.listData, { kind }, options)).data,
+    (entry) => nameOf(entry.object),
+  );
 
-export const useData = (): Polled<Data> => usePolled(String(isLive.value), POLL_MS, listAll);
-export const useVolumes = () => usePolled(String(isLive.value), POLL_MS, listVolumes);
+export const useData = () => ({
+  volumes: useVolumes(),
+  domains: useList(
+    NODES_POLL_MS,
+    async (options) => (await unary(control.listDomains, {}, options)).domains,
+    (entry) => entry.domain?.name ?? "",
+  ),
+  secrets: useDataObjects(DataKind.SECRET),
+  configs: useDataObjects(DataKind.CONFIG),
+  networks: useList(
+    POLL_MS,
+    async (options) => (await unary(control.listNetworks, {}, options)).networks,
+    nameOf,
+  ),
+});
+
+export type Data = ReturnType<typeof useData>;
 
 /** Returns the time of the newest snapshot of each volume, or 0. A volume is missing if its nodes have not answered. */
 export function useSnapshots(names: string[]): Map<string, number> | undefined {
@@ -76,7 +87,7 @@ export function useSnapshots(names: string[]): Map<string, number> | undefined {
     if (entries.length === 0 && warnings.length > 0) throw new Error(warnings.join());
     return Number(entries[0]?.snapshot?.takenAtMs ?? 0);
   };
-  return usePolled(`${String(isLive.value)} ${names.join()}`, SNAPSHOTS_POLL_MS, (abort) =>
+  return usePolled(`${String(isLive.value)} ${names.join()}`, NODES_POLL_MS, (abort) =>
     loadEach(isPermitted(control.listVolumeSnapshots) ? names : [], abort, newest),
   ).value;
 }
