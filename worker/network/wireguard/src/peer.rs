@@ -174,7 +174,7 @@ impl Entry {
         lock(&self.link.retry).next = Instant::now();
     }
 
-    /// Runs the timers of the peer: those of its sessions, the waiting packets, and the next handshake.
+    /// Runs the timers of the peer: those of its sessions and of the waiting packets.
     pub(crate) fn tick(&self, now: Instant, socket: &Socket, count: &Count) {
         let reach = *lock(&self.link.reach);
         for (at, pair) in self.pairs.iter().enumerate() {
@@ -185,12 +185,21 @@ impl Entry {
             waiting.pop_front();
             count.queue_expired.one();
         }
-        drop(waiting);
-        self.try_when_due(now, socket, count);
+    }
+
+    /// Returns the time since which a handshake is due; none if there is a session, or the next try comes later.
+    pub(crate) fn due_since(&self, now: Instant) -> Option<Instant> {
+        self.pairs.first().filter(|preferred| !preferred.is_ready())?;
+        Some(lock(&self.link.retry).next).filter(|next| *next <= now)
+    }
+
+    /// True if packets wait for a session.
+    pub(crate) fn has_waiting(&self) -> bool {
+        !lock(&self.link.waiting).is_empty()
     }
 
     /// Begins a handshake if the preferred pair has no session and it is time for the next try.
-    fn try_when_due(&self, now: Instant, socket: &Socket, count: &Count) {
+    pub(crate) fn try_when_due(&self, now: Instant, socket: &Socket, count: &Count) {
         let Some(preferred) = self.pairs.first() else { return };
         if preferred.is_ready() {
             return;
@@ -202,8 +211,7 @@ impl Entry {
         }
         let number = retry.tries;
         retry.tries = number.saturating_add(1);
-        let wanted = !lock(&self.link.waiting).is_empty();
-        retry.next = now + pause(number, works, wanted);
+        retry.next = now + pause(number, works, self.has_waiting());
         drop(retry);
         // without any session, all key pairs and both addresses are tried in turn
         let turn = number as usize;

@@ -7,6 +7,7 @@ use nix::sys::eventfd::EventFd;
 use proptest::prelude::*;
 
 use super::*;
+use crate::clock::{Pace, tick};
 use crate::counter::Counters;
 use crate::key::KeyPair;
 use crate::peer::Peer;
@@ -68,7 +69,8 @@ impl Node {
     }
 
     fn tick(&self) {
-        self.shared.table.load().entries[0].tick(Instant::now(), &self.shared.socket, &self.shared.count);
+        let now = Instant::now();
+        tick(&self.shared, &self.shared.table.load(), &mut Pace::new(now), now);
     }
 
     fn take(&mut self, from: SocketAddr, octets: &[u8], segment: usize) {
@@ -133,6 +135,30 @@ fn inner(from: u8, to: u8, payload: &[u8]) -> Vec<u8> {
     packet::put_u16(&mut packet, 2, length);
     packet::set_header_checksum(&mut packet, 20);
     packet
+}
+
+#[test]
+fn handshakes_with_many_peers_are_spread_over_time_unless_packets_wait() {
+    let (mut node, silent) = (Node::new(1), Node::new(2));
+    let peer =
+        |n| Peer { keys: vec![key(n).public()], tunnel_addrs: vec![tunnel_address(n)], ..silent.peer() };
+    node.set_peers((2..62).map(peer).collect());
+    let (shared, table, start) = (&node.shared, node.shared.table.load(), Instant::now());
+    let mut pace = Pace::new(start);
+    let mut run = |from_ms: u64, to_ms: u64| {
+        for ms in (from_ms..=to_ms).step_by(100) {
+            tick(shared, &table, &mut pace, start + Duration::from_millis(ms));
+        }
+        table.entries.iter().map(Entry::unanswered).collect::<Vec<_>>()
+    };
+    assert_eq!(run(0, 0).iter().sum::<u32>(), 16);
+    assert_eq!(run(100, 2000).iter().sum::<u32>(), 26, "five a second");
+    assert!(run(2100, 8800).iter().all(|tries| *tries == 1), "each peer has its turn before any has another");
+    let mut node = Node::new(1);
+    node.set_peers((2..62).map(peer).collect());
+    node.tick();
+    node.shared.table.load().entries[59].wait(&inner(1, 61, b"x"), &node.shared.socket, &node.shared.count);
+    assert_eq!(node.counters().handshakes_begun, 17);
 }
 
 #[test]
