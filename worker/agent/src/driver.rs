@@ -18,6 +18,7 @@ use swarm_worker_core::observed::Found;
 use swarm_worker_core::step::{Op, Outcome};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, error, info, warn};
 
@@ -66,6 +67,7 @@ pub(crate) struct Driver {
     /// Queue of the current session. `session_number` distinguishes that session from ended ones.
     orders: Option<mpsc::Sender<Order>>,
     session_number: u64,
+    patient_until: watch::Sender<Instant>,
     events_in: mpsc::Sender<Event>,
     events: mpsc::Receiver<Event>,
     waits_in: operation::Waits,
@@ -75,7 +77,7 @@ pub(crate) struct Driver {
     is_shutting_down: bool,
     /// Value of `is_shutting_down` with which the current session registers.
     registers_shutdown: bool,
-    goodbye_by: Option<tokio::time::Instant>,
+    goodbye_by: Option<Instant>,
 }
 
 impl Driver {
@@ -102,6 +104,7 @@ impl Driver {
             ops: BTreeMap::new(),
             orders: None,
             session_number: 0,
+            patient_until: watch::Sender::new(Instant::now()),
             events_in,
             events,
             waits_in,
@@ -193,7 +196,7 @@ impl Driver {
             && self.core.session().is_some()
             && orders.try_send(Order::Goodbye).is_ok()
         {
-            self.goodbye_by = Some(tokio::time::Instant::now() + GOODBYE_PATIENCE);
+            self.goodbye_by = Some(Instant::now() + GOODBYE_PATIENCE);
         }
         self.handle(Input::Leave);
     }
@@ -305,6 +308,7 @@ impl Driver {
                 });
                 LostReason::Redirected
             }
+            None if matches!(error, SessionError::CallTimeout { .. }) => LostReason::TimedOut,
             None => LostReason::Broken,
         };
         self.agent.status.send_modify(|status| status.error = Some(text));
@@ -385,6 +389,7 @@ impl Driver {
             Effect::Report(statuses) => self.report(statuses),
             Effect::ApplyNetworks(turn, set) => self.want_networks(turn, set),
             Effect::ReportNetworks(report) => self.report_networks(report),
+            Effect::BePatient(time) => drop(self.patient_until.send_replace(Instant::now() + time)),
             Effect::Resync | Effect::HangUp => {}
             Effect::WakeAt(at) => self.wake_at = Some(at),
         }
@@ -402,6 +407,7 @@ impl Driver {
         self.session_number += 1;
         self.orders = None;
         self.registers_shutdown = self.is_shutting_down;
+        self.patient_until.send_replace(Instant::now());
         if self.leaving {
             return;
         }
@@ -424,6 +430,7 @@ impl Driver {
             dialer: Arc::clone(&self.agent.dialer),
             executor: Arc::clone(&self.agent.executor),
             states: Arc::clone(&self.states),
+            patient_until: self.patient_until.subscribe(),
             extension: self.agent.extension.clone(),
             is_shutting_down: self.is_shutting_down,
             layers: Some(self.agent.layers.clone()),
@@ -481,7 +488,7 @@ impl Driver {
     }
 }
 
-async fn until(at: Option<tokio::time::Instant>) {
+async fn until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,

@@ -37,6 +37,7 @@ pub async fn say_goodbye(
         let (events, events_out) = mpsc::channel(16);
         let (orders_in, orders) = mpsc::channel(1);
         let session = Session {
+            patient_until: watch::channel(tokio::time::Instant::now()).1,
             is_shutting_down: false,
             node: settings.node,
             dialer: Arc::clone(&dialer),

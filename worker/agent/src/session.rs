@@ -19,7 +19,7 @@ use swarm_types::task::assignment::AssignmentsMessage;
 use swarm_types::task::state::TaskState;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tracing::{debug, info, warn};
@@ -27,7 +27,7 @@ use v1::command::Command;
 use v1::dispatcher_client::DispatcherClient;
 use v1::session_message::Message;
 
-use self::call::{heart, period, refused, report, report_networks};
+use self::call::{heart, limit, period, refused, report, report_networks};
 pub(crate) use self::lease::Extension;
 use self::lease::Renewals;
 use crate::commands;
@@ -47,6 +47,8 @@ pub(crate) struct Session {
     pub(crate) states: Arc<TaskStates>,
     /// Extension of the leases, for a daemon that stops.
     pub(crate) extension: watch::Sender<Extension>,
+    /// End of the time in which the manager may answer more slowly.
+    pub(crate) patient_until: watch::Receiver<Instant>,
     /// True if the host shuts down, which the session announces to the manager.
     pub(crate) is_shutting_down: bool,
     /// `None`: the node offers no layers.
@@ -184,7 +186,8 @@ impl Session {
         if let Some(cluster) = registered.cluster {
             self.cluster_changed(&mut live, cluster).await?;
         }
-        let heart = heart(live.client.clone(), session, self.addr.clone(), period);
+        let heart =
+            heart(live.client.clone(), session, self.addr.clone(), period, self.patient_until.clone());
         live.parts.spawn(async move { Part::Heart(heart.await) });
         let (addr, extension) = (self.addr.clone(), self.extension.clone());
         let renewals = Renewals { client: live.client.clone(), session, addr, extension };
@@ -320,14 +323,16 @@ impl Session {
     fn order(&self, live: &mut Live, order: Order) {
         let mut client = live.client.clone();
         let (session_id, addr) = (live.session.to_string(), self.addr.clone());
+        let limit = limit(CALL_TIMEOUT, &self.patient_until);
         match order {
             Order::Report(statuses) => {
-                live.parts
-                    .spawn(async move { Part::Report(report(client, session_id, addr, statuses).await) });
+                live.parts.spawn(async move {
+                    Part::Report(report(client, session_id, addr, statuses, limit).await)
+                });
             }
             Order::ReportNetworks(networks) => {
                 live.parts.spawn(async move {
-                    Part::ReportNetworks(report_networks(client, session_id, addr, networks).await)
+                    Part::ReportNetworks(report_networks(client, session_id, addr, networks, limit).await)
                 });
             }
             Order::Goodbye => {

@@ -18,7 +18,7 @@ use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
 
 use crate::assignments::{Chain, Verdict, changes};
-use crate::backoff::{Backoff, CALM};
+use crate::backoff::{Backoff, CALM, PATIENT_FOR};
 use crate::entry::Entry;
 use crate::networks::{Gap, NetworkStatus, Networks};
 use crate::observed::Found;
@@ -69,6 +69,8 @@ pub enum Input {
 pub enum LostReason {
     /// The manager is not the leader and named the leader: dial that one without delay.
     Redirected,
+    /// The manager did not answer a call in time.
+    TimedOut,
     /// Any other reason.
     Broken,
 }
@@ -105,6 +107,8 @@ pub enum Effect {
     Resync,
     /// End the session, because the leader's term is outdated; answer with `Lost`.
     HangUp,
+    /// Multiply the time limits of this session's calls by [`PATIENCE`](crate::backoff::PATIENCE), for this long.
+    BePatient(Duration),
     /// Send `Tick` at this time; replaces the time of the previous `WakeAt`.
     WakeAt(Timestamp),
 }
@@ -119,6 +123,8 @@ pub struct Agent {
     session_since: Timestamp,
     /// Newest term of a leader that this node had a session with.
     term: u64,
+    /// True if the last session ended with a timeout.
+    has_timed_out: bool,
     chain: Chain,
     reporter: Reporter,
     networks: Networks,
@@ -139,6 +145,7 @@ impl Agent {
             session: None,
             session_since: Timestamp::ZERO,
             term: 0,
+            has_timed_out: false,
             chain: Chain::default(),
             reporter: Reporter::default(),
             networks: Networks::default(),
@@ -288,6 +295,10 @@ impl Agent {
             out.push(Effect::HangUp);
             return BTreeSet::new();
         }
+        // The leader was only busy, and each new session adds to its load.
+        if self.has_timed_out && term == self.term {
+            out.push(Effect::BePatient(PATIENT_FOR));
+        }
         self.term = term;
         self.session = Some(session);
         self.session_since = now;
@@ -298,15 +309,18 @@ impl Agent {
     }
 
     fn lost(&mut self, reason: LostReason, now: Timestamp, out: &mut Vec<Effect>) -> BTreeSet<TaskId> {
-        if self.session.take().is_some() && now.since(self.session_since) >= CALM {
-            self.backoff.worked();
+        if self.session.take().is_some() {
+            self.has_timed_out = reason == LostReason::TimedOut;
+            if now.since(self.session_since) >= CALM {
+                self.backoff.worked();
+            }
         }
         self.chain.reset();
         self.reporter.interrupted();
         self.networks.interrupted();
         let after = match reason {
             LostReason::Redirected => self.backoff.redirected(),
-            LostReason::Broken => self.backoff.failed(),
+            LostReason::TimedOut | LostReason::Broken => self.backoff.failed(),
         };
         out.push(Effect::Connect { after });
         BTreeSet::new()

@@ -21,6 +21,12 @@ pub const FREE_REDIRECTS: u32 = 3;
 /// identity end each other's sessions immediately; without this they would do so at full speed.)
 pub const CALM: Duration = Duration::from_secs(5);
 
+/// Factor for the time limits of calls to a leader that is known to be slow. It holds only for [`PATIENT_FOR`], because the
+/// failure of such a leader is noticed later.
+pub const PATIENCE: u32 = 4;
+/// Time for which a leader counts as slow after a timeout.
+pub const PATIENT_FOR: Duration = Duration::from_secs(30);
+
 /// Returns `min` doubled with each failure after the first, at most `max`.
 pub fn doubled(min: Duration, max: Duration, failures: u32) -> Duration {
     min.saturating_mul(1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX)).min(max)

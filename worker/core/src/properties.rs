@@ -199,6 +199,7 @@ impl World {
             }
             Effect::ApplyNetworks(turn, _) => self.handle(Input::NetworksApplied(turn)),
             Effect::ReportNetworks(_) => self.handle(Input::NetworksReported),
+            Effect::BePatient(_) => unreachable!("no call times out"),
             Effect::HangUp => unreachable!("all sessions are of one leader"),
             Effect::Resync => self.resync = true,
             Effect::WakeAt(at) => self.wake = Some(at),

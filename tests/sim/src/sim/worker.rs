@@ -11,6 +11,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
 use swarm_worker_core::agent::{Agent, Effect, Input, LostReason};
+use swarm_worker_core::backoff::PATIENCE;
 use swarm_worker_core::observed::{Exit, FoundState};
 use swarm_worker_core::step::{Op, Outcome};
 
@@ -39,6 +40,13 @@ struct Conn {
     beats: u64,
     reports: u64,
     answered: (u64, u64),
+    patient_until_ms: u64,
+}
+
+impl Conn {
+    fn limit_ms(&self, usual_ms: u64, now_ms: u64) -> u64 {
+        if now_ms < self.patient_until_ms { usual_ms * u64::from(PATIENCE) } else { usual_ms }
+    }
 }
 
 /// Running process of a worker.
@@ -204,6 +212,12 @@ impl Sim {
             Effect::Report(statuses) => self.report(host, statuses),
             Effect::ApplyNetworks(turn, set) => self.apply_networks(host, turn, set),
             Effect::ReportNetworks(report) => self.report_networks(host, report),
+            Effect::BePatient(time) => {
+                let until = self.now_ms + time.as_secs() * 1000;
+                if let Some(conn) = self.working(host).and_then(|r| r.conn.as_mut()) {
+                    conn.patient_until_ms = until;
+                }
+            }
             Effect::Resync | Effect::HangUp => {}
             Effect::WakeAt(at) => {
                 let life = self.hosts[host].life;
@@ -235,8 +249,16 @@ impl Sim {
         let worker = &mut self.hosts[host].worker;
         let Some(running) = worker.running.as_mut().filter(|r| !r.leaving) else { return };
         let Some(manager) = worker.managers.pick() else { return };
-        running.conn =
-            Some(Conn { id, manager, session: None, term: 0, beats: 0, reports: 0, answered: (0, 0) });
+        running.conn = Some(Conn {
+            id,
+            manager,
+            session: None,
+            term: 0,
+            beats: 0,
+            reports: 0,
+            answered: (0, 0),
+            patient_until_ms: 0,
+        });
         self.after(after, What::Dial { host, life, conn: id });
     }
 
@@ -313,7 +335,10 @@ impl Sim {
         }
         self.send_stream(host, current.manager, conn, Body::Heartbeat { conn, session, n });
         self.follow_role(host, current.manager);
-        self.after(BEAT_TIMEOUT_MS, What::Late { host, life, conn, wait: Wait::Beat(n) });
+        self.after(
+            current.limit_ms(BEAT_TIMEOUT_MS, self.now_ms),
+            What::Late { host, life, conn, wait: Wait::Beat(n) },
+        );
         self.after(BEAT_MS, What::Beat { host, life, conn });
     }
 
@@ -326,7 +351,7 @@ impl Sim {
             Wait::Report(n) => current.answered.1 < n,
         };
         if late {
-            self.lost(host, LostReason::Broken);
+            self.lost(host, LostReason::TimedOut);
         }
     }
 
@@ -355,7 +380,10 @@ impl Sim {
         running.conn = Some(Conn { reports: n, ..current });
         let conn = current.id;
         self.send_stream(host, current.manager, conn, body(conn, session, n));
-        self.after(CALL_TIMEOUT_MS, What::Late { host, life, conn, wait: Wait::Report(n) });
+        self.after(
+            current.limit_ms(CALL_TIMEOUT_MS, self.now_ms),
+            What::Late { host, life, conn, wait: Wait::Report(n) },
+        );
     }
 
     fn report_networks(&mut self, host: Host, report: NetworkReport) {

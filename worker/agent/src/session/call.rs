@@ -8,16 +8,22 @@ use swarm_types::id::{SessionId, TaskId};
 use swarm_types::network::set::NetworkReport;
 use swarm_types::task::TaskStatus;
 use swarm_types::task::state::TaskState;
+use swarm_worker_core::backoff::PATIENCE;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use v1::dispatcher_client::DispatcherClient;
 
-use super::{CALL_TIMEOUT, SessionError};
+use super::SessionError;
 
 /// Shortest timeout of a heartbeat; otherwise it is two periods. A timeout ends the session.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the time limit of a call, which is longer until the time in `patient_until`.
+pub(super) fn limit(usual: Duration, patient_until: &watch::Receiver<Instant>) -> Duration {
+    if Instant::now() < *patient_until.borrow() { usual * PATIENCE } else { usual }
+}
 
 pub(super) fn period(ms: u64) -> Duration {
     if ms == 0 { defaults::HEARTBEAT_PERIOD } else { Duration::from_millis(ms) }
@@ -38,22 +44,23 @@ pub(super) async fn heart(
     session: SessionId,
     addr: String,
     mut period_watch: watch::Receiver<Duration>,
+    patient_until: watch::Receiver<Instant>,
 ) -> SessionError {
     let call = "heartbeat";
     let mut every = *period_watch.borrow_and_update();
-    let mut next = tokio::time::Instant::now() + every;
+    let mut next = Instant::now() + every;
     loop {
         tokio::select! {
             () = tokio::time::sleep_until(next) => {}
             Ok(()) = period_watch.changed() => {
                 every = *period_watch.borrow_and_update();
-                next = next.min(tokio::time::Instant::now() + every);
+                next = next.min(Instant::now() + every);
                 continue;
             }
         }
-        next = tokio::time::Instant::now() + every;
+        next = Instant::now() + every;
         let request = v1::HeartbeatRequest { session_id: session.to_string() };
-        let patience = (every * 2).max(MIN_HEARTBEAT_TIMEOUT);
+        let patience = limit((every * 2).max(MIN_HEARTBEAT_TIMEOUT), &patient_until);
         match timeout(patience, client.heartbeat(request)).await {
             Ok(Ok(answer)) => {
                 let ms = answer.into_inner().period_ms;
@@ -72,6 +79,7 @@ pub(super) async fn report(
     session_id: String,
     addr: String,
     statuses: Vec<(TaskId, TaskStatus)>,
+    limit: Duration,
 ) -> Result<Vec<(TaskId, TaskState)>, SessionError> {
     let call = "report statuses";
     let update = |(id, status): &(TaskId, TaskStatus)| v1::TaskStatusUpdate {
@@ -80,7 +88,7 @@ pub(super) async fn report(
     };
     let updates = statuses.iter().map(update).collect();
     let request = v1::UpdateTaskStatusRequest { session_id, updates };
-    match timeout(CALL_TIMEOUT, client.update_task_status(request)).await {
+    match timeout(limit, client.update_task_status(request)).await {
         Ok(Ok(_)) => Ok(statuses.into_iter().map(|(id, status)| (id, status.state)).collect()),
         Ok(Err(status)) => Err(refused(call, &addr, status)),
         Err(_) => Err(SessionError::CallTimeout { call, addr }),
@@ -92,6 +100,7 @@ pub(super) async fn report_networks(
     session_id: String,
     addr: String,
     report: NetworkReport,
+    limit: Duration,
 ) -> Result<(), SessionError> {
     let call = "report networks";
     let request = v1::UpdateNetworkStatusRequest {
@@ -100,7 +109,7 @@ pub(super) async fn report_networks(
         problems: report.problems.iter().map(Into::into).collect(),
         description: report.description.as_ref().map(Into::into),
     };
-    match timeout(CALL_TIMEOUT, client.update_network_status(request)).await {
+    match timeout(limit, client.update_network_status(request)).await {
         Ok(Ok(_)) => Ok(()),
         // Managers of versions without networks do not have this call.
         Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(()),

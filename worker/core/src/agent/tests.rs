@@ -56,6 +56,7 @@ fn words(effects: &[Effect]) -> String {
             format!("report networks {} problems {}", report.applied, report.problems.len())
         }
         Effect::Resync => "resync".into(),
+        Effect::BePatient(time) => format!("be patient for {time:?}"),
         Effect::HangUp => "hang up".into(),
         Effect::WakeAt(at) => format!("wake +{}", at.since(NOW).as_millis()),
     };
@@ -246,6 +247,19 @@ fn cut_off_tasks_go_on_and_their_statuses_are_owed() {
     assert_eq!(b.does(Input::Connected("s2".into(), 1)), "report a=complete");
     assert_eq!(b.does(Input::Lost(LostReason::Redirected)), "connect");
     assert_eq!(b.does(Input::Connected("s3".into(), 1)), "report a=complete");
+}
+
+#[test]
+fn a_leader_that_was_only_slow_gets_more_time() {
+    let mut b = Bench::new();
+    b.does(Input::Connected("a".into(), 7));
+    let mut again = |reasons: &[LostReason], term| {
+        reasons.iter().for_each(|reason| drop(b.does(Input::Lost(*reason))));
+        b.does(Input::Connected("b".into(), term))
+    };
+    assert_eq!(again(&[LostReason::TimedOut, LostReason::Broken], 7), "be patient for 30s");
+    assert_eq!(again(&[LostReason::Broken, LostReason::TimedOut], 7), "");
+    assert_eq!(again(&[LostReason::TimedOut], 8), "", "that leader had failed");
 }
 
 #[test]
