@@ -46,6 +46,8 @@ kinds! {
     NodeDown = 3 "node-down",
     /// The daemon of a node is silent, but its host answers.
     DaemonSilent = 4 "daemon-silent",
+    /// Many nodes are late, or the leader is, so that failed nodes are replaced later.
+    HeartbeatsLate = 633 "heartbeats-late",
     /// The disk of a node is almost full.
     DiskFull = 5 "disk-full",
     /// The disk of a node is full within hours if it goes on like this.

@@ -26,7 +26,8 @@ use crate::control_loop::{ControlLoop, Wake};
 use crate::domain::exposure::Exposure;
 use crate::job::run::JobRuns;
 use crate::node::dispatcher::{
-    Assignments, Close, Delivery, Networks, NetworksDelivery, Registration, Sessions, Statuses, Verdict,
+    Assignments, Close, Delivery, Networks, NetworksDelivery, Overload, Registration, Sessions, Statuses,
+    Verdict,
 };
 use crate::orchestrator::Orchestrator;
 use crate::plan::{MAX_CHANGES, Plan};
@@ -176,7 +177,7 @@ impl Leader {
         effects.extend(
             self.sessions.hosts_to_probe(view).into_iter().map(|(node, at)| Effect::ProbeHost(node, at)),
         );
-        effects.extend(self.sessions.take_doubt().map(Effect::MostSilent));
+        effects.extend(self.sessions.take_doubt().map(Effect::ManySilent));
         self.retry_parked(view);
         if self.due && !self.in_flight && self.now >= self.pause_until {
             self.pass(view, &mut effects);
@@ -415,6 +416,10 @@ impl Leader {
     /// Returns the panic messages of the loops that are disabled.
     pub fn parked(&self) -> &BTreeMap<&'static str, String> {
         &self.parked
+    }
+    /// Returns the signs of an overload; see [`Sessions::overload`].
+    pub fn overload(&self) -> Option<Overload> {
+        self.sessions.overload()
     }
     /// True if a node in state Ready has no session with this leader (yet): it may still be searching for the leader.
     pub fn misses_a_node(&self, view: &View) -> bool {

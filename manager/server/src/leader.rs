@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::leader::{Effect, Input, Leader, Proposal};
-use swarm_manager_core::node::dispatcher::{CloseReason, HostAddrs, MostSilent};
+use swarm_manager_core::node::dispatcher::{CloseReason, HostAddrs, ManySilent, Overload};
 use swarm_manager_core::reason::Reason;
 use swarm_manager_core::store::{Event, Key, Object, Transaction};
 use swarm_manager_raft::node::ProposeError;
@@ -256,6 +256,18 @@ impl Driver {
             self.perform(effect);
         }
         self.report_parked();
+        self.report_overload();
+    }
+
+    fn report_overload(&self) {
+        let overload = self.core.overload();
+        match (self.shared.leader.set_overload(overload), overload) {
+            (None, Some(Overload { late_nodes, stalls })) => {
+                tracing::info!(late_nodes, stalls, "heartbeats are late: silent nodes are given more time");
+            }
+            (Some(_), None) => tracing::info!("heartbeats are on time again"),
+            (None, None) | (Some(_), Some(_)) => {}
+        }
     }
 
     fn perform(&mut self, effect: Effect) {
@@ -273,10 +285,10 @@ impl Driver {
                 tracing::info!(node.id = %node, reason = why, "session closed");
                 self.shared.sessions.close(&node, &session, why.to_owned());
             }
-            Effect::MostSilent(MostSilent { silent, nodes }) => tracing::info!(
+            Effect::ManySilent(ManySilent { silent, nodes }) => tracing::info!(
                 silent,
                 nodes,
-                "most nodes are not responding: check this manager's network; their tasks are replaced \
+                "many nodes are not responding: check this manager's network; their tasks are replaced \
                  slowly"
             ),
             Effect::ProbeHost(node, at) => self.probe_host(node, at),

@@ -79,9 +79,7 @@ impl Scenario {
             ["service", "rm", name] => self.ask(words, Command::Remove((*name).into()), true),
             ["stream", name, count] => self.stream(name, count.parse().map_err(|_| bad(count))?),
             ["node", "demote", "leader"] => {
-                let leads =
-                    |h: &&crate::sim::host::Host| h.manager.as_ref().is_some_and(|m| m.leading().is_some());
-                let name = self.sim.hosts.iter().find(leads).ok_or("no manager leads")?.name.clone();
+                let name = self.sim.hosts[self.sim.leading_host().ok_or("no manager leads")?].name.clone();
                 self.node(words, &["demote", &name])
             }
             ["node", rest @ ..] => self.node(words, rest),
@@ -107,6 +105,12 @@ impl Scenario {
             }
             ["count", name] => {
                 show::count(&self.sim, name, &mut self.out);
+                Ok(())
+            }
+            ["created", name] => {
+                let service = self.sim.view().service_by_name(name).ok_or("no such service")?;
+                let count = self.sim.view().tasks_of_service(&service.id).count();
+                self.out.push_str(&format!("{name}: {count} tasks created\n"));
                 Ok(())
             }
             ["nodes"] => {
@@ -252,9 +256,13 @@ impl Scenario {
     }
 
     fn machine(&mut self, what: &str, name: &str, rest: &[&str]) -> Result<(), String> {
-        let leads = |h: &crate::sim::host::Host| h.manager.as_ref().is_some_and(|m| m.leading().is_some());
+        // A range of workers, such as `n1-10`.
+        if let Some((first, last)) = name.strip_prefix('n').and_then(|range| range.split_once('-')) {
+            let [first, last] = [first, last].map(|n| n.parse::<u64>().map_err(|_| bad(name)));
+            return (first?..=last?).try_for_each(|n| self.machine(what, &format!("n{n}"), rest));
+        }
         let host = match name {
-            "leader" => self.sim.hosts.iter().position(leads),
+            "leader" => self.sim.leading_host(),
             "managers" | "all" => {
                 let chosen: Vec<String> = (self.sim.hosts.iter())
                     .filter(|h| name == "all" || h.manager.is_some())
@@ -281,6 +289,8 @@ impl Scenario {
                 let to = self.sim.hosts.iter().position(|h| h.name == **to || (*to == "leader" && leads(h)));
                 self.sim.net.cut(host, to.ok_or("no such host")?);
             }
+            ("starve", [time]) => self.sim.starve(host, self.sim.now_ms + millis(time)?),
+            ("congest", [time]) => drop(self.sim.net.congested.insert(host, millis(time)?)),
             ("cut", []) => self.sim.net.cut_off(host, self.sim.hosts.len()),
             ("heal", []) => self.sim.net.heal(host),
             ("clock", [time]) => {

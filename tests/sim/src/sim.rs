@@ -250,6 +250,7 @@ impl Sim {
             What::ShuttingDown { host, until_ms, off_ms, .. } => {
                 self.continue_shutdown(host, until_ms, off_ms)
             }
+            What::Stall { host, until_ms } => self.starve(host, until_ms),
             What::Boot { host } => self.boot(host),
             What::Break { host, conn } => self.broke(host, conn),
             What::Resend { from, to, conn, tries } => self.resend(from, to, conn, tries),
@@ -544,6 +545,7 @@ fn meant_for(what: &What) -> Option<(Host, u64)> {
         | What::GiveUp { .. }
         | What::Ask { .. }
         | What::Resume { .. }
+        | What::Stall { .. }
         | What::Boot { .. }
         | What::Break { .. }
         | What::Resend { .. }

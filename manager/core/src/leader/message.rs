@@ -12,7 +12,7 @@ use swarm_types::task::TaskStatus;
 use swarm_types::task::assignment::AssignmentsMessage;
 use swarm_types::time::Timestamp;
 
-use crate::node::dispatcher::{CloseReason, HostAddrs, MostSilent};
+use crate::node::dispatcher::{CloseReason, HostAddrs, ManySilent};
 use crate::reason::Reason;
 use crate::store::{Event, Key, Transaction};
 
@@ -88,8 +88,8 @@ pub enum Effect {
     /// Probe whether the host of a node responds. An answer arrives as [`Input::HostAnswered`]; silence causes no
     /// input.
     ProbeHost(NodeId, HostAddrs),
-    /// Report to operators that most nodes fell silent at once, and that none of them is set to Down for now.
-    MostSilent(MostSilent),
+    /// Report to operators that many nodes fell silent at once, and that none of them is set to Down for now.
+    ManySilent(ManySilent),
     /// Close this session.
     Close(NodeId, SessionId, CloseReason),
     /// Send an [`Input::Tick`] at this time; replaces the previous request.

@@ -137,7 +137,7 @@ impl Cluster {
                     Effect::SendNetworks(node, session, message) => {
                         inputs.extend(self.deliver_networks(node, session, &message));
                     }
-                    Effect::NetworkProblems(..) | Effect::MostSilent(_) => {}
+                    Effect::NetworkProblems(..) | Effect::ManySilent(_) => {}
                     Effect::ProbeHost(node, _) => {
                         let answers = self.hosts.contains(&node);
                         inputs.extend(answers.then_some(Input::HostAnswered(node, self.now)));

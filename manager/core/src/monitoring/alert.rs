@@ -34,6 +34,7 @@ use swarm_types::id::{NodeId, TaskId};
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::time::Timestamp;
 
+use crate::node::dispatcher::Overload;
 use crate::store::View;
 use cause::Explained;
 pub use certificate::{OwnCertificate, Served, outdated};
@@ -74,6 +75,8 @@ pub struct Measured {
     pub pools: BTreeMap<NodeId, Pool>,
     /// The leader and the names of its control loops that have panicked; none if all of them run.
     pub failed_loops: Option<(NodeId, Vec<String>)>,
+    /// Signs that the leader or the network is overloaded.
+    pub overload: Option<Overload>,
 }
 
 /// State of the pool of volumes on a node.

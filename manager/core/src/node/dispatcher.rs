@@ -14,5 +14,5 @@ mod status;
 
 pub use assignments::{Assignments, Delivery, is_assigned};
 pub use networks::{Networks, NetworksDelivery};
-pub use sessions::{Close, CloseReason, HostAddrs, MostSilent, Registration, Sessions};
+pub use sessions::{Close, CloseReason, HostAddrs, ManySilent, Overload, Registration, Sessions};
 pub use status::{Statuses, Verdict};

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use swarm_manager_core::leader::Input;
+use swarm_manager_core::node::dispatcher::Overload;
 use swarm_types::id::{NodeId, SessionId};
 use swarm_types::time::Timestamp;
 use tokio::sync::{mpsc, watch};
@@ -22,6 +23,7 @@ pub(crate) struct LeaderLine {
     failed_loops: Mutex<Vec<String>>,
     /// Names of the leader's other loops that have panicked.
     panicked: Mutex<BTreeSet<&'static str>>,
+    overload: Mutex<Option<Overload>>,
 }
 
 impl Default for LeaderLine {
@@ -32,6 +34,7 @@ impl Default for LeaderLine {
             leading: watch::channel(None).0,
             failed_loops: Mutex::default(),
             panicked: Mutex::default(),
+            overload: Mutex::default(),
         }
     }
 }
@@ -79,6 +82,16 @@ impl LeaderLine {
         *swarm_sys::lock(&self.failed_loops) = names;
     }
 
+    /// Returns the signs of an overload that the core has seen.
+    pub(crate) fn overload(&self) -> Option<Overload> {
+        *swarm_sys::lock(&self.overload)
+    }
+
+    /// Stores the signs of an overload, and returns the previous ones.
+    pub(super) fn set_overload(&self, overload: Option<Overload>) -> Option<Overload> {
+        std::mem::replace(&mut swarm_sys::lock(&self.overload), overload)
+    }
+
     /// Returns the term in which this manager leads, if its driver runs.
     pub(crate) fn term(&self) -> Option<u64> {
         *self.leading.borrow()
@@ -114,6 +127,7 @@ impl LeaderLine {
     pub(super) fn close(&self) {
         self.leading.send_replace(None);
         self.set_failed_loops(Vec::new());
+        self.set_overload(None);
         swarm_sys::lock(&self.panicked).clear();
         *self.inputs.lock().expect("no code panics while it holds the line") = None;
     }

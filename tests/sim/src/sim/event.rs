@@ -48,6 +48,8 @@ pub enum What {
     GiveUp { ask: u64 },
     /// The user sends a command, or sends it again.
     Ask { ask: u64 },
+    /// A daemon that gets too little processor time stalls again, unless `until_ms` has come.
+    Stall { host: Host, until_ms: u64 },
     /// A suspended process continues.
     Resume { host: Host, life: u64 },
     /// The daemon of a host that shuts down checks whether its tasks have stopped; at `until_ms` it waits no longer.

@@ -40,7 +40,7 @@ impl Sim {
             1 => self.dice.below(4000),
             _ => self.dice.below(20_000),
         };
-        match self.dice.below(15) {
+        match self.dice.below(17) {
             0 | 1 => self.kill_for(host, false, while_ms),
             2 | 3 => self.kill_for(host, true, while_ms),
             4 if self.dice.below(2) == 0 => self.pause(host, Some(while_ms)),
@@ -58,8 +58,32 @@ impl Sim {
             11 => self.set_clock(host),
             12 => self.fill_disk(host, while_ms),
             13 => self.shut_down(host, Some(while_ms)),
+            14 => self.starve(self.leading_host().unwrap_or(host), self.now_ms + while_ms),
+            15 => self.congest_by_chance(),
             _ => self.hurt_container(host),
         }
+    }
+
+    /// Returns a host whose manager leads.
+    pub fn leading_host(&self) -> Option<Host> {
+        self.hosts.iter().position(|host| host.manager.as_ref().is_some_and(|m| m.leading().is_some()))
+    }
+
+    /// Lets a daemon run only for moments, between stalls of some seconds.
+    pub fn starve(&mut self, host: Host, until_ms: u64) {
+        let stall = 500 + self.dice.below(2500);
+        if self.now_ms + stall <= until_ms {
+            self.pause(host, Some(stall));
+            let runs = 100 + self.dice.below(900);
+            self.after(stall + runs, What::Stall { host, until_ms });
+        }
+    }
+
+    fn congest_by_chance(&mut self) {
+        let (chosen, longest) = (self.dice.next_u64(), self.dice.below(5000));
+        let hosts: Vec<Host> = (0..self.hosts.len()).filter(|n| chosen >> n & 1 == 1).collect();
+        self.note(|| format!("the links of {hosts:?} are congested"));
+        self.net.congested = hosts.into_iter().map(|host| (host, longest)).collect();
     }
 
     fn kill_for(&mut self, host: Host, power: bool, while_ms: u64) {

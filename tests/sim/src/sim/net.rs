@@ -1,6 +1,6 @@
 //! Simulated network: reachability, delays and losses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::id::IdSource;
 
@@ -20,6 +20,8 @@ pub struct Net {
     pub unruly_permille: u64,
     /// Longest normal delay in milliseconds.
     pub jitter_ms: u64,
+    /// Hosts behind a congested link, and the longest delay that it adds in milliseconds.
+    pub congested: BTreeMap<Host, u64>,
 }
 
 impl Net {
@@ -45,14 +47,15 @@ impl Net {
     /// Connects `host` again.
     pub fn heal(&mut self, host: Host) {
         self.cuts.retain(|(a, b)| *a != host && *b != host);
+        self.congested.remove(&host);
     }
     /// Ends all network faults.
     pub fn heal_all(&mut self) {
         *self = Net::default();
     }
-    /// Returns true if nothing is disconnected or lost.
+    /// Returns true if nothing is disconnected, lost or congested.
     pub fn is_whole(&self) -> bool {
-        self.cuts.is_empty() && self.loss_permille == 0
+        self.cuts.is_empty() && self.loss_permille == 0 && self.congested.is_empty()
     }
     /// Returns true if a message would arrive.
     pub fn reaches(&self, from: Host, to: Host) -> bool {
@@ -63,7 +66,7 @@ impl Net {
         if !self.reaches(from, to) || dice.below(1000) < self.loss_permille {
             return None;
         }
-        Some(self.delay(dice))
+        Some(self.delay(from, to, dice))
     }
     /// Returns the delay of a part of a stream, which is sent again if it is lost; `None` without a connection.
     pub fn stream(&self, from: Host, to: Host, dice: &mut IdSource) -> Option<u64> {
@@ -71,9 +74,10 @@ impl Net {
             return None;
         }
         let again = if dice.below(1000) < self.loss_permille { 200 } else { 0 };
-        Some(self.delay(dice) + again)
+        Some(self.delay(from, to, dice) + again)
     }
-    fn delay(&self, dice: &mut IdSource) -> u64 {
-        1 + dice.below(self.jitter_ms + 2)
+    fn delay(&self, from: Host, to: Host, dice: &mut IdSource) -> u64 {
+        let longest = self.congested.get(&from).max(self.congested.get(&to)).filter(|_| from != to);
+        1 + dice.below(self.jitter_ms + 2 + longest.unwrap_or(&0))
     }
 }

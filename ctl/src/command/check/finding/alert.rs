@@ -27,6 +27,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
                 format!("swarmctl system df --node {name} shows disk usage")
             }
             AlertKind::MemoryLow => "swarmctl stats shows resource usage".to_owned(),
+            AlertKind::HeartbeatsLate => "swarmctl stats shows the load; check the network to the leader".to_owned(),
             AlertKind::ClockDiffers => "timedatectl set-ntp true".to_owned(),
             AlertKind::BackupLate => format!("swarmctl volume inspect {name} shows its backups"),
             AlertKind::RunFailed | AlertKind::RunLate | AlertKind::RunsSkipped => {

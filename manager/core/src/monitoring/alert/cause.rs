@@ -54,6 +54,7 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         AlertKind::QuorumAtRisk
         | AlertKind::QuorumLost
         | AlertKind::ControlLoopFailed
+        | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
         | AlertKind::NodeDown
         | AlertKind::DiskFull
@@ -116,6 +117,7 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         AlertKind::QuorumAtRisk
         | AlertKind::QuorumLost
         | AlertKind::ControlLoopFailed
+        | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
         | AlertKind::DiskFull
         | AlertKind::FewFilesLeft

@@ -15,6 +15,7 @@ use swarm_types::task::state::TaskState;
 use super::Measured;
 use super::rule::{Add, Condition, Found};
 use crate::node::absence::has_left;
+use crate::node::dispatcher::Overload;
 use crate::store::View;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -45,6 +46,17 @@ pub(super) fn conditions(view: &View, measured: &Measured, found: &mut Found) {
         let key = AlertKey { kind: AlertKind::QuorumAtRisk, subject: String::new() };
         found.insert(key, Condition { name: String::new(), text, patience, tasks: 0 });
     }
+}
+
+/// Returns the condition about late heartbeats. It has to last longer than the signs of a single incident do.
+pub(super) fn of_overload(measured: &Measured) -> Option<(AlertKey, Condition)> {
+    let Overload { late_nodes, stalls } = measured.overload?;
+    let text = format!(
+        "the leader or the network is overloaded (late nodes: {late_nodes}, stalls of the leader: {stalls}): tasks of \
+         failed nodes are replaced slowly, after a minute or more"
+    );
+    let key = AlertKey { kind: AlertKind::HeartbeatsLate, subject: String::new() };
+    Some((key, Condition { name: String::new(), text, patience: MINUTE / 2, tasks: 0 }))
 }
 
 /// Adds the conditions about a node that is away.

@@ -47,6 +47,7 @@ pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Time
     found.extend(super::control_loop::condition(view, measured));
     found.extend(super::admin_certificate::conditions(view, now));
     found.extend(certificate::conditions(view, measured, now));
+    found.extend(manager::of_overload(measured));
     manager::conditions(view, measured, &mut found);
     for node in view.nodes() {
         let mut add = |kind, patience, text: String| {
@@ -120,6 +121,7 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
         AlertKind::ControlLoopFailed => measured.failed_loops.is_none(),
         AlertKind::QuorumAtRisk
         | AlertKind::QuorumLost
+        | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
         | AlertKind::ManagerAway
         | AlertKind::NodeDown

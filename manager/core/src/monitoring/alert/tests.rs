@@ -575,6 +575,23 @@ fn a_loop_that_panics_is_an_alert_and_each_manager_gets_one_chance() {
 }
 
 #[test]
+fn late_heartbeats_are_an_alert_if_they_last() {
+    let mut trial = Trial::new();
+    for (looks, alerts) in [(2, 0), (3, 1)] {
+        trial.measured.overload = Some(Overload { late_nodes: 12, stalls: 1 });
+        trial.pass(PERIOD * looks);
+        let sent = trial.sent();
+        assert_eq!(sent.len(), alerts);
+        assert!(
+            sent.iter().all(|text| text.starts_with("heartbeats-late") && text.contains("late nodes: 12"))
+        );
+        trial.measured.overload = None;
+        trial.pass(PERIOD * 8);
+        assert_eq!(trial.sent().len(), alerts, "it is over");
+    }
+}
+
+#[test]
 fn a_node_with_a_failing_disk_is_an_alert_and_keeps_only_its_tasks() {
     let mut trial = Trial::new();
     let spec = |name| testing::service(name).replicas(5).build();

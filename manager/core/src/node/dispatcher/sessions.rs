@@ -13,13 +13,15 @@
 
 mod awake;
 mod host;
+mod overload;
 mod record;
 mod silence;
 mod successor;
 mod takeover;
 
 pub use host::HostAddrs;
-pub use silence::MostSilent;
+pub use overload::Overload;
+pub use silence::ManySilent;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,6 +39,7 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::store::{Event, Object, View};
 use awake::Awake;
+use overload::Signs;
 
 /// Time for the first session of a node after it has joined the cluster.
 const FIRST_SESSION: Duration = Duration::from_secs(60);
@@ -128,10 +131,11 @@ pub struct Sessions {
     greets_until: Timestamp,
     /// Earliest time to give up a node, because one has just returned and others may follow.
     greeted_until: Timestamp,
-    /// Earliest time to give up a node, because most are silent at once, which may be this leader's fault.
+    /// Earliest time to give up a node, because many are silent at once, which may be this leader's fault.
     doubts_until: Timestamp,
     doubts: bool,
-    doubt_to_log: Option<MostSilent>,
+    doubt_to_log: Option<ManySilent>,
+    signs: Signs,
 }
 
 impl Sessions {
@@ -161,6 +165,7 @@ impl Sessions {
             return false;
         }
         let now = self.awake.counted(now);
+        self.note_sign_of_life(node, now);
         let live = Live { session, seen: now, description: with.description, addr: with.addr };
         if let Some(old) = self.live.insert(node, live)
             && old.session != session
@@ -181,8 +186,11 @@ impl Sessions {
     /// Returns false if it is not the node's current session.
     pub fn record_heartbeat(&mut self, node: &NodeId, session: SessionId, at: Timestamp) -> bool {
         let at = self.awake.counted(at);
-        let live = self.live.get_mut(node).filter(|live| live.session == session);
-        live.map(|live| live.seen = live.seen.max(at)).is_some()
+        if self.current(node) != Some(session) {
+            return false;
+        }
+        self.note_sign_of_life(*node, at);
+        self.live.get_mut(node).map(|live| live.seen = live.seen.max(at)).is_some()
     }
 
     /// Records a message on a session. If it is not the node's current session, closes it and returns false.
@@ -291,6 +299,7 @@ impl ControlLoop for Sessions {
             doubts_until: Timestamp::ZERO,
             doubts: false,
             doubt_to_log: None,
+            signs: Signs::default(),
         }
     }
 

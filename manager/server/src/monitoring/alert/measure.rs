@@ -30,6 +30,7 @@ pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
         own_certificates: own_certificates(&view, shared.now()),
         backup_error: shared.backup_trouble.text(),
         failed_loops: shared.leader.failed_loops().map(|loops| (shared.node, loops)),
+        overload: shared.leader.overload(),
         ..Measured::default()
     };
     for (node, (answer, machine)) in machines(shared).await {

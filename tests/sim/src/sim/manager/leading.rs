@@ -21,6 +21,9 @@ use crate::sim::event::{Body, What};
 use crate::sim::host::addr_of;
 use crate::sim::net::Host;
 
+/// Time limit for the answer of a host.
+const PROBE_PATIENCE_MS: u64 = 1000;
+
 impl Sim {
     /// Starts or ends leading when the role in the consensus core changes.
     pub(super) fn look_at_role(&mut self, host: Host) {
@@ -148,7 +151,7 @@ impl Sim {
                     self.send_stream(host, to, conn, Body::Networks { session, message });
                 }
             }
-            Effect::NetworkProblems(..) | Effect::MostSilent(_) => {}
+            Effect::NetworkProblems(..) | Effect::ManySilent(_) => {}
             Effect::Close(node, session, _) => {
                 let Some(leading) = &mut running.leading else { return };
                 if let Some(&(current, conn, to)) = leading.sessions.get(&node)
@@ -179,6 +182,7 @@ impl Sim {
         if self.hosts[to].has_power
             && !self.hosts[to].asleep
             && let (Some(there), Some(back)) = (there, back)
+            && there + back <= PROBE_PATIENCE_MS
         {
             let life = self.hosts[host].life;
             self.after(there + back, What::HostAnswered { host, life, node, asked });

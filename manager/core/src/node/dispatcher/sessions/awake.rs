@@ -25,15 +25,16 @@ impl Awake {
         Awake { looked: now, missed: Duration::ZERO }
     }
 
-    /// Records a check, which must happen at least once a `period`, and returns the time of this clock. If the last
-    /// check was earlier, the time since then is left out, because heartbeats of that time may still be unread.
-    pub(super) fn look(&mut self, now: Timestamp, period: Duration) -> Timestamp {
+    /// Records a check, which must happen at least once a `period`. If the last check was earlier, returns true and
+    /// leaves out the time since then, because heartbeats of that time may still be unread.
+    pub(super) fn look(&mut self, now: Timestamp, period: Duration) -> bool {
         let gap = now.since(self.looked);
-        if !self.looked.is_zero() && gap > period.saturating_add(SLACK) {
+        let has_stalled = !self.looked.is_zero() && gap > period.saturating_add(SLACK);
+        if has_stalled {
             self.missed = self.missed.saturating_add(gap);
         }
         self.looked = self.looked.max(now);
-        self.counted(now)
+        has_stalled
     }
 
     /// Converts a time of the cluster to this clock.

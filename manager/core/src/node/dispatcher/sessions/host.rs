@@ -78,6 +78,10 @@ impl Sessions {
     /// Records that the host of a node answered the probe sent at `sent_at`.
     pub fn host_answered(&mut self, node: NodeId, sent_at: Timestamp) {
         let sent_at = self.awake.counted(sent_at);
+        // A daemon that stays silent is one sign of an overload, not one in each period.
+        if self.seen_at(&node).is_some_and(|seen| sent_at.since(seen) < self.grace() * 2) {
+            self.note_sign_of_life(node, sent_at);
+        }
         let answered = self.hosts.entry(node).or_default();
         *answered = sent_at.max(*answered);
     }

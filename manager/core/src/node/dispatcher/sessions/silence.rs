@@ -5,48 +5,73 @@
 //! Never:   gives up a node for a silence that may be this leader's own fault.
 //! Start:   [`Sessions::expire`].
 
+use std::time::Duration;
+
 use swarm_types::id::NodeId;
 use swarm_types::time::Timestamp;
 
+use super::overload::{Overload, are_many};
 use super::{Close, CloseReason, Gone, Sessions};
 use crate::reason::Reason;
 
-/// Most nodes fell silent at once: a fault of this leader, or of its network, is more likely than one of each node.
+/// Many nodes fell silent at once: a fault of this leader, or of its network, is more likely than one of each node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MostSilent {
+pub struct ManySilent {
     /// Number of silent nodes whose hosts are silent too.
     pub silent: usize,
     /// Number of all nodes that should respond.
     pub nodes: usize,
 }
 
-/// While most nodes are silent, one of this many is given up in each period.
+/// While many nodes are silent, one of this many is given up in each period.
 const SLOWLY: usize = 10;
+/// The same in an overload, to which each replaced task adds.
+const SLOWLY_IN_OVERLOAD: usize = 100;
+/// Time that silent nodes get in an overload, on top of the grace period.
+const PATIENCE_IN_OVERLOAD: Duration = Duration::from_secs(60);
+/// Number of grace periods for which a sign of an overload counts.
+const SIGNS_LAST: u32 = 4;
 
 impl Sessions {
     /// Records a check by this leader, and returns the time for which it was awake.
     pub fn look(&mut self, now: Timestamp) -> Timestamp {
-        self.now = self.awake.look(now, self.period).max(self.now);
+        let has_stalled = self.awake.look(now, self.period);
+        self.now = self.awake.counted(now).max(self.now);
+        if has_stalled {
+            self.signs.add_stall(self.now);
+        }
         self.now
     }
 
     /// Gives up nodes that were silent for too long. Returns true if something must be written.
-    pub fn expire(&mut self, now: Timestamp) -> bool {
-        if self.queue.is_empty() || self.watch <= now {
-            self.watch = now.plus(self.period);
+    pub fn expire(&mut self, time: Timestamp) -> bool {
+        let now = self.look(time);
+        if self.queue.is_empty() || self.watch <= time {
+            self.watch = time.plus(self.period);
             self.probes_due = true;
+            self.signs.forget_before(now.minus(self.grace() * SIGNS_LAST));
         }
-        let now = self.look(now);
-        if now < self.gives_up_from() || self.queue.first().is_none_or(|(at, _)| *at > now) {
+        if now < self.gives_up_from() {
             return false;
         }
-        let mut room = self.may_give_up(now);
-        let mut any = false;
-        while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| room > 0 && *at <= now) {
+        let (mut any, mut room) = (false, None);
+        while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| *at <= now) {
+            let deadline = self.deadline(&node);
+            if deadline.is_none_or(|deadline| deadline > now) {
+                self.queue.remove(&(at, node));
+                self.queue.extend(deadline.map(|deadline| (deadline, node)));
+                continue;
+            }
+            // Reads all nodes, so only when one is overdue.
+            let room = room.get_or_insert_with(|| self.may_give_up(now));
+            if *room == 0 {
+                break;
+            }
             self.queue.remove(&(at, node));
-            any |= self.look_at(node, now);
-            room -= usize::from(self.gone.contains_key(&node));
+            any |= self.end_silence(node, now);
+            *room -= usize::from(self.gone.contains_key(&node));
         }
+        self.doubts &= room.is_some();
         any
     }
 
@@ -54,28 +79,62 @@ impl Sessions {
         self.greeted_until.max(self.doubts_until)
     }
 
-    /// Returns how many nodes may be given up now. If most are silent at once, none until another grace period is over,
-    /// and few at a time after that.
-    fn may_give_up(&mut self, now: Timestamp) -> usize {
-        let most = self.most_silent(now);
-        let doubted = std::mem::replace(&mut self.doubts, most.is_some());
-        match most {
-            None => usize::MAX,
-            Some(most) if doubted => {
-                self.doubts_until = now.plus(self.period);
-                most.nodes.div_ceil(SLOWLY)
-            }
-            Some(most) => {
-                self.doubts_until = now.plus(self.grace());
-                self.doubt_to_log = Some(most);
-                0
-            }
+    /// Returns the time of a node's last heartbeat, or else the start of its silence.
+    pub(super) fn seen_at(&self, node: &NodeId) -> Option<Timestamp> {
+        self.live.get(node).map(|live| live.seen).or_else(|| self.silent_since.get(node).copied())
+    }
+
+    /// Records that a node or its host was alive at this time, which is a sign of an overload if the node was about to be
+    /// given up.
+    pub(super) fn note_sign_of_life(&mut self, node: NodeId, at: Timestamp) {
+        if self.seen_at(&node).is_some_and(|seen| at.since(seen) >= self.grace() - self.period) {
+            self.signs.add_late(node, self.now);
         }
     }
 
-    /// Returns the numbers if most nodes are silent. Those whose deadline is near count too, because heartbeats arrive
-    /// at different moments.
-    fn most_silent(&self, now: Timestamp) -> Option<MostSilent> {
+    /// Returns the signs of an overload, during which silent nodes are given up later and more slowly.
+    pub fn overload(&self) -> Option<Overload> {
+        self.signs.overload(self.live.len() + self.awaited.len() + self.away.len())
+    }
+
+    /// Returns the time at which a node must be checked next; none if it is not expected to respond.
+    fn deadline(&self, node: &NodeId) -> Option<Timestamp> {
+        let away = self.away.get(node);
+        let live = self.live.get(node).map(|live| live.seen.plus(self.grace()));
+        let usual = live.or_else(|| self.awaited.get(node).copied()).or(away.copied())?;
+        let may_stay = away.is_none_or(|since| since.plus(self.node_down_grace) > self.now);
+        // A node whose host answers keeps its tasks anyway. But a new session would add to the load.
+        let loses_nothing = live.is_none() && self.stays_until(node).is_some();
+        if usual > self.now || !may_stay || loses_nothing || self.overload().is_none() {
+            return Some(usual);
+        }
+        let answered = self.hosts.get(node).filter(|_| live.is_none());
+        let answered = answered.map_or(usual, |at| at.plus(self.grace()).max(usual));
+        // The overload may be over before.
+        Some(answered.plus(PATIENCE_IN_OVERLOAD).min(self.now.plus(self.period)))
+    }
+
+    /// Returns how many nodes may be given up now. If many are silent at once, none until another grace period is over,
+    /// and few at a time after that.
+    fn may_give_up(&mut self, now: Timestamp) -> usize {
+        let all = self.count_silent(now);
+        let is_most = all.silent > 1 && all.silent * 2 > all.nodes;
+        let doubted = std::mem::replace(&mut self.doubts, is_most || are_many(all.silent, all.nodes));
+        let is_overload = self.overload().is_some();
+        if self.doubts && !doubted && !is_overload {
+            self.doubts_until = now.plus(self.grace());
+            self.doubt_to_log = Some(all);
+            return 0;
+        }
+        if !self.doubts && !is_overload {
+            return usize::MAX;
+        }
+        self.doubts_until = now.plus(self.period);
+        all.nodes.div_ceil(if is_overload { SLOWLY_IN_OVERLOAD } else { SLOWLY })
+    }
+
+    /// Counts the silent nodes. Those whose deadline is near count too, because heartbeats arrive at different moments.
+    fn count_silent(&self, now: Timestamp) -> ManySilent {
         let soon = now.plus(self.period);
         let live = self.live.iter().map(|(node, live)| (node, live.seen.plus(self.grace())));
         let awaited = self.awaited.iter().map(|(node, until)| (node, *until));
@@ -83,26 +142,16 @@ impl Sessions {
         let all: Vec<_> = live.chain(awaited).chain(away).collect();
         let is_silent =
             |(node, until): &&(&NodeId, Timestamp)| *until <= soon && self.stays_until(node).is_none();
-        let silent = all.iter().filter(is_silent).count();
-        (silent > 1 && silent * 2 > all.len()).then_some(MostSilent { silent, nodes: all.len() })
+        ManySilent { silent: all.iter().filter(is_silent).count(), nodes: all.len() }
     }
 
-    /// Returns the numbers to report to operators, once after most nodes have fallen silent.
-    pub fn take_doubt(&mut self) -> Option<MostSilent> {
+    /// Returns the numbers to report to operators, once after many nodes have fallen silent.
+    pub fn take_doubt(&mut self) -> Option<ManySilent> {
         self.doubt_to_log.take()
     }
 
-    /// Gives up a node if its time is over; otherwise puts it back into the queue.
-    fn look_at(&mut self, node: NodeId, now: Timestamp) -> bool {
-        let live = self.live.get(&node).map(|live| live.seen.plus(self.grace()));
-        match live.or_else(|| self.awaited.get(&node).copied()) {
-            Some(deadline) if deadline > now => {
-                self.queue.insert((deadline, node));
-                return false;
-            }
-            None if !self.away.contains_key(&node) => return false,
-            Some(_) | None => {}
-        }
+    /// Gives up a node whose time is over, unless its host answers. Returns true if something must be written.
+    fn end_silence(&mut self, node: NodeId, now: Timestamp) -> bool {
         let live = self.live.remove(&node);
         if let Some(live) = &live {
             self.silent_since.insert(node, live.seen);

@@ -52,8 +52,6 @@ impl Sessions {
     /// Returns the time of a node's last heartbeat, by the cluster's clock; if this leader got none, the start of its
     /// silence.
     pub(super) fn last_seen(&self, node: &NodeId) -> Timestamp {
-        let live = self.live.get(node).map(|live| live.seen);
-        let seen = live.or_else(|| self.silent_since.get(node).copied());
-        seen.map_or(Timestamp::MAX, |seen| self.awake.at(seen))
+        self.seen_at(node).map_or(Timestamp::MAX, |seen| self.awake.at(seen))
     }
 }

@@ -1,3 +1,5 @@
+mod overload;
+
 use super::*;
 use crate::store::Draft;
 use swarm_types::id::{IdSource, Seed};
@@ -182,7 +184,8 @@ fn a_leader_that_still_greets_nodes_gives_up_none() {
         }
         assert!(!sessions.expire(at(ms + 50)), "after {ms} ms, with {back} back");
     }
-    assert!(sessions.expire(at(10_200)) && sessions.gone.len() == 100, "{}", sessions.gone.len());
+    let down = overload::run(&mut sessions, &view, 10_000..45_000, |n, _| n < back);
+    assert_eq!(down.len(), 100, "those that did not return");
 }
 
 #[test]
@@ -360,7 +363,7 @@ fn when_most_nodes_fall_silent_at_once_the_leader_doubts_itself_first() {
     }
     commit(&mut sessions, &mut view, at(800));
     assert_eq!(watch(&mut sessions, &mut view, 7900, false), [""; 0]);
-    assert_eq!(sessions.take_doubt(), Some(MostSilent { silent: 40, nodes: 40 }));
+    assert_eq!(sessions.take_doubt(), Some(ManySilent { silent: 40, nodes: 40 }));
     let log = watch(&mut sessions, &mut view, 8100, false);
     assert_eq!(log.len(), 4, "and then few at a time: {log:?}");
     assert_eq!(watch(&mut sessions, &mut view, 30_000, false).len(), 36);
