@@ -340,14 +340,15 @@ impl Leader {
         if let Some(description) = report.description {
             self.due |= self.sessions.describe_network(&node, description);
         }
-        if self.networks.applied(&node, session, report.applied, report.problems.clone()) {
+        if self.networks.applied(&node, session, report.applied, report.problems.clone(), self.now) {
             effects.push(Effect::NetworkProblems(node, report.problems));
         }
-        effects.extend(self.networks.confirm_keys(view).into_iter().map(send_networks));
+        effects.extend(self.networks.confirm_keys(view, self.now).into_iter().map(send_networks));
     }
 
-    /// Sends tasks that were held back and no longer need to be.
+    /// Sends tasks and network changes that were held back and no longer need to be.
     fn release(&mut self, view: &View, effects: &mut Vec<Effect>) {
+        effects.extend(self.networks.take_due(self.now).into_iter().map(send_networks));
         for task in self.networks.take_released(self.now) {
             self.assignments.update(task);
         }

@@ -259,3 +259,68 @@ fn standalone_containers_are_published_while_their_node_reports_them() {
     assert!(own(&cluster).standalone.is_empty());
     assert!(cluster.agents[&"m".into()].networks.networks.is_empty());
 }
+
+/// Lets `n1` learn of a new task on another node while it is busy, in a cluster of 24 nodes.
+fn busy_with_a_new_task() -> (Cluster, ServiceId) {
+    let (mut cluster, web) = served();
+    for n in 3..24 {
+        let (node, availability) = (format!("n{n}"), swarm_types::node::Availability::Drain);
+        let joining =
+            control::cluster::Joining { node: node.as_str().into(), availability, ..Default::default() };
+        cluster.command(|draft, _| control::cluster::join(draft, &joining));
+        cluster.register(&node);
+    }
+    (cluster.kernels, cluster.obedient) = (false, false);
+    for host in [10, 11, 12] {
+        cluster.command(|draft, _| {
+            let model = draft.tasks_of_service(&web).find(|task| task.node == "n2".into()).unwrap();
+            let mut task = swarm_types::task::Task::clone(model);
+            (task.id, task.service) = (format!("t{host}").as_str().into(), web);
+            task.slot = u64::from(host);
+            task.attachments[0].addrs = vec![std::net::Ipv4Addr::new(10, 0, 0, host).into()];
+            let mut service = swarm_types::service::Service::clone(draft.service(&web).unwrap());
+            service.spec.mode = swarm_types::service::Mode::Replicated { replicas: u64::from(host) - 7 };
+            draft.put_service(service);
+            draft.put_task(task);
+            Ok(())
+        });
+    }
+    assert_eq!([sends_to(&cluster, "n1").len(), sends_to(&cluster, "n2").len()], [3, 5], "n2 has the tasks");
+    (cluster, web)
+}
+
+fn tick_after(cluster: &mut Cluster, ms: u64) {
+    cluster.now = Timestamp(cluster.now.0 + ms);
+    cluster.input(super::Input::Tick);
+}
+
+#[test]
+fn a_busy_node_gets_the_starts_on_other_nodes_in_batches() {
+    // 10 ms for each node beyond the first four, or four times the time that the node took.
+    for (takes, waits) in [(None, 200), (Some(10), 40), (Some(80), 200)] {
+        let (mut cluster, _) = busy_with_a_new_task();
+        let due = Timestamp(cluster.now.0 + waits);
+        if let Some(ms) = takes {
+            tick_after(&mut cluster, ms);
+            agree(&mut cluster, "n1");
+        }
+        assert_eq!(cluster.wake, Some(due));
+        tick_after(&mut cluster, waits - takes.unwrap_or(0) - 1);
+        assert_eq!(sends_to(&cluster, "n1").len(), 3);
+        tick_after(&mut cluster, 1);
+        assert_eq!(sends_to(&cluster, "n1").len(), 5);
+    }
+}
+
+#[test]
+fn the_end_of_a_task_waits_for_no_batch() {
+    let (mut cluster, _) = busy_with_a_new_task();
+    cluster.command(|draft, _| {
+        let mut task = swarm_types::task::Task::clone(draft.task(&"t10".into()).unwrap());
+        task.status.state = TaskState::Failed;
+        draft.put_task(task);
+        Ok(())
+    });
+    let addrs = sends_to(&cluster, "n1");
+    assert!(addrs.len() == 4 && !addrs.contains(&"10.0.0.10".to_owned()), "{addrs:?}");
+}

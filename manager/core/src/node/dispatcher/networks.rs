@@ -8,6 +8,8 @@
 //! A node gets the networks of its tasks, and the ingress network as soon as any service has a port there; the nodes
 //! that take part in the same networks; and its own settings.
 
+mod batch;
+mod keys;
 mod part;
 mod standalone;
 mod superseded;
@@ -29,6 +31,8 @@ use swarm_types::time::Timestamp;
 
 use crate::domain::certificate;
 use crate::store::{Event, Object, View};
+use batch::Batches;
+use keys::Keys;
 use topology::{Topology, TopologyChange};
 use withdrawal::Withdrawals;
 
@@ -54,19 +58,12 @@ struct Stream {
     peers: BTreeMap<NodeId, Arc<swarm_types::network::set::Peer>>,
 }
 
-/// Tunnel keys of a node. New ones are confirmed when all nodes that know this node have them.
-#[derive(Debug, Clone, Default)]
-struct Keys {
-    confirmed: Vec<String>,
-    announced: Vec<String>,
-    waiting: BTreeMap<NodeId, u64>,
-}
-
 /// Network configuration of each node with a session.
 #[derive(Debug, Clone, Default)]
 pub struct Networks {
     topology: Topology,
     streams: BTreeMap<NodeId, Stream>,
+    batches: Batches,
     withdrawals: Withdrawals,
     keys: BTreeMap<NodeId, Keys>,
     problems: BTreeMap<NodeId, Vec<NetworkProblem>>,
@@ -118,6 +115,7 @@ impl Networks {
             peers: BTreeMap::new(),
         };
         self.streams.insert(node, stream);
+        self.batches.remove(&node);
         let changes = self.catch_up(view, node);
         let stream = self.streams.get_mut(&node).expect("inserted above");
         stream.sent = 1;
@@ -130,6 +128,7 @@ impl Networks {
     pub fn ended(&mut self, node: &NodeId, session: SessionId) {
         if self.streams.get(node).is_some_and(|stream| stream.session == session) {
             self.streams.remove(node);
+            self.batches.remove(node);
             self.withdrawals.gone(node);
             for keys in self.keys.values_mut() {
                 keys.waiting.remove(node);
@@ -145,12 +144,16 @@ impl Networks {
         session: SessionId,
         applied: u64,
         problems: Vec<NetworkProblem>,
+        now: Timestamp,
     ) -> bool {
         let Some(stream) = self.streams.get_mut(node).filter(|stream| stream.session == session) else {
             return false;
         };
         stream.applied = stream.applied.max(applied.min(stream.sent));
         self.withdrawals.applied(node, stream.applied);
+        if stream.applied == stream.sent {
+            self.batches.applied(*node, now);
+        }
         for keys in self.keys.values_mut() {
             keys.waiting.retain(|waited, version| waited != node || *version > applied);
         }
@@ -173,13 +176,20 @@ impl Networks {
         self.problems.retain(|node, _| view.node(node).is_some());
         let mut out: BTreeMap<NodeId, Vec<NetworkChange>> = BTreeMap::new();
         self.spread(&delta, &mut out);
+        let mut urgent = self.concerned(&delta);
         for node in self.others(&delta) {
             let changes = self.catch_up(view, node);
             if !changes.is_empty() {
                 out.entry(node).or_default().extend(changes);
+                urgent.insert(node);
             }
         }
-        let deliveries = out.into_iter().filter_map(|(node, changes)| self.deliver(node, changes)).collect();
+        let mut deliveries = Vec::new();
+        for (node, changes) in out {
+            if self.batches.add(node, changes, now) || urgent.contains(&node) {
+                deliveries.extend(self.deliver(node, now));
+            }
+        }
         for task in &delta.withdrawn {
             let waiting = self.waiting_for(view, task);
             self.withdrawals.hold(*task, waiting, self.settle_of(task), now);
@@ -187,6 +197,27 @@ impl Networks {
         self.withdrawals.settle(view);
         self.watch_keys(&delta);
         deliveries
+    }
+
+    /// Returns the messages that were delayed and are due.
+    pub fn take_due(&mut self, now: Timestamp) -> Vec<NetworksDelivery> {
+        let mut deliveries = Vec::new();
+        while let Some((_, node)) = self.batches.first().filter(|(at, _)| *at <= now) {
+            deliveries.extend(self.deliver(node, now));
+        }
+        deliveries
+    }
+
+    /// Returns the nodes that need their changes at once: those about their own tasks, and those that end new connections.
+    fn concerned(&self, delta: &TopologyChange) -> BTreeSet<NodeId> {
+        let mut nodes: BTreeSet<NodeId> =
+            delta.urgent.iter().flat_map(|id| self.subscribers_of(id)).collect();
+        for (_, change) in &delta.changes {
+            if let NetworkChange::PutEndpoint(_, endpoint) = change {
+                nodes.insert(endpoint.node);
+            }
+        }
+        nodes
     }
 
     /// Adds the changes on a network to the messages for its nodes.
@@ -281,7 +312,9 @@ impl Networks {
         })
     }
 
-    fn deliver(&mut self, node: NodeId, changes: Vec<NetworkChange>) -> Option<NetworksDelivery> {
+    /// Returns a message with the batch of a node.
+    fn deliver(&mut self, node: NodeId, now: Timestamp) -> Option<NetworksDelivery> {
+        let changes = self.batches.take(node, self.streams.len(), now);
         let stream = self.streams.get_mut(&node)?;
         let kind = AssignmentsKind::Incremental { applies_to: stream.sent };
         stream.sent += 1;
@@ -308,9 +341,9 @@ impl Networks {
         self.withdrawals.take_released(now)
     }
 
-    /// Returns the latest time for the next call of [`Networks::take_released`].
+    /// Returns the latest time for the next call of [`Networks::take_released`] and [`Networks::take_due`].
     pub fn next_deadline(&self) -> Option<Timestamp> {
-        self.withdrawals.next_deadline()
+        self.withdrawals.next_deadline().into_iter().chain(self.batches.first().map(|(at, _)| at)).min()
     }
 
     /// Returns the time for which a task continues after all nodes have removed it. If clients find it by DNS, they may
@@ -341,39 +374,6 @@ impl Networks {
         let answers: BTreeSet<NodeId> = here.filter(|node| withdrawal::is_ready(view, node)).collect();
         let version = |node: &NodeId| self.streams.get(node).map_or(u64::MAX, |stream| stream.sent);
         answers.into_iter().map(|node| (node, version(&node))).collect()
-    }
-}
-
-/// Key changes of a node's tunnel: it may use new keys when all nodes that send to it have them.
-impl Networks {
-    fn watch_keys(&mut self, delta: &TopologyChange) {
-        for id in &delta.nodes {
-            let Some(Some(peer)) = self.topology.nodes.get(id) else { continue };
-            let keys = self.keys.entry(*id).or_default();
-            if keys.announced == peer.keys {
-                continue;
-            }
-            keys.announced.clone_from(&peer.keys);
-            let knows = self.streams.iter().filter(|(_, stream)| stream.peers.contains_key(id));
-            keys.waiting = knows.map(|(node, stream)| (*node, stream.sent)).collect();
-        }
-    }
-
-    /// Returns messages to the nodes whose new keys are now known to all others.
-    pub fn confirm_keys(&mut self, view: &View) -> Vec<NetworksDelivery> {
-        let known = |keys: &Keys| keys.confirmed != keys.announced && keys.waiting.is_empty();
-        let ready: Vec<NodeId> = self.keys.iter().filter(|(_, k)| known(k)).map(|(id, _)| *id).collect();
-        let mut deliveries = Vec::new();
-        for node in ready {
-            if let Some(keys) = self.keys.get_mut(&node) {
-                keys.confirmed.clone_from(&keys.announced);
-            }
-            let changes = self.catch_up(view, node);
-            if !changes.is_empty() {
-                deliveries.extend(self.deliver(node, changes));
-            }
-        }
-        deliveries
     }
 }
 

@@ -70,6 +70,8 @@ pub(super) struct TopologyChange {
     pub(super) changes: Vec<(NetworkId, NetworkChange)>,
     /// Networks whose participants may have changed.
     pub(super) moved: BTreeSet<NetworkId>,
+    /// Networks with changes that their nodes must apply at once.
+    pub(super) urgent: BTreeSet<NetworkId>,
     /// Networks that were removed.
     pub(super) gone: BTreeSet<NetworkId>,
     /// Nodes whose data for others, or own settings, may have changed.
@@ -236,6 +238,7 @@ impl Topology {
             Some(net) if net.part == part => {}
             Some(net) => {
                 net.part = part.clone();
+                delta.urgent.insert(*id);
                 delta.changes.push((*id, NetworkChange::PutNetwork(part)));
             }
             None => {
@@ -360,10 +363,12 @@ pub(super) fn put_service(
         (Some(now), before) if before.is_none_or(|before| **before != now) => {
             let now = Arc::new(now);
             net.services.insert(id, now.clone());
+            delta.urgent.insert(network);
             delta.changes.push((network, NetworkChange::PutService(network, now)));
         }
         (None, Some(_)) => {
             net.services.remove(&id);
+            delta.urgent.insert(network);
             delta.changes.push((network, NetworkChange::RemoveService(network, id)));
         }
         _ => {}
@@ -377,6 +382,9 @@ pub(super) fn put_endpoint(
     now: Option<TaskEndpoint>,
     delta: &mut TopologyChange,
 ) {
+    if net.endpoints.get(&id).is_some_and(|old| old.serving) && !now.as_ref().is_some_and(|now| now.serving) {
+        delta.urgent.insert(network);
+    }
     match (now, net.endpoints.get(&id)) {
         (Some(now), before) if before.is_none_or(|before| **before != now) => {
             let now = Arc::new(now);

@@ -1,0 +1,78 @@
+//! Batch: changes that a node does not need at once wait while it is busy with the previous ones.
+//!
+//! Reads:   the time that each node took to apply its last message.
+//! Writes:  nothing in the store.
+//! Never:   reorders changes; delays one for longer than [`LONGEST`].
+//! Start:   [`Batches::add`].
+//!
+//! Each message costs a pass on its node, and the start of a task concerns all nodes of its networks. A node that
+//! applies a message in a few milliseconds waits no longer than a few times that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use swarm_types::id::NodeId;
+use swarm_types::network::set::NetworkChange;
+use swarm_types::time::Timestamp;
+
+/// Time between two messages, as a multiple of the time that the node took for the first one.
+const SPACING: u32 = 4;
+/// Longest time between two messages: this much for each node beyond [`FEW_NODES`], and at most [`LONGEST`].
+const PER_NODE: Duration = Duration::from_millis(10);
+const FEW_NODES: usize = 4;
+const LONGEST: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Default)]
+struct Batch {
+    changes: Vec<NetworkChange>,
+    sent_at: Timestamp,
+    /// Earliest time of the next message that is not urgent.
+    due: Timestamp,
+}
+
+/// Changes that have not been sent yet.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Batches {
+    nodes: BTreeMap<NodeId, Batch>,
+    /// Nodes with such changes, by the time at which they are due.
+    queue: BTreeSet<(Timestamp, NodeId)>,
+}
+
+impl Batches {
+    /// Adds changes for a node, and returns true if they are due.
+    pub(super) fn add(&mut self, node: NodeId, changes: Vec<NetworkChange>, now: Timestamp) -> bool {
+        let batch = self.nodes.entry(node).or_default();
+        batch.changes.extend(changes);
+        self.queue.insert((batch.due, node));
+        batch.due <= now
+    }
+
+    /// Returns the changes of a node, which are sent now. `nodes`: number of nodes with a session.
+    pub(super) fn take(&mut self, node: NodeId, nodes: usize, now: Timestamp) -> Vec<NetworkChange> {
+        let others = u32::try_from(nodes.saturating_sub(FEW_NODES)).unwrap_or(u32::MAX);
+        let due = now.plus((PER_NODE * others).min(LONGEST));
+        let batch = self.remove(&node);
+        self.nodes.insert(node, Batch { changes: Vec::new(), sent_at: now, due });
+        batch
+    }
+
+    /// Records that a node has applied all messages.
+    pub(super) fn applied(&mut self, node: NodeId, now: Timestamp) {
+        let Some(batch) = self.nodes.get_mut(&node) else { return };
+        let was_queued = self.queue.remove(&(batch.due, node));
+        batch.due = batch.due.min(batch.sent_at.plus(now.since(batch.sent_at) * SPACING));
+        self.queue.extend(was_queued.then_some((batch.due, node)));
+    }
+
+    /// Forgets a node, and returns its changes.
+    pub(super) fn remove(&mut self, node: &NodeId) -> Vec<NetworkChange> {
+        let batch = self.nodes.remove(node).unwrap_or_default();
+        self.queue.remove(&(batch.due, *node));
+        batch.changes
+    }
+
+    /// Returns the node whose changes are due first, and that time.
+    pub(super) fn first(&self) -> Option<(Timestamp, NodeId)> {
+        self.queue.first().copied()
+    }
+}
