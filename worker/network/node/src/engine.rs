@@ -211,13 +211,14 @@ impl Engine {
                         self.take(next, &mut waiting);
                     }
                     self.avoid_ended();
-                    if waiting.iter().any(|w| !matches!(w, Waiting::Check(..) | Waiting::StartRelays(..))) {
-                        self.pass().await;
-                    }
+                    self.pass_for(&waiting).await;
                     // The status must be up to date before the callers get their answers.
                     self.publish();
                     let late = std::mem::take(&mut self.late);
-                    for one in late.into_iter().map(|(id, done)| Waiting::Attached(id, done)).chain(waiting) {
+                    waiting.extend(late.into_iter().map(|(id, done)| Waiting::Attached(id, done)));
+                    // Their answers come last, because each reads its namespace back.
+                    waiting.sort_by_key(|one| matches!(one, Waiting::Attached(..)));
+                    for one in waiting {
                         self.finish(one).await;
                     }
                     self.answer_connected().await;
@@ -300,8 +301,28 @@ impl Engine {
         self.take_places();
     }
 
-    /// Applies the wanted state to the kernel as far as possible. The status reports what failed.
+    /// Makes a pass if these commands need one. Most passes of a large cluster only follow the tasks of other nodes, and
+    /// do without reading the host again.
+    async fn pass_for(&mut self, waiting: &[Waiting]) {
+        let is_query = |w: &Waiting| matches!(w, Waiting::Check(..) | Waiting::StartRelays(..));
+        if waiting.iter().all(is_query) {
+            return;
+        }
+        let last = Arc::clone(&self.set_out.borrow());
+        let is_same = last.own == self.set.own && last.networks.keys().eq(self.set.networks.keys());
+        if !is_same || !waiting.iter().all(|w| is_query(w) || matches!(w, Waiting::Applied(_))) {
+            self.look_at_host();
+        }
+        self.converge().await;
+    }
+
     async fn pass(&mut self) {
+        self.look_at_host();
+        self.converge().await;
+    }
+
+    /// Applies the wanted state to the kernel as far as possible. The status reports what failed.
+    async fn converge(&mut self) {
         if !self.has_set {
             return;
         }
@@ -313,7 +334,7 @@ impl Engine {
         // Reserved before any firewall rule redirects them: a program that already has a port keeps it.
         let ports = self.with_own(port::published(&self.set, &self.tasks));
         self.holds.update(&ports).await;
-        self.look_at_host();
+        self.note_listeners();
         self.tunnel.update(&self.set, self.underlay(), &self.facts);
         self.facts.tunnel_mtu = self.tunnel.mtu();
         let (set, tight) = without_ipv6(&self.set, &self.facts);
@@ -387,9 +408,13 @@ impl Engine {
         let seen = self.set.own.as_ref().and_then(|own| own.addr);
         self.facts = facts::look(self.data_addr, seen, self.tunnel.mtu());
         self.facts.narrowest = self.wires.narrowest(self.facts.underlay_mtu);
+        self.host_addrs = self.underlay().map(site::beside).unwrap_or_default();
+        self.note_listeners();
+    }
+
+    fn note_listeners(&mut self) {
         self.facts.listeners = self.holds.listeners();
         self.facts.listeners.extend(self.container_ports());
-        self.host_addrs = self.underlay().map(site::beside).unwrap_or_default();
     }
 
     async fn look(&mut self) {
