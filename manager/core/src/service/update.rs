@@ -16,6 +16,7 @@
 pub(crate) mod health;
 mod progress;
 mod status;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use swarm_types::time::Timestamp;
 use progress::Outdated;
 pub use progress::Progress;
 use status::{ended, is_rollback, put_status, running};
+use turns::Turns;
 
 use crate::context::Context;
 use crate::control::{admission, stack_limit};
@@ -58,6 +60,7 @@ pub struct Update {
     /// Updates that wait for other services.
     dependent: Waiting<ServiceId>,
     timers: BTreeSet<(Timestamp, ServiceId)>,
+    turns: Turns,
     /// Nodes that may satisfy different constraints now.
     nodes: BTreeSet<NodeId>,
 }
@@ -79,6 +82,7 @@ impl ControlLoop for Update {
             Event::Created(Object::Task(t))
             | Event::Updated { new: Object::Task(t), .. }
             | Event::Deleted(Object::Task(t)) => {
+                self.changed.extend(self.turns.woken(&t.node));
                 if let Some(touched) = self.rolling.get_mut(&t.service) {
                     *touched = true;
                 }
@@ -103,6 +107,7 @@ impl ControlLoop for Update {
     }
 
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
+        self.turns.begin();
         let mut due = std::mem::take(&mut self.changed);
         for node in std::mem::take(&mut self.nodes) {
             // Tasks with an older spec version, which were kept because their node satisfied the new constraints.
@@ -124,7 +129,7 @@ impl ControlLoop for Update {
             }
             self.rolling.remove(&id);
             let before = plan.fresh().len();
-            let next = step(plan, ctx, &id);
+            let next = step(plan, ctx, &id, &mut self.turns);
             // Other services may wait for these changes.
             let woken = plan.fresh()[before..].iter().flat_map(|event| self.dependent.woken(event));
             due.extend(woken.filter(|other| *other != id && dependency::depends_on(plan, other, &id)));
@@ -172,7 +177,7 @@ fn rest(progress: &Progress) -> Next {
     if progress.held > 0 { Next::Event } else { Next::Nothing }
 }
 
-fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) -> Next {
+fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turns) -> Next {
     let Some(service) = plan.service(id).cloned() else { return Next::Nothing };
     if service.spec.mode.is_job() || service.is_scheduled() {
         // A job has no tasks to replace: it runs again with the spec that it has returned to.
@@ -219,7 +224,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) -> Next {
         put_status(plan, &Service { is_unproven, ..Service::clone(&service) }, status);
         return rest(&progress);
     }
-    advance(plan, ctx, &service, &progress, started)
+    advance(plan, ctx, &service, &progress, started, turns)
 }
 
 /// Returns the policy that applies now: a rollback has its own.
@@ -242,13 +247,19 @@ fn advance(
     service: &Service,
     progress: &Progress,
     started: Timestamp,
+    turns: &mut Turns,
 ) -> Next {
-    let policy = policy(service);
+    let (policy, mut next) = (policy(service), progress.next);
+    let prepared = progress.beside.iter().filter(|(_, new)| new.status.state == TaskState::Ready);
+    let prepared: BTreeMap<_, _> = prepared.map(|(old, new)| (old.id, new)).collect();
     for old in &progress.relieved {
         if plan.is_full() {
             return Next::More;
         }
-        set_desired(plan, old, TaskState::Shutdown, Reason::SpecChanged);
+        match prepared.get(&old.id).map_or(Ok(()), |new| turns.take(plan, new, ctx.now)) {
+            Ok(()) => set_desired(plan, old, TaskState::Shutdown, Reason::SpecChanged),
+            Err(at) => next = next.into_iter().chain([at]).min(),
+        }
     }
     let width = if policy.parallelism == 0 { u64::MAX } else { policy.parallelism };
     // The previous spec has already run with the other services as they are.
@@ -277,7 +288,7 @@ fn advance(
         }
     }
     put_status(plan, service, running(service, started, waits));
-    progress.next.map_or(Next::Event, Next::Wake)
+    next.map_or(Next::Event, Next::Wake)
 }
 
 fn take(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, slot: &Outdated) {

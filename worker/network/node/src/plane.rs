@@ -28,7 +28,7 @@ use swarm_worker_network_kernel::{Kernel, KernelError, Settings as KernelSetting
 use swarm_worker_network_plan::kernel::Place as KernelPlace;
 use swarm_worker_network_plan::node_network;
 use swarm_worker_network_plan::planner::LocalTask;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::config::Configs;
@@ -44,6 +44,9 @@ use crate::standalone::Standalones;
 const CONNECT_PATIENCE: Duration = Duration::from_secs(20);
 /// Time limit for a task's networks to arrive from managers.
 const SET_PATIENCE: Duration = Duration::from_secs(30);
+/// Most tasks that the engine attaches at a time. Its passes stay short that way, and other changes, such as the switch from
+/// an old task to a new one, do not wait for all tasks of a large deploy.
+const ATTACHED_AT_ONCE: usize = 8;
 
 /// Error that prevents networks on this node.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +71,7 @@ pub struct DataPlane {
     /// Tasks whose attachment was requested. The engine may not have processed the request yet, and the caller
     /// may have stopped waiting.
     begun: Mutex<BTreeSet<TaskId>>,
+    attaching: Semaphore,
     set: watch::Receiver<Arc<NetworkSet>>,
     own: watch::Receiver<Arc<NodeNetworks>>,
     status: Arc<watch::Sender<NetworkStatus>>,
@@ -118,6 +122,7 @@ impl DataPlane {
             commands,
             tasks,
             begun,
+            attaching: Semaphore::new(ATTACHED_AT_ONCE),
             set,
             own,
             status,
@@ -295,6 +300,7 @@ impl TaskNetworks for DataPlane {
                     && local.attachments.iter().any(|place| place.network == bridge())
                     && !crate::site::has_reachable_resolver(&self.resolv_conf);
             }
+            let _turn = self.attaching.acquire().await;
             self.begun().insert(task.id);
             self.run(|reply| Command::Attach(local, reply)).await??;
             Ok(self.links(task.id))
