@@ -216,7 +216,8 @@ impl Watcher {
             }
             Verdict::Failed(trouble) => Ok(End::Failed(trouble)),
             Verdict::Stuck(why) => Err(Failure::Refused(format!(
-                "{why}. The service is waiting for a suitable node; `swarmctl service ps {}` shows its progress.",
+                "{why}. The service is waiting for {}; `swarmctl service ps {}` shows its progress.",
+                self.progress.awaited(),
                 self.progress.service_name().unwrap_or(&self.service)
             ))),
             Verdict::Waiting => Ok(End::Not),

@@ -79,6 +79,17 @@ impl Progress {
         }
     }
 
+    /// Returns what the tasks of a service that is stuck wait for. They get their addresses and ports before a node.
+    pub(super) fn awaited(&self) -> &'static str {
+        let is_unallocated = |t: &Seen| t.wanted && t.state == TaskState::New && !t.err.is_empty();
+        match self.tasks.values().any(is_unallocated) {
+            true => {
+                "free addresses or ports: remove other services from the network, or move this one to a larger network"
+            }
+            false => "a suitable node",
+        }
+    }
+
     /// Returns the failure of tasks that are tried again and again, or not any more.
     fn repeated_failure(&self, slots: &BTreeMap<&SlotKey, &Seen>, open: &[&Seen]) -> Option<Verdict> {
         let id = |task: &Seen| self.tasks.iter().find(|(_, seen)| std::ptr::eq(*seen, task));

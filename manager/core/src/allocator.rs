@@ -12,6 +12,7 @@
 //! depend on how many are in use.
 
 pub mod address;
+pub mod demand;
 pub(crate) mod endpoint;
 mod node;
 pub mod port;

@@ -142,7 +142,7 @@ fn world(nodes: &[&str]) -> Testbed {
             let mut spec =
                 NetworkSpec { subnets: vec![requested], attachable: true, ..NetworkSpec::default() };
             spec.annotations.name = id.into();
-            let network = subnet::network(d, id.into(), spec).unwrap();
+            let network = subnet::network(d, id.into(), spec, None).unwrap();
             d.put_network(network);
         }
         d.delete_node(&"m".into());

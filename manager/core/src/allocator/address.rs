@@ -124,6 +124,15 @@ fn range(subnet: &Subnet) -> (u128, u128) {
     (first.max(number(subnet.range.network())), last.min(number(subnet.range.broadcast())))
 }
 
+/// Returns the number of addresses of a subnet that may be assigned.
+pub(super) fn capacity(subnet: &Subnet) -> u128 {
+    let (first, last) = range(subnet);
+    let kept: BTreeSet<u128> =
+        subnet.reserved.iter().chain([&subnet.gateway]).map(|addr| number(*addr)).collect();
+    let kept = kept.iter().filter(|kept| (first..=last).contains(kept)).count();
+    last.saturating_add(1).saturating_sub(first).saturating_sub(kept as u128)
+}
+
 impl Pool {
     fn used(&mut self, addr: IpAddr) -> &mut RangeSet {
         if addr.is_ipv4() { &mut self.used_v4 } else { &mut self.used_v6 }

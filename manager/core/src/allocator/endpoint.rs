@@ -11,7 +11,7 @@ use swarm_types::defaults::DYNAMIC_PORTS;
 use swarm_types::id::{NetworkId, ServiceId};
 use swarm_types::network::endpoint::{Endpoint, EndpointMode, Port, PublishMode};
 use swarm_types::network::{Network, NetworkDriver};
-use swarm_types::service::Service;
+use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::TaskSpec;
 
 use super::address::{Owner, Releases};
@@ -40,13 +40,13 @@ pub(super) fn outgoing(service: &Service) -> impl Iterator<Item = NetworkId> {
     service.endpoint.vips.keys().copied().filter(|id| !is_on(&service.spec.task, id))
 }
 
-fn is_on(spec: &TaskSpec, network: &NetworkId) -> bool {
+pub(super) fn is_on(spec: &TaskSpec, network: &NetworkId) -> bool {
     spec.networks.iter().any(|attachment| attachment.network == *network)
 }
 
 /// True if the service gets a virtual address on the network.
-fn has_vip(service: &Service, network: &Network) -> bool {
-    let vip = service.spec.endpoint.mode == EndpointMode::Vip;
+pub(super) fn has_vip(spec: &ServiceSpec, network: &Network) -> bool {
+    let vip = spec.endpoint.mode == EndpointMode::Vip;
     vip && network.spec.driver == NetworkDriver::Overlay && !network.spec.ingress
 }
 
@@ -122,7 +122,7 @@ impl Allocator {
         let named = service.spec.task.networks.iter().map(|attachment| attachment.network);
         for network in named.chain(outgoing(&service).filter(is_used)) {
             let Some(network) = plan.network(&network).cloned() else { continue };
-            if !has_vip(&service, &network) {
+            if !has_vip(&service.spec, &network) {
                 continue;
             }
             let before = had.vips.get(&network.id).filter(|addrs| addrs.len() == network.subnets.len());

@@ -22,6 +22,8 @@ use crate::store::View;
 
 /// Prefix length of IPv6 subnets.
 const V6_SIZE: u8 = 64;
+/// Shortest prefix that a network gets for its services, so that a few stacks cannot take the whole pool.
+const LARGEST_SIZE: u8 = 18;
 /// The largest VXLAN network identifier: 24 bits.
 const LAST_VNI: u32 = (1 << 24) - 1;
 
@@ -70,16 +72,16 @@ pub fn next_vni(view: &View, id: &NetworkId) -> Option<u32> {
     u32::try_from(free).ok()
 }
 
-/// Creates a network with its VXLAN identifier and subnets.
+/// Creates a network with its VXLAN identifier and subnets. `size`: the prefix length that its services need.
 ///
 /// # Errors
 /// Returns [`NoSubnet`] if no identifier or subnet is free.
-pub fn network(view: &View, id: NetworkId, spec: NetworkSpec) -> Result<Network, NoSubnet> {
+pub fn network(view: &View, id: NetworkId, spec: NetworkSpec, size: Option<u8>) -> Result<Network, NoSubnet> {
     let vni = match spec.driver {
         NetworkDriver::Overlay => next_vni(view, &id).ok_or(NoSubnet::NoNumber)?,
         NetworkDriver::Bridge | NetworkDriver::Macvlan => 0,
     };
-    Ok(Network { id, vni, subnets: subnets(view, &spec)?, spec, ..Network::default() })
+    Ok(Network { id, vni, subnets: subnets(view, &spec, size)?, spec, ..Network::default() })
 }
 
 /// Creates the ingress network of a new cluster. Its id follows from the cluster's.
@@ -90,15 +92,12 @@ pub fn ingress(view: &View, cluster: ClusterId) -> Result<Network, NoSubnet> {
     let mut spec = NetworkSpec { ingress: true, ipv6: true, ..NetworkSpec::default() };
     spec.annotations.name = "ingress".into();
     let id = IdSource::new(Seed(fnv(cluster.as_str().as_bytes()))).next_id();
-    network(view, id.into(), spec)
+    network(view, id.into(), spec, None)
 }
 
 /// Returns the subnets of a new network: the requested ones, and one from the pools for each other address family that
 /// the network should have. IPv4 first.
-///
-/// # Errors
-/// Returns [`NoSubnet`] if a requested subnet overlaps, or the pools have none left.
-pub fn subnets(view: &View, spec: &NetworkSpec) -> Result<Vec<Subnet>, NoSubnet> {
+fn subnets(view: &View, spec: &NetworkSpec, size: Option<u8>) -> Result<Vec<Subnet>, NoSubnet> {
     let of = |v4: bool| spec.subnets.iter().find(move |s| s.subnet.addr().is_ipv4() == v4);
     let mut all = Vec::new();
     for (v4, wanted) in [(true, true), (false, spec.ipv6)] {
@@ -109,7 +108,7 @@ pub fn subnets(view: &View, spec: &NetworkSpec) -> Result<Vec<Subnet>, NoSubnet>
             }
             // On macvlan the addresses belong to the physical network, so none are chosen.
             None if spec.driver == NetworkDriver::Macvlan || !wanted => {}
-            None => all.push(plain(if v4 { from_pools_v4(view, spec)? } else { from_pools_v6(view)? })),
+            None => all.push(plain(if v4 { from_pools_v4(view, spec, size)? } else { from_pools_v6(view)? })),
         }
     }
     Ok(all)
@@ -161,10 +160,13 @@ fn careful(choose: impl Fn(Care) -> Option<IpNet>) -> Option<IpNet> {
     choose(Care::Everything).or_else(|| choose(Care::Addresses))
 }
 
-fn from_pools_v4(view: &View, spec: &NetworkSpec) -> Result<IpNet, NoSubnet> {
+fn from_pools_v4(view: &View, spec: &NetworkSpec, size: Option<u8>) -> Result<IpNet, NoSubnet> {
     let settings = settings(view);
     let usual = settings.address_pools == [defaults::address_pool()];
     let pools = || settings.address_pools.iter().filter(|pool| pool.addr().is_ipv4());
+    // A mask length that the cluster was given holds for all networks.
+    let size = size.filter(|_| settings.subnet_size == defaults::SUBNET_SIZE);
+    let largest = size.map_or(settings.subnet_size, |size| size.clamp(LARGEST_SIZE, settings.subnet_size));
     let chosen = careful(|care| {
         if spec.ingress {
             let used = used(view, true, &[IpNet::V4(defaults::tunnel_net())], care);
@@ -178,7 +180,8 @@ fn from_pools_v4(view: &View, spec: &NetworkSpec) -> Result<IpNet, NoSubnet> {
             }
         }
         let used = used(view, true, &[IpNet::V4(defaults::tunnel_net()), defaults::ingress_subnet()], care);
-        pools().find_map(|pool| free_block(&used, pool, settings.subnet_size))
+        (largest..=settings.subnet_size)
+            .find_map(|size| pools().find_map(|pool| free_block(&used, pool, size)))
     });
     chosen.ok_or_else(|| exhausted(settings.subnet_size, pools()))
 }

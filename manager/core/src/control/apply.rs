@@ -18,6 +18,7 @@ use swarm_types::service::{LoginRoute, Service, ServiceSpec};
 use swarm_types::volume::VolumeSpec;
 
 use super::{Denied, data, in_sequence, network, resolve, service};
+use crate::allocator::demand;
 use crate::context::Context;
 use crate::domain::label_domain;
 use crate::service::{change, pre_deploy};
@@ -110,7 +111,7 @@ pub fn apply(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> 
 fn run_all(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Result<Vec<Applied>, Denied> {
     let one = |command: &Command| {
         let before = draft.len();
-        let id = run(draft, command, ctx)?;
+        let id = run(draft, command, commands, ctx)?;
         Ok(Applied { id, changed: draft.len() > before })
     };
     let applied: Vec<Applied> = commands.iter().map(one).collect::<Result<_, Denied>>()?;
@@ -119,17 +120,43 @@ fn run_all(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Re
         has_spec.then(|| ServiceId::new(&applied.id))
     };
     let services: Vec<ServiceId> = commands.iter().zip(&applied).filter_map(service).collect();
+    let specs: Vec<&ServiceSpec> =
+        services.iter().filter_map(|id| Some(draft.service(id)?.newest_spec())).collect();
+    let shortages = demand::shortages(draft.base(), draft, &specs);
+    if !shortages.is_empty() {
+        return Err(Denied::Precondition(shortages.join("\n")));
+    }
     pre_deploy::control::join_deploy(draft, &services)?;
     Ok(applied)
 }
 
-fn has_step(command: &Command) -> bool {
-    matches!(command, Command::CreateService(named) | Command::UpdateService { spec: named, .. } if named.spec.pre_deploy.is_some())
+fn spec_of(command: &Command) -> Option<&NamedNetworks> {
+    let (Command::CreateService(named) | Command::UpdateService { spec: named, .. }) = command else {
+        return None;
+    };
+    Some(named)
 }
 
-fn run(draft: &mut Draft, command: &Command, ctx: &mut Context<'_>) -> Result<String, Denied> {
+fn has_step(command: &Command) -> bool {
+    spec_of(command).is_some_and(|named| named.spec.pre_deploy.is_some())
+}
+
+/// Runs one of `all` commands.
+fn run(
+    draft: &mut Draft,
+    command: &Command,
+    all: &[Command],
+    ctx: &mut Context<'_>,
+) -> Result<String, Denied> {
     Ok(match command {
-        Command::CreateNetwork(spec) => network::create(draft, spec.clone(), ctx)?.to_string(),
+        Command::CreateNetwork(spec) => {
+            let services = all
+                .iter()
+                .filter_map(spec_of)
+                .filter(|named| named.networks.contains(&spec.annotations.name));
+            let size = demand::size_for(draft, services.map(|named| &named.spec));
+            network::create_sized(draft, spec.clone(), Some(size), ctx)?.to_string()
+        }
         Command::CreateVolume(spec) => volume::control::create(draft, spec.clone())?.to_string(),
         Command::CreateData(kind, spec) => data::create(draft, *kind, spec.clone(), ctx)?.to_string(),
         Command::UpdateData { kind, name, content, put_labels, remove_labels } => {
@@ -220,6 +247,8 @@ impl NamedNetworks {
     }
 }
 
+#[cfg(test)]
+mod address_tests;
 #[cfg(test)]
 mod deploy_tests;
 

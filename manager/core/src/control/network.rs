@@ -28,6 +28,16 @@ use crate::store::{Draft, View};
 /// Fails if the spec is invalid, the name is taken, there is an ingress network already, a subnet overlaps with another
 /// network's or contains a node's own address, or the pools are exhausted.
 pub fn create(draft: &mut Draft, spec: NetworkSpec, ctx: &mut Context<'_>) -> Result<NetworkId, Denied> {
+    create_sized(draft, spec, None, ctx)
+}
+
+/// Does the same as [`create`]. `size`: the prefix length that its services need.
+pub(super) fn create_sized(
+    draft: &mut Draft,
+    spec: NetworkSpec,
+    size: Option<u8>,
+    ctx: &mut Context<'_>,
+) -> Result<NetworkId, Denied> {
     valid::network(&spec)?;
     if let Some(other) = draft.network_by_name(&spec.annotations.name) {
         let name = other.spec.annotations.name.clone();
@@ -38,7 +48,7 @@ pub fn create(draft: &mut Draft, spec: NetworkSpec, ctx: &mut Context<'_>) -> Re
         return Err(Denied::Precondition(format!("ingress network ({name}) is already present")));
     }
     let id = NetworkId::new(ctx.ids.next_id());
-    let network = subnet::network(draft, id, spec).map_err(|e| Denied::Precondition(e.to_string()))?;
+    let network = subnet::network(draft, id, spec, size).map_err(|e| Denied::Precondition(e.to_string()))?;
     super::site::refuse(draft, &network)?;
     draft.put_network(network);
     Ok(id)

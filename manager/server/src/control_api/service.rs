@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_manager_core::allocator::demand;
 use swarm_manager_core::domain::access;
 use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::node::absence::is_lost;
-use swarm_manager_core::store::View;
+use swarm_manager_core::store::{Draft, View};
 use swarm_manager_core::{control, job};
 use swarm_proto::level::released_clients;
 use swarm_proto::v1;
@@ -31,6 +32,12 @@ fn spec_in(spec: Option<v1::ServiceSpec>) -> Result<ServiceSpec, Status> {
     spec.try_into().map_err(malformed)
 }
 
+/// Returns warnings about the consequences of a service's change for others.
+fn warnings_about(draft: &Draft, id: &ServiceId) -> Vec<String> {
+    let specs = Vec::from_iter(draft.service(id).map(|service| service.newest_spec()));
+    [access::all_warnings(draft), demand::shortages(draft.base(), draft, &specs)].concat()
+}
+
 pub(super) async fn create(
     shared: &Shared,
     request: v1::CreateServiceRequest,
@@ -39,7 +46,8 @@ pub(super) async fn create(
     check_own(shared, &spec.certificates)?;
     let (id, changed) = shared
         .write(|draft, context| {
-            Ok((control::service::create(draft, spec.clone(), context)?, access::all_warnings(draft)))
+            let id = control::service::create(draft, spec.clone(), context)?;
+            Ok((id, warnings_about(draft, &id)))
         })
         .await?;
     tracing::info!(service.id = %id, service.name = spec.annotations.name, "service created");
@@ -72,7 +80,7 @@ pub(super) async fn update(
         shared
             .write(|draft, _| {
                 control::service::update(draft, &id, version, spec.clone())?;
-                Ok(access::all_warnings(draft))
+                Ok(warnings_about(draft, &id))
             })
             .await?
     };
