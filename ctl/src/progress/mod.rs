@@ -13,6 +13,7 @@ mod rollout;
 mod schedule;
 mod screen;
 mod seen;
+mod settled;
 #[cfg(test)]
 mod tests;
 mod trouble;
@@ -36,6 +37,7 @@ use v1::watch_message::Message;
 pub(crate) use follow::{WaitFlags, follow};
 pub(crate) use follow_all::{Followed, follow_all};
 use seen::Seen;
+pub(crate) use settled::settled;
 use trouble::{Trouble, What};
 pub(crate) use wait::Wait;
 

@@ -331,3 +331,30 @@ fn the_result_of_the_managers_counts_whatever_the_tasks_show() {
     p.take(result(&Rollout::Succeeded)).unwrap();
     assert_eq!(p.verdict(), Verdict::Converged);
 }
+
+#[test]
+fn tasks_without_addresses_do_not_wait_for_a_node() {
+    let s = service(&testing::service("web").build());
+    for (state, awaited) in
+        [(TaskState::New, "free addresses or ports"), (TaskState::Pending, "a suitable node")]
+    {
+        let mut p = started(&s, Wait::default());
+        p.take(updated(Object::Task(task(&s, "a", 1, state, "reason")))).unwrap();
+        assert!(p.awaited().starts_with(awaited), "{}", p.awaited());
+    }
+}
+
+#[test]
+fn only_a_service_that_has_run_completely_for_a_while_needs_no_watch() {
+    let mut s = service(&testing::service("web").replicas(2).build());
+    let is_settled = |s: &Service, second: TaskState, now| {
+        let mut tasks = vec![task(s, "a", 1, TaskState::Running, ""), task(s, "b", 2, second, "")];
+        tasks.iter_mut().flat_map(|task| &mut task.status).for_each(|status| status.running_since_ms = 1000);
+        settled::is_settled(s, tasks, Timestamp(now))
+    };
+    assert!(is_settled(&s, TaskState::Running, 6000));
+    assert!(!is_settled(&s, TaskState::Running, 5999));
+    assert!(!is_settled(&s, TaskState::Starting, 6000) && !is_settled(&s, TaskState::Failed, 6000));
+    s.update_status = Some(UpdateStatus { state: UpdateState::Paused, ..UpdateStatus::default() });
+    assert!(!is_settled(&s, TaskState::Running, 6000));
+}

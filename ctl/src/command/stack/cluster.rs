@@ -1,5 +1,6 @@
 //! Reads the state of the cluster, for comparison with a stack's files.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_proto::v1::{
@@ -8,6 +9,7 @@ use swarm_proto::v1::{
 };
 use swarm_stack::plan::{Cluster, is_of};
 use swarm_types::data::DataObject;
+use swarm_types::id::ServiceId;
 use swarm_types::network::Network;
 use swarm_types::service::Service;
 use swarm_types::service::rollout::{Cause, Rollout};
@@ -18,6 +20,7 @@ use tonic::Code;
 
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
+use crate::progress::settled;
 
 pub(super) async fn read(client: &Client) -> Outcome<Cluster> {
     let (mut a, mut b, mut c, mut d, mut e) =
@@ -42,10 +45,17 @@ pub(super) async fn read(client: &Client) -> Outcome<Cluster> {
     })
 }
 
-/// Reads the cluster like [`read`], and what has become of the last deploy of a stack.
-pub(super) async fn read_with_results(stack: &str, client: &Client) -> Outcome<Cluster> {
+/// Reads the cluster like [`read`], and what has become of the last deploy of a stack. Also returns its services that are
+/// [`settled`].
+pub(super) async fn read_with_results(
+    stack: &str,
+    client: &Client,
+) -> Outcome<(Cluster, BTreeSet<ServiceId>)> {
     let mut cluster = read(client).await?;
-    let own = cluster.services.iter_mut().filter(|service| is_of(&service.spec.annotations.labels, stack));
+    let is_own = |service: &Service| is_of(&service.spec.annotations.labels, stack);
+    let settled =
+        settled(client, &Vec::from_iter(cluster.services.iter().filter(|service| is_own(service)))).await;
+    let own = cluster.services.iter_mut().filter(|service| is_own(service) && !settled.contains(&service.id));
     let results = own.map(|service| async move {
         if service.is_rolled_back_automatically() {
             service.versions = versions(service, client).await?;
@@ -53,7 +63,7 @@ pub(super) async fn read_with_results(stack: &str, client: &Client) -> Outcome<C
         Outcome::Ok(has_given_up(service, client).await?.then(|| service.spec.annotations.name.clone()))
     });
     cluster.given_up = futures::future::try_join_all(results).await?.into_iter().flatten().collect();
-    Ok(cluster)
+    Ok((cluster, settled))
 }
 
 /// Returns the versions of a service; none if the managers are too old to keep them.

@@ -75,8 +75,12 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
             // different now.
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}
             Err(failure) => return Err(failure),
-            Ok(services) => {
+            Ok(mut services) => {
                 let followed: Vec<String> = services.iter().map(|service| service.name.clone()).collect();
+                // A change may also affect other services, such as those that share a volume.
+                if prepared.plan.steps.is_empty() {
+                    services.retain(|service| !prepared.settled.contains(&service.id.as_str().into()));
+                }
                 progress::follow_all(client, services, &args.wait).await?;
                 if !args.wait.detach && !args.dry_run {
                     let (names, old) = (new_names(&prepared.plan), old_domains(&prepared.plan));

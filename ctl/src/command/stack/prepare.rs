@@ -1,9 +1,12 @@
 //! Creates the plan of a deploy from specs and the state of the cluster.
 
+use std::collections::BTreeSet;
+
 use swarm_proto::v1::{DataKind as WireKind, UpdateDataRequest, cluster_change::Change};
 use swarm_stack::StackSpec;
 use swarm_stack::plan::{Cluster, Plan, plan, refusals, removed};
 use swarm_types::data::DataKind;
+use swarm_types::id::ServiceId;
 use swarm_types::service::Service;
 
 use super::images::{self, Resolve};
@@ -17,6 +20,8 @@ pub(super) struct Prepared {
     pub(super) plan: Plan,
     /// Services that need no change.
     pub(super) unchanged: Vec<Service>,
+    /// Services that ran completely when the plan was made.
+    pub(super) settled: BTreeSet<ServiceId>,
     /// Stores what the plan removes, so that a rollback can restore it.
     pub(super) record: Option<Change>,
     pub(super) warnings: images::Warnings,
@@ -30,7 +35,7 @@ pub(super) async fn prepare(
     prune: bool,
     client: &Client,
 ) -> Outcome<Prepared> {
-    let mut cluster = cluster::read_with_results(&stack.name, client).await?;
+    let (mut cluster, settled) = cluster::read_with_results(&stack.name, client).await?;
     cluster.is_limited = client.is_limited();
     level::check(client, new_settings(stack, &cluster)).await?;
     let mut stack = stack.clone();
@@ -46,7 +51,7 @@ pub(super) async fn prepare(
     });
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
-    Ok(Prepared { plan, unchanged, record, warnings, refusals })
+    Ok(Prepared { plan, unchanged, settled, record, warnings, refusals })
 }
 
 /// Returns the settings that the stack adds to its services and volumes.

@@ -42,7 +42,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
-    let cluster = cluster::read_with_results(&args.stack, client).await?;
+    let (cluster, _) = cluster::read_with_results(&args.stack, client).await?;
     let services: Vec<_> = cluster.services_of(&args.stack).collect();
     let unfinished = data::unfinished(&args.stack, &cluster.volumes).filter(|_| args.data);
     let restored = record::to_restore(&args.stack, &cluster).filter(|_| unfinished.is_none());
