@@ -83,12 +83,12 @@ pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
     Ok(reply::json(&object(entry, &networks, parts)?.1))
 }
 
-/// Returns the networks of the cluster, or none if the new spec and the stored one refer only to predefined ones. Refuses
-/// a network that only this node has.
-async fn networks_for(daemon: &Daemon, spec: &Value, stored: Option<&ServiceSpec>) -> Outcome<Vec<Network>> {
+/// Returns the networks of the cluster, or none if the spec refers only to predefined ones. Refuses a network that only
+/// this node has.
+async fn networks_for(daemon: &Daemon, spec: &Value) -> Outcome<Vec<Network>> {
     let mut names = request::service::networks(spec);
     names.retain(|name| ContainerNetwork::predefined(name).is_none());
-    if names.is_empty() && stored.is_none_or(|stored| stored.task.networks.is_empty()) {
+    if names.is_empty() {
         return Ok(Vec::new());
     }
     let networks = super::network::stored(daemon).await?;
@@ -105,7 +105,7 @@ async fn networks_for(daemon: &Daemon, spec: &Value, stored: Option<&ServiceSpec
 
 pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     let body = call.json().await?;
-    let networks = networks_for(daemon, &body, None).await?;
+    let networks = networks_for(daemon, &body).await?;
     let mut without_effect = request::service::warnings(&body);
     let mut spec = request::service::read(body, &networks)?;
     without_effect.extend(request::service::bridge_warning(&spec, &networks));
@@ -125,11 +125,16 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
     let rollback = call.text("rollback") == "previous";
     let body = call.json().await?;
     let mut without_effect = request::service::warnings(&body);
-    let stored = Service::try_from(sent(get(daemon, id).await?.service)?)?;
+    // Together they need one round of messages between the managers.
+    let (entry, networks) = tokio::join!(get(daemon, id), networks_for(daemon, &body));
+    let stored = Service::try_from(sent(entry?.service)?)?;
     let spec = match rollback {
         true => ServiceSpec::default(),
         false => {
-            let networks = networks_for(daemon, &body, Some(&stored.spec)).await?;
+            let mut networks = networks?;
+            if networks.is_empty() && !stored.spec.task.networks.is_empty() {
+                networks = super::network::stored(daemon).await?;
+            }
             let mut spec = request::service::read_change(body, &stored.spec, &networks)?;
             without_effect.extend(request::service::bridge_warning(&spec, &networks));
             request::service::number(&mut spec, version);
