@@ -33,6 +33,8 @@ const ROWS: [&str; 7] = [
 
 /// Position of the row with an overlay network, which also has a target in seconds.
 const OVERLAY: usize = 1;
+/// Position of the deploy without a change, most of whose time is that of the client.
+const UNCHANGED: usize = 5;
 
 /// Cost of one measurement.
 #[derive(Clone, Copy)]
@@ -73,8 +75,9 @@ fn rows(n: usize, ours: &[Vec<Cost>], theirs: &[Vec<Cost>]) -> [Row; 2] {
         let peer = if theirs.is_empty() { Peer::None } else { Peer::Now("docker", sample(theirs)) };
         Row::new(name, unit, sample(ours)).peer(peer)
     };
+    let ratio = if n == UNCHANGED { 1.0 } else { 0.2 };
     [
-        row(ROWS[n], Unit::Seconds, |cost| cost.wall_s).target(Target::RatioAtMost(0.2)),
+        row(ROWS[n], Unit::Seconds, |cost| cost.wall_s).target(Target::RatioAtMost(ratio)),
         row("    CPU of all hosts", Unit::CpuSeconds, |cost| cost.cpu_s),
     ]
 }

@@ -18,6 +18,7 @@ mod https;
 mod idle;
 mod images;
 mod kv;
+mod large;
 mod loss;
 mod machine;
 mod member;
@@ -57,6 +58,8 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   scheduler  decisions a second, alone
   idle       memory and CPU of a cluster that does nothing; of a container's supervisor
   deploy     100 web servers on four hosts until all answer, in each kind of network and as a stack, against Docker Swarm
+  gap        time for which a service is unreachable in a deploy of 200, against alone; that deploy without a change
+  hosts      400 tasks on one overlay network: 100 hosts (30 with --quick) against 10
   restart    container killed -> its replacement runs, delay 0
   rate       services created a second, 1 and 8 clients
   failover   leader killed -> next write accepted; clean hand-over
@@ -122,6 +125,8 @@ const BENCHES: &[(&str, Bench)] = &[
     ("network", |order| Box::pin(network::scale(order))),
     ("network", |order| Box::pin(network::traffic(order))),
     ("network", |order| Box::pin(network::deaths(order))),
+    ("gap", |order| Box::pin(large::stack(order))),
+    ("hosts", |order| Box::pin(large::hosts(order))),
 ];
 
 fn main() -> ExitCode {

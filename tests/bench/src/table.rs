@@ -12,6 +12,7 @@ const EARLIER: &str = "2026-11-21";
 /// Unit of a figure.
 #[derive(Clone, Copy)]
 pub(crate) enum Unit {
+    Count,
     Seconds,
     Milliseconds,
     PerSecond,
@@ -35,6 +36,7 @@ impl Unit {
             _ => 3,
         };
         let word = match self {
+            Unit::Count => "",
             Unit::Seconds => " s",
             Unit::Milliseconds => " ms",
             Unit::PerSecond => "/s",
