@@ -1,6 +1,7 @@
 //! `swarmctl stack deploy` and `stack rollback` with generated pairs of files. `STACK_SEEDS=N` runs N pairs, and `STACK_SEEDS=A..B` those seeds.
 
 mod file;
+mod size;
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -48,19 +49,21 @@ struct Stack<'a> {
     cluster: &'a Cluster,
     name: String,
     dir: TempDir,
+    socket: PathBuf,
     /// Commands so far and their output, for the message of a failure.
     log: String,
 }
 
 impl<'a> Stack<'a> {
     fn new(cluster: &'a Cluster, name: String) -> Self {
-        Stack { cluster, name, dir: TempDir::new().unwrap(), log: String::new() }
+        let socket = cluster.any().socket().to_path_buf();
+        Stack { cluster, name, dir: TempDir::new().unwrap(), socket, log: String::new() }
     }
 
     /// Runs `swarmctl`. Returns its output, as an error if it fails.
     async fn run(&mut self, words: &str) -> Result<String, String> {
         let mut command = tokio::process::Command::new(swarmctl());
-        command.arg(format!("--host=unix://{}", self.cluster.any().socket().display()));
+        command.arg(format!("--host=unix://{}", self.socket.display()));
         command.args(words.split(' ')).current_dir(&self.dir).env("SWARM_CONFIG_DIR", self.dir.path());
         command.envs((0..4).map(|number| (format!("CONTENT_{number}"), number.to_string())));
         self.log += &format!("$ {words}\n");
