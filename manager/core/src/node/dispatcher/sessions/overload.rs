@@ -2,7 +2,7 @@
 //!
 //! Reads:   stalls of this leader; signs of life from nodes that were overdue.
 //! Writes:  nothing.
-//! Never:   counts a node that stays silent: a zone without power is no overload.
+//! Never:   counts a node that stays silent: the failure of a zone is not an overload.
 //! Start:   [`Signs::overload`].
 
 use std::collections::{BTreeMap, VecDeque};
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use swarm_types::id::NodeId;
 use swarm_types::time::Timestamp;
 
-/// Number of stalls or late nodes that is no coincidence.
+/// Minimum number of stalls or late nodes that counts as an overload.
 const SEVERAL: usize = 3;
 
 /// Recent signs of an overload.
