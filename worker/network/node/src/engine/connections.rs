@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_types::id::{NetworkId, TaskId};
@@ -86,6 +87,9 @@ impl Engine {
     }
 }
 
+/// Pause after a reading. Each goes through the kernel's table of all namespaces, and a large deploy ends tasks all the time.
+const PAUSE: Duration = Duration::from_millis(500);
+
 type Ended = BTreeSet<(Place, IpAddr)>;
 type Reset = dyn Fn(Place, BTreeSet<IpAddr>) -> BoxFuture<'static, ()> + Send + Sync;
 
@@ -100,9 +104,22 @@ pub(super) struct ConnectionResets {
 
 #[derive(Default)]
 struct Left {
-    /// Addresses whose connections are being reset. Not empty as long as [`run`] does.
+    /// Addresses whose connections are being reset.
     now: Ended,
     next: Ended,
+    /// True as long as [`run`] does.
+    is_running: bool,
+    /// True if a caller waits for `next`, which ends the pause.
+    is_urgent: bool,
+}
+
+impl Left {
+    /// Begins the next reading. Returns false if there is nothing to reset.
+    fn advance(&mut self) -> bool {
+        self.now = std::mem::take(&mut self.next);
+        (self.is_running, self.is_urgent) = (!self.now.is_empty(), false);
+        self.is_running
+    }
 }
 
 impl ConnectionResets {
@@ -123,10 +140,7 @@ impl ConnectionResets {
         let mut is_first = false;
         self.left.send_modify(|left| {
             left.next.extend(ended);
-            if left.now.is_empty() {
-                left.now = std::mem::take(&mut left.next);
-                is_first = !left.now.is_empty();
-            }
+            is_first = !left.is_running && left.advance();
         });
         if is_first {
             let mut runner = lock(&self.runner);
@@ -146,10 +160,11 @@ impl ConnectionResets {
     }
 
     pub(super) async fn all_done(&self) {
-        self.until(|left| left.now.is_empty()).await;
+        self.until(|left| left.now.is_empty() && left.next.is_empty()).await;
     }
 
-    async fn until(&self, is_reached: impl FnMut(&Left) -> bool) {
+    async fn until(&self, is_reached: impl Fn(&Left) -> bool) {
+        self.left.send_modify(|left| left.is_urgent |= !is_reached(left));
         let mut left = self.left.subscribe();
         // Fails only without a sender, which exists as long as this.
         let _reached = left.wait_for(is_reached).await;
@@ -157,20 +172,21 @@ impl ConnectionResets {
 }
 
 async fn run(reset: Arc<Reset>, left: Arc<watch::Sender<Left>>) {
-    loop {
+    let mut has_more = true;
+    while has_more {
         let mut places = BTreeMap::<Place, BTreeSet<IpAddr>>::new();
         for (place, addr) in &left.borrow().now {
             places.entry(*place).or_default().insert(*addr);
-        }
-        if places.is_empty() {
-            return;
         }
         // The host first: its address is the one that clients called. They limit how often they answer a packet that fits
         // no connection, and the reset needs that answer. On the other path, the task may still exist and accept it.
         for (place, addrs) in places {
             reset(place, addrs).await;
         }
-        left.send_modify(|left| left.now = std::mem::take(&mut left.next));
+        left.send_modify(|left| left.now.clear());
+        let mut changes = left.subscribe();
+        drop(tokio::time::timeout(PAUSE, changes.wait_for(|left| left.is_urgent)).await);
+        left.send_modify(|left| has_more = left.advance());
     }
 }
 
@@ -191,10 +207,8 @@ async fn move_away(kernel: Arc<Kernel>, place: Place, addrs: BTreeSet<IpAddr>) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::sync::mpsc;
-    use tokio::time::timeout;
+    use tokio::time::{Instant, timeout};
 
     use super::*;
 
@@ -202,7 +216,28 @@ mod tests {
         numbers.map(|n| (Place::Host, IpAddr::from([10, 0, 0, n]))).collect()
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
+    async fn readings_pause_unless_a_task_waits_for_an_address() {
+        let (readings, mut read) = mpsc::unbounded_channel();
+        let began = Instant::now();
+        let resets = ConnectionResets::by(Arc::new(move |_, addrs| {
+            readings.send((addrs.len(), began.elapsed())).unwrap();
+            Box::pin(async {})
+        }));
+        resets.add(ended(1..2));
+        assert_eq!(read.recv().await, Some((1, Duration::ZERO)));
+        for n in 2..5 {
+            resets.add(ended(n..n + 1));
+            resets.done_for([IpAddr::from([10, 0, 0, 200])].iter()).await;
+            tokio::time::sleep(PAUSE / 5).await;
+        }
+        assert_eq!(read.recv().await, Some((3, PAUSE)));
+        resets.add(ended(5..6));
+        resets.done_for([IpAddr::from([10, 0, 0, 5])].iter()).await;
+        assert_eq!(read.try_recv(), Ok((1, PAUSE)));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn one_reading_is_for_all_tasks_that_ended_since_the_last_one() {
         let (readings, mut read) = mpsc::unbounded_channel();
         let turn = Arc::new(tokio::sync::Semaphore::new(0));
