@@ -13,8 +13,10 @@ use super::{Done, Driver};
 use crate::network_file;
 use crate::session::Order;
 
-/// Pause between two writes of the file, so that many small changes need only one write.
-const KEEP_PAUSE: Duration = Duration::from_millis(100);
+/// Pause between two writes of the file, so that many small changes need only one write. Each write is of the whole set, so
+/// the pause is [`PAUSE_PER_TASK`] for each task in it, within these limits.
+const KEEP_PAUSE: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
+const PAUSE_PER_TASK: Duration = Duration::from_millis(4);
 /// Delay before a set is applied again after a panic.
 const PANIC_PAUSE: Duration = Duration::from_secs(1);
 
@@ -88,6 +90,9 @@ impl Driver {
         let Some(set) = self.networks.unkept.take() else { return };
         self.networks.keeping = true;
         let file = self.networks.file.clone();
+        let tasks: usize = set.networks.values().map(|entry| entry.endpoints.len()).sum();
+        let [shortest, longest] = KEEP_PAUSE;
+        let pause = (PAUSE_PER_TASK * u32::try_from(tasks).unwrap_or(u32::MAX)).clamp(shortest, longest);
         let work = async move {
             let written = tokio::task::spawn_blocking(move || keep(&file, &set)).await;
             // A write is cancelled only before it begins, when the daemon ends. The managers send the set to
@@ -97,7 +102,7 @@ impl Driver {
             {
                 error!(error = %e, "writing the networks panicked");
             }
-            tokio::time::sleep(KEEP_PAUSE).await;
+            tokio::time::sleep(pause).await;
             Done::NetworksKept
         };
         self.running.spawn(work.in_current_span());
