@@ -12,6 +12,8 @@ use crate::table::{Table, Wanted};
 
 /// Interval of the timer in milliseconds.
 const TICK_MS: u8 = 100;
+/// Interval of the timers of sessions, which count in seconds. Their cost grows with the number of peers.
+const TIMERS: Duration = Duration::from_millis(500);
 /// Number of handshakes that may begin at once although no packet waits for them, and the time between further ones.
 const BURST: u32 = 16;
 const SPACING: Duration = Duration::from_millis(200);
@@ -21,11 +23,13 @@ const SPACING: Duration = Duration::from_millis(200);
 pub(crate) struct Pace {
     /// Time at which the whole burst is available again.
     rested_at: Instant,
+    /// Time at which the timers of sessions run next.
+    timers_at: Instant,
 }
 
 impl Pace {
     pub(crate) fn new(now: Instant) -> Pace {
-        Pace { rested_at: now }
+        Pace { rested_at: now, timers_at: now }
     }
 
     fn take(&mut self, now: Instant) -> bool {
@@ -40,11 +44,12 @@ impl Pace {
 
 /// Runs the timers of all peers. The handshakes that have been due for longest begin first.
 pub(crate) fn tick(shared: &Shared, table: &Table, pace: &mut Pace, now: Instant) {
-    let mut due: Vec<(Instant, &Entry)> = Vec::new();
-    for entry in &table.entries {
-        entry.tick(now, &shared.socket, &shared.count);
-        due.extend(entry.due_since(now).map(|since| (since, entry)));
+    if pace.timers_at <= now {
+        pace.timers_at = now + TIMERS;
+        table.entries.iter().for_each(|entry| entry.tick(now, &shared.socket, &shared.count));
     }
+    let due = table.entries.iter().filter_map(|entry| Some((entry.due_since(now)?, entry)));
+    let mut due: Vec<(Instant, &Entry)> = due.collect();
     due.sort_by_key(|(since, _)| *since);
     for (_, entry) in due {
         if entry.has_waiting() || pace.take(now) {
