@@ -38,6 +38,7 @@ pub(crate) struct Netns {
     /// Contents whose tables are known to exist, as of `generation`; none: to be read from the kernel.
     pub(crate) known_tables: Option<Arc<Namespace>>,
     pub(crate) generation: Option<u32>,
+    pub(crate) sysctls: sysctl::Watched,
     /// Indexes of the known devices, by name.
     pub(crate) indexes: BTreeMap<String, u32>,
     /// True if a table of swarmd was changed since the last notification of a new generation.
@@ -111,6 +112,7 @@ impl Netns {
             known: None,
             known_tables: None,
             generation: None,
+            sysctls: sysctl::Watched::default(),
             indexes: BTreeMap::new(),
             tables_changed: false,
             others_changed: false,
@@ -281,17 +283,19 @@ impl Netns {
         ours: &BTreeSet<&str>,
         found: &mut Namespace,
     ) -> Result<(), Refusal> {
-        for (index, at, mac) in route::neighbours(&mut self.route)? {
-            let Some(name) = names.get(&index) else { continue };
-            let key = ((*name).to_owned(), at);
-            let counts = match self.place {
-                Place::Sandbox(_) => true,
-                Place::Host => ours.contains(name),
-                Place::Task(_) | Place::Standalone(_) => {
-                    self.was_planned(|n| n.neighbours.contains_key(&key))
-                }
-            };
-            found.neighbours.extend(counts.then_some((key, mac)));
+        if matches!(self.place, Place::Task(_) | Place::Standalone(_)) {
+            // Only planned neighbours are ours here.
+            let planned = self.want.neighbours.keys().chain(self.before.neighbours.keys());
+            for key in planned.collect::<BTreeSet<_>>() {
+                let Some(device) = devices.get(&key.0) else { continue };
+                let mac = route::one_neighbour(&mut self.route, device.index, key.1)?;
+                found.neighbours.extend(mac.map(|mac| (key.clone(), mac)));
+            }
+        } else {
+            for (index, at, mac) in route::neighbours(&mut self.route)? {
+                let name = names.get(&index).filter(|name| self.place != Place::Host || ours.contains(*name));
+                found.neighbours.extend(name.map(|name| (((*name).to_owned(), at), mac)));
+            }
         }
         for device in devices.values().filter(|d| d.kind == "vxlan" && ours.contains(&d.name[..])) {
             for (_, behind, mac) in route::forwardings(&mut self.route, device.index)? {

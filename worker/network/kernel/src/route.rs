@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use nix::errno::Errno;
 use swarm_worker_network_plan::address::LOCAL;
 use swarm_worker_network_plan::kernel::{Mac, OURS, Route, RouteTarget, Rule};
 
@@ -338,6 +339,19 @@ type Permanent = (u32, IpAddr, Mac);
 
 pub(crate) fn neighbours(socket: &mut Socket) -> Result<Vec<Permanent>, Refusal> {
     socket.dump(message::GET_NEIGHBOUR, |w| w.fixed(&[0; 12]), read_neighbour)
+}
+
+/// Returns one permanent neighbour. A listing goes through the neighbours of all namespaces of the machine.
+pub(crate) fn one_neighbour(socket: &mut Socket, index: u32, at: IpAddr) -> Result<Option<Mac>, Refusal> {
+    let request = |w: &mut Writer<'_>| {
+        w.fixed(&neighbour_head(family(at), index, 0, 0));
+        w.bytes(1, &octets(at));
+    };
+    let mut found = None;
+    match socket.ask(message::GET_NEIGHBOUR, 0, request, |message| found = read_neighbour(message.body)) {
+        Err(why) if !matches!(why.errno, Errno::ENOENT | Errno::ENODEV) => Err(why),
+        Ok(()) | Err(_) => Ok(found.map(|(_, _, mac)| mac)),
+    }
 }
 
 /// Returns the forwarding entries of device `index`, as `bridge fdb show dev` does.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
 use crate::namespace::enter;
@@ -27,12 +28,42 @@ pub(crate) fn device(key: &str) -> Option<&str> {
     parts.next().filter(|part| *part == "conf").and(parts.next())
 }
 
-/// True if a setting differs from the plan, of those that can be read at any time. Reading `addr_gen_mode` takes the lock
-/// for all network devices of the machine, and the kernel repeats the call at full speed until that is free.
-pub(crate) fn is_any_wrong(namespace: &File, home: &File, wanted: &BTreeMap<String, String>) -> bool {
-    let mut wanted = wanted.clone();
-    wanted.retain(|key, _| !key.ends_with("/addr_gen_mode"));
-    differences(namespace, home, &wanted).is_ok_and(|found| !found.is_empty())
+/// Open files of the settings of one namespace that were right at the last check. The kernel looks a path up among those of
+/// all namespaces, which costs far more than reading it.
+#[derive(Debug, Default)]
+pub(crate) struct Watched(BTreeMap<String, File>);
+
+impl Watched {
+    /// True if a setting differs from the plan, of those that can be read at any time. Reading `addr_gen_mode` takes the
+    /// lock for all network devices of the machine, and the kernel repeats the call at full speed until that is free.
+    pub(crate) fn is_any_wrong(
+        &mut self,
+        namespace: &File,
+        home: &File,
+        wanted: &BTreeMap<String, String>,
+    ) -> bool {
+        // The file of a device that was removed or renamed cannot be read any more, and is opened again.
+        self.0.retain(|key, file| wanted.get(key).is_some_and(|value| has_value(file, value)));
+        let is_unknown = |key: &String| !self.0.contains_key(key) && !key.ends_with("/addr_gen_mode");
+        let rest: Vec<_> = wanted.iter().filter(|(key, _)| is_unknown(key)).collect();
+        if rest.is_empty() || enter(namespace).is_err() {
+            return false;
+        }
+        let mut is_wrong = false;
+        for (key, value) in rest {
+            match path(key).and_then(File::open) {
+                Ok(file) if has_value(&file, value) => drop(self.0.insert(key.clone(), file)),
+                Ok(_) | Err(_) => is_wrong = true,
+            }
+        }
+        enter(home).is_ok() && is_wrong
+    }
+}
+
+fn has_value(file: &File, value: &str) -> bool {
+    let mut buffer = [0; 256];
+    let text = file.read_at(&mut buffer, 0).ok().and_then(|length| str::from_utf8(&buffer[..length]).ok());
+    text.is_some_and(|text| words(text) == words(value))
 }
 
 /// Returns the settings that differ from the plan.

@@ -55,6 +55,8 @@ use crate::tunnel::Keeper;
 /// Interval of checks for changes that cause no event: addresses and packet sizes of the host, a port that a
 /// program released, a due step of a key change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval of checks of the host's IPv6 settings while no pass reads them.
+const LOOK_AT_IPV6_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) type Watched = (
     watch::Sender<Arc<Tasks>>,
@@ -84,6 +86,7 @@ pub(crate) struct Engine {
     holds: PortReservations,
     https: Https,
     facts: Facts,
+    ipv6_seen_at: Instant,
     wires: MtuProbe,
     /// Path of the file that lists the host's resolvers.
     resolv_conf: PathBuf,
@@ -159,6 +162,7 @@ impl Engine {
             holds: PortReservations::open(settings.state_dir.join("ports")),
             https: Https::new(settings, certificates),
             facts: Facts::default(),
+            ipv6_seen_at: Instant::now(),
             wires: MtuProbe::open(settings.state_dir.join("width")),
             site: site::look(&settings.resolv_conf),
             host_addrs: Vec::new(),
@@ -405,8 +409,15 @@ impl Engine {
     }
 
     fn look_at_host(&mut self) {
+        facts::look_at_ipv6(&mut self.facts);
+        self.ipv6_seen_at = Instant::now();
+        self.look_at_devices();
+    }
+
+    fn look_at_devices(&mut self) {
         let seen = self.set.own.as_ref().and_then(|own| own.addr);
-        self.facts = facts::look(self.data_addr, seen, self.tunnel.mtu());
+        let Facts { ipv6, router_devices, .. } = std::mem::take(&mut self.facts);
+        self.facts = Facts { ipv6, router_devices, ..facts::look(self.data_addr, seen, self.tunnel.mtu()) };
         self.facts.narrowest = self.wires.narrowest(self.facts.underlay_mtu);
         self.host_addrs = self.underlay().map(site::beside).unwrap_or_default();
         self.note_listeners();
@@ -445,7 +456,11 @@ impl Engine {
             let ports = self.with_own(port::published(&self.set, &self.tasks));
             self.holds.update(&ports).await;
         }
-        self.look_at_host();
+        if self.ipv6_seen_at.elapsed() >= LOOK_AT_IPV6_EVERY {
+            self.look_at_host();
+        } else {
+            self.look_at_devices();
+        }
         if self.part_with_ended() || is_changed || self.facts != before || self.tunnel.is_due() {
             self.pass().await;
         }

@@ -16,23 +16,25 @@ use crate::sys;
 /// Folder with the IPv6 settings of each device.
 const DEVICES: &str = "/proc/sys/net/ipv6/conf";
 
-/// Reads the current facts. `underlay`: the host's address for the networks, if it is configured; `seen`: the
-/// address under which managers see the host.
+/// Reads the current facts, except those of [`look_at_ipv6`]. `underlay`: the host's address for the networks, if it is
+/// configured; `seen`: the address under which managers see the host.
 pub(crate) fn look(underlay: Option<IpAddr>, seen: Option<IpAddr>, tunnel_mtu: Option<u32>) -> Facts {
     let mtu = |device: String| sys::mtu(&device).ok();
     let outbound_mtu = way_out().and_then(mtu).unwrap_or(0);
-    let ipv6 = read("/proc/sys/net/ipv6/conf/all/disable_ipv6").is_some_and(|text| text.trim() == "0");
     Facts {
         underlay,
         behind_nat: underlay.or(seen).and_then(behind_nat),
         underlay_mtu: underlay.or(seen).and_then(device_with).and_then(mtu).unwrap_or(outbound_mtu),
         outbound_mtu,
-        narrowest: None,
-        listeners: BTreeSet::new(),
         tunnel_mtu,
-        ipv6,
-        router_devices: if ipv6 { accepting_ra(Path::new(DEVICES)) } else { BTreeSet::new() },
+        ..Facts::default()
     }
+}
+
+/// Reads the host's IPv6 settings. The kernel looks each up among those of all namespaces.
+pub(crate) fn look_at_ipv6(facts: &mut Facts) {
+    facts.ipv6 = read("/proc/sys/net/ipv6/conf/all/disable_ipv6").is_some_and(|text| text.trim() == "0");
+    facts.router_devices = if facts.ipv6 { accepting_ra(Path::new(DEVICES)) } else { BTreeSet::new() };
 }
 
 /// Returns the address from which the host reaches the internet, if `public` is not its own. Sends no packet.

@@ -6,8 +6,7 @@ use swarm_worker_network_plan::kernel::Place;
 
 use super::Engine;
 
-/// Most namespaces of tasks in one audit. The kernel goes through the neighbours of all namespaces for each one, and new
-/// tasks wait meanwhile.
+/// Most namespaces of tasks in one audit. New tasks wait while they are read.
 const AUDITED_TASKS: usize = 16;
 
 impl Engine {

@@ -24,7 +24,7 @@ impl Engine {
     pub(super) fn look_at_settings(&mut self) {
         for (place, netns) in &mut self.namespaces {
             let is_one = matches!(place, Place::Host | Place::Sandbox(_)) && netns.known.is_some();
-            if is_one && sysctl::is_any_wrong(&netns.file, &self.home, &netns.want.sysctls) {
+            if is_one && netns.sysctls.is_any_wrong(&netns.file, &self.home, &netns.want.sysctls) {
                 netns.doubt_paths();
                 self.repair_at.get_or_insert(Instant::now() + self.settings.settle);
             }
@@ -76,7 +76,8 @@ impl Engine {
                 let soon = (self.looked_at + REST).max(Instant::now() + self.settings.settle);
                 self.look_at = self.look_at.min(soon);
             }
-            let wrong_settings = sysctl::is_any_wrong(&netns.file, &self.home, &changes.settings);
+            let wrong_settings =
+                sysctl::Watched::default().is_any_wrong(&netns.file, &self.home, &changes.settings);
             let wrong_paths = changes.paths_are_wrong || wrong_settings || changes.lost;
             let wrong_tables = changes.tables_are_wrong || changes.lost;
             if wrong_paths {

@@ -141,6 +141,25 @@ async fn what_others_change_is_repaired_within_two_seconds() {
 }
 
 #[tokio::test]
+async fn a_setting_whose_change_is_not_notified_is_repaired() {
+    let world = World::new();
+    let audit = Duration::from_secs(3600);
+    let kernel = Kernel::open(Settings { settings: Duration::ZERO, audit, ..world.settings() }).unwrap();
+    let mut plan = routed(1);
+    let own = Arc::make_mut(plan.namespaces.get_mut(&sandbox()).unwrap());
+    own.sysctls.insert("ipv4/conf/v11/send_redirects".into(), "0".into());
+    assert_eq!(kernel.apply(plan).await.unwrap().problems, []);
+    let file = "/proc/sys/net/ipv4/conf/v11/send_redirects";
+    let change = format!("echo 1 > {file}");
+    // The last change is on a new device of the same name.
+    for damage in [&change, "ip link del v11", &change] {
+        world.at(sandbox(), damage);
+        wait_for(damage, || world.try_at(sandbox(), &format!("grep -x 0 {file}")).1);
+        assert_eq!(kernel.check(None).await.unwrap(), []);
+    }
+}
+
+#[tokio::test]
 async fn a_namespace_that_was_removed_comes_back() {
     let world = World::new();
     let kernel = Kernel::open(Settings { audit: Duration::from_millis(300), ..world.settings() }).unwrap();
@@ -389,6 +408,13 @@ async fn a_network_reaches_over_hosts() {
         wait_for("the rule", || one.at(sandbox(), "ip rule").contains("fwmark 0x10000/0x10000"));
     }
     wait_for("repairs", || *first.repairs().borrow() >= repairs + 3);
+    for damage in
+        ["ip neigh del 10.0.1.1 dev eth0", "ip neigh replace fe80::1 lladdr 02:00:00:00:00:09 dev eth0"]
+    {
+        one.at(task("t"), damage);
+        let gateways = || one.at(task("t"), "ip neigh").matches("02:53:00:00:00:01 PERMANENT").count();
+        wait_for(damage, || gateways() == 2);
+    }
     assert_eq!(first.check(None).await.unwrap(), []);
     // a node gets another address: its entries change in place
     let mut moved = overlay(1, 2);
