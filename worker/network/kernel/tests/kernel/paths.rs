@@ -145,7 +145,7 @@ async fn a_setting_whose_change_is_not_notified_is_repaired() {
     let world = World::new();
     let audit = Duration::from_secs(3600);
     let kernel = Kernel::open(Settings { settings: Duration::ZERO, audit, ..world.settings() }).unwrap();
-    let mut plan = routed(1);
+    let mut plan = routed(3);
     let own = Arc::make_mut(plan.namespaces.get_mut(&sandbox()).unwrap());
     own.sysctls.insert("ipv4/conf/v11/send_redirects".into(), "0".into());
     assert_eq!(kernel.apply(plan).await.unwrap().problems, []);
