@@ -196,11 +196,19 @@ pub(crate) fn to_everywhere(socket: &mut Socket, v6: bool) -> Option<u32> {
         w.fixed(&[family(addr), whole, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
         w.bytes(1, &octets(addr));
     };
-    let mut index = None;
-    let answer = socket.ask(message::GET_ROUTE, 0, request, |message| {
-        index = attributes_after(message.body, 12).find(|(kind, _)| *kind == 4).map(|(_, value)| ne32(value));
-    });
-    answer.ok().and(index)
+    let index = |body: &[u8]| attributes_after(body, 12).find(|(kind, _)| *kind == 4).map(|(_, v)| ne32(v));
+    get(socket, message::GET_ROUTE, request, index).ok().flatten()
+}
+
+/// Requests one object, and parses the answer with `read`.
+fn get<T>(
+    socket: &mut Socket,
+    kind: u16,
+    request: impl Fn(&mut Writer<'_>),
+    read: impl Fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, Refusal> {
+    let mut found = None;
+    socket.ask(kind, 0, request, |message| found = read(message.body)).map(|()| found)
 }
 
 pub(crate) fn read_route(body: &[u8]) -> Option<FoundRoute> {
@@ -347,10 +355,9 @@ pub(crate) fn one_neighbour(socket: &mut Socket, index: u32, at: IpAddr) -> Resu
         w.fixed(&neighbour_head(family(at), index, 0, 0));
         w.bytes(1, &octets(at));
     };
-    let mut found = None;
-    match socket.ask(message::GET_NEIGHBOUR, 0, request, |message| found = read_neighbour(message.body)) {
-        Err(why) if !matches!(why.errno, Errno::ENOENT | Errno::ENODEV) => Err(why),
-        Ok(()) | Err(_) => Ok(found.map(|(_, _, mac)| mac)),
+    match get(socket, message::GET_NEIGHBOUR, request, read_neighbour) {
+        Err(why) if matches!(why.errno, Errno::ENOENT | Errno::ENODEV) => Ok(None),
+        found => Ok(found?.map(|(_, _, mac)| mac)),
     }
 }
 
