@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Parser;
+use swarm_types::text::{decimal, size};
 
 use crate::metrics::Settings as MetricsSettings;
 
@@ -66,6 +67,12 @@ pub(crate) struct Args {
     /// Countable resources of this machine, for `service create --generic-resource`
     #[arg(long = "generic-resource", value_name = "KIND=NUMBER", value_parser = generic)]
     pub(crate) generic_resources: Vec<(String, u64)>,
+    /// Memory to keep for the host, such as 1g: the reservations of tasks can only use the rest
+    #[arg(long, value_name = "BYTES", value_parser = size::parse, env = "SWARMD_RESERVE_MEMORY")]
+    pub(crate) reserve_memory: Option<u64>,
+    /// CPUs to keep for the host, such as 0.5: the reservations of tasks can only use the rest
+    #[arg(long, value_name = "CPUS", value_parser = decimal::cpus, env = "SWARMD_RESERVE_CPU")]
+    pub(crate) reserve_cpu: Option<u64>,
     /// Give containers SELinux labels, if SELinux is active on this machine
     #[arg(long)]
     pub(crate) selinux_enabled: bool,

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use swarm_types::network::set::NetworkProblem;
+use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::{NetworkStatus, NoNetworks, TaskNetworks};
 use swarm_worker_network_node::{DataPlane, Settings as NetworkSettings};
-use swarm_worker_runtime::executor::{ExecutorError, Rules, RuntimeExecutor, Settings};
+use swarm_worker_runtime::executor::{ExecutorError, Rules, RuntimeExecutor, Settings, machine_resources};
 use swarm_worker_runtime::image::OpenError;
 
 use crate::args::Args;
@@ -30,6 +31,7 @@ pub(crate) async fn open(
     make_folder(&args.state_dir)?;
     crate::user_namespaces::set_up(&args.state_dir, args.user_namespaces)?;
     let shim = shim(args)?;
+    let reserve = host_reserve(args, machine_resources())?;
     let settings = Settings {
         dir: args.state_dir.clone(),
         cgroup_parent: args.cgroup_parent.clone(),
@@ -55,7 +57,9 @@ pub(crate) async fn open(
         match opened.context("open the runtime")? {
             Ok(executor) => {
                 let executor = executor.with_networks(networks(args, hostname, &shim)).with_selinux(selinux);
-                return Ok(Arc::new(executor.with_metrics_addr(args.metrics_addr)));
+                return Ok(Arc::new(
+                    executor.with_metrics_addr(args.metrics_addr).with_host_reserve(reserve),
+                ));
             }
             // A daemon that was killed locks its images until the kernel has cleaned up the process.
             Err(ExecutorError::Images(OpenError::InUse { .. })) if tokio::time::Instant::now() < end => {
@@ -104,4 +108,42 @@ fn shim(args: &Args) -> anyhow::Result<PathBuf> {
         shim.display()
     );
     Ok(shim)
+}
+
+/// Returns the resources to keep for the host. A reserve that leaves nothing is a typing error, and would stop every task
+/// that has a reservation.
+fn host_reserve(args: &Args, machine: Resources) -> anyhow::Result<Resources> {
+    let (nano_cpus, memory_bytes) = (args.reserve_cpu.unwrap_or(0), args.reserve_memory.unwrap_or(0));
+    anyhow::ensure!(
+        nano_cpus == 0 || nano_cpus < machine.nano_cpus,
+        "--reserve-cpu leaves nothing for tasks: it must be less than the {} CPUs of this machine",
+        machine.nano_cpus / NANO_CPU
+    );
+    anyhow::ensure!(
+        memory_bytes == 0 || memory_bytes < machine.memory_bytes,
+        "--reserve-memory leaves nothing for tasks: it must be less than the {} MiB of this machine",
+        machine.memory_bytes >> 20
+    );
+    Ok(Resources { nano_cpus, memory_bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn a_reserve_must_leave_something_for_tasks() {
+        let machine = Resources { nano_cpus: 2 * NANO_CPU, memory_bytes: 4 << 30 };
+        let reserve = |flags: &str| {
+            let args = Args::try_parse_from(["swarmd"].into_iter().chain(flags.split_whitespace())).unwrap();
+            host_reserve(&args, machine).map_err(|e| e.to_string())
+        };
+        assert_eq!(reserve(""), Ok(Resources::default()));
+        let kept = Resources { nano_cpus: NANO_CPU / 2, memory_bytes: 1 << 30 };
+        assert_eq!(reserve("--reserve-cpu 0.5 --reserve-memory 1G"), Ok(kept));
+        assert!(reserve("--reserve-cpu 2").unwrap_err().contains("the 2 CPUs"));
+        assert!(reserve("--reserve-memory 64g").unwrap_err().contains("the 4096 MiB"));
+    }
 }

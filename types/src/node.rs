@@ -110,6 +110,8 @@ pub struct NodeDescription {
     pub platform: Platform,
     /// Resources available to tasks.
     pub resources: Resources,
+    /// Further resources of the machine, which are kept for the host's own processes.
+    pub host_reserve: Resources,
     /// Version of swarmd.
     pub engine_version: String,
     /// Commit from which swarmd was built; empty for the first three releases, and if it was compiled without.
@@ -132,6 +134,13 @@ pub struct NodeDescription {
     pub is_shutting_down: bool,
     /// Error of the disk with the node's state; empty if it works. The node takes no new tasks meanwhile.
     pub disk_error: String,
+}
+
+impl NodeDescription {
+    /// Returns all resources of the machine.
+    pub fn capacity(&self) -> Resources {
+        self.resources.plus(self.host_reserve)
+    }
 }
 
 /// Network part of a node's description.

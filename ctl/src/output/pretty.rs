@@ -253,8 +253,14 @@ pub(crate) fn node(
     out.line(" Operating System:", &node.description.platform.os);
     out.line(" Architecture:", &node.description.platform.architecture);
     out.title("Resources:");
-    out.line(" CPUs:", human::cpus(node.description.resources.nano_cpus));
-    out.line(" Memory:", human::binary(node.description.resources.memory_bytes));
+    let (capacity, reserve) = (node.description.capacity(), node.description.host_reserve);
+    out.line(" CPUs:", human::cpus(capacity.nano_cpus));
+    out.line(" Memory:", human::binary(capacity.memory_bytes));
+    if capacity != node.description.resources {
+        out.title("Host Reserve:");
+        out.line(" CPUs:", human::cpus(reserve.nano_cpus));
+        out.line(" Memory:", human::binary(reserve.memory_bytes));
+    }
     out.line("Engine Version:", &node.description.engine_version);
     if !node.description.engine_build.is_empty() {
         out.line("Engine Build:", &node.description.engine_build);

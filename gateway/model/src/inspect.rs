@@ -137,10 +137,10 @@ pub fn node(node: &Node, manager: Option<&v1::ManagerStatus>, problems: &[v1::Ne
     spec.insert("Availability".into(), node.spec.availability.as_str().into());
     out.insert("Spec".into(), Value::Object(spec));
     let about = &node.description;
-    let description = json!({
+    let mut description = json!({
         "Hostname": about.hostname,
         "Platform": {"Architecture": about.platform.architecture, "OS": about.platform.os},
-        "Resources": amounts(about.resources, &about.generic),
+        "Resources": amounts(about.capacity(), &about.generic),
         "Engine": {
             "EngineVersion": about.engine_version,
             "EngineBuild": about.engine_build,
@@ -148,6 +148,9 @@ pub fn node(node: &Node, manager: Option<&v1::ManagerStatus>, problems: &[v1::Ne
         },
         "MissingControllers": about.missing_controllers,
     });
+    if about.host_reserve != Resources::default() {
+        description["HostReserve"] = amounts(about.host_reserve, &BTreeMap::new());
+    }
     out.insert("Description".into(), description);
     out.insert("Network".into(), endpoint::node(node, problems));
     let mut status = Map::new();

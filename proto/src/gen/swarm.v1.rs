@@ -2068,8 +2068,12 @@ pub struct NodeDescription {
     pub hostname: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub platform: ::core::option::Option<Platform>,
+    /// Available to tasks.
     #[prost(message, optional, tag = "3")]
     pub resources: ::core::option::Option<Resources>,
+    /// Further resources of the machine, kept for the host. Absent: none.
+    #[prost(message, optional, tag = "640")]
+    pub host_reserve: ::core::option::Option<Resources>,
     #[prost(string, tag = "4")]
     pub engine_version: ::prost::alloc::string::String,
     #[prost(btree_map = "string, string", tag = "5")]

@@ -207,6 +207,7 @@ pub static TABLE: &[Row] = &[
     harmless(4, "VolumeStandby.obstacle"),
     harmless(4, "VolumeStandby.previous"),
     // 0.4.0
+    harmless(5, "NodeDescription.host_reserve"),
     harmless(5, "Service.is_previous_unproven"),
     harmless(5, "Service.is_unproven"),
 ];

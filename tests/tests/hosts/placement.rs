@@ -4,13 +4,31 @@ use swarm_tests::hosts::{Hosts, until};
 
 #[test]
 fn constraints_pauses_and_drains() {
-    let hosts = Hosts::patient(1, 2);
+    let hosts = Hosts::up_with(1, 2, |settings| {
+        settings.daemon_args.extend(["--reserve-memory=256m", "--reserve-cpu=0.25"].map(String::from));
+    });
+    hosts.ok("m1", "update --dispatcher-heartbeat 5s");
     constraints(&hosts);
     max_replicas_per_node(&hosts);
     global_service(&hosts);
     drain_and_pause(&hosts);
     reservations_are_respected(&hosts);
+    the_host_keeps_its_reserve(&hosts);
     hosts.end();
+}
+
+fn the_host_keeps_its_reserve(h: &Hosts) {
+    let description = &h.inspect("m1", "node inspect w1")["Description"];
+    let memory = description["Resources"]["MemoryBytes"].as_u64().unwrap();
+    assert_eq!(description["HostReserve"]["MemoryBytes"], 256 << 20);
+    assert_eq!(description["HostReserve"]["NanoCPUs"], 250_000_000);
+    assert!(h.ok("m1", "node inspect --pretty w1").contains("Host Reserve:"));
+    let flags = format!("--network none -d --name large --reserve-memory {}", memory - (255 << 20));
+    h.ok("m1", &format!("service create {flags} demo:1"));
+    h.until_task("m1", "large", "Pending", "insufficient memory");
+    let why = h.ctl("m1", "why large").out;
+    assert!(why.contains("(256 MiB kept for the host)"), "{why}");
+    assert!(h.ctl("m1", "why w1").out.contains("kept for the host, in addition: 0.25 CPUs, 256 MiB"));
 }
 
 fn spread(h: &Hosts, service: &str) -> Vec<(String, usize)> {
@@ -87,7 +105,8 @@ fn drain_and_pause(h: &Hosts) {
 }
 
 fn reservations_are_respected(h: &Hosts) {
-    let cpus = std::thread::available_parallelism().unwrap().get();
+    // All but the host's reserve.
+    let cpus = format!("{}.75", std::thread::available_parallelism().unwrap().get() - 1);
     h.ok(
         "m1",
         &format!("service create --network none -d --name cpu --replicas 4 --reserve-cpu {cpus} demo:1"),

@@ -87,6 +87,7 @@ use tokio::sync::watch;
 use attach::Starts;
 use containers::NodeContainers;
 use data::DataFiles;
+pub use describe::machine_resources;
 use disk_check::DiskCheck;
 use etc_files::EtcFiles;
 use health::HealthChecks;

@@ -15,7 +15,7 @@ pub(super) fn describe(settings: &Settings, controllers: &Controllers) -> NodeDe
     NodeDescription {
         hostname: settings.hostname.clone(),
         platform: Platform { os: "linux".into(), architecture: std::env::consts::ARCH.into() },
-        resources: Resources { nano_cpus: cpus() * NANO_CPU, memory_bytes: memory().0 },
+        resources: machine_resources(),
         engine_version: settings.version.clone(),
         engine_build: swarm_sys::build::get().to_owned(),
         engine_labels: settings.engine_labels.clone(),
@@ -25,6 +25,11 @@ pub(super) fn describe(settings: &Settings, controllers: &Controllers) -> NodeDe
         generic: settings.generic_resources.clone(),
         ..NodeDescription::default()
     }
+}
+
+/// Returns the CPUs and the memory of this machine.
+pub fn machine_resources() -> Resources {
+    Resources { nano_cpus: cpus() * NANO_CPU, memory_bytes: memory().0 }
 }
 
 fn cpus() -> u64 {

@@ -10,6 +10,7 @@ use std::sync::{Arc, RwLock};
 use swarm_types::container::volume::VOLUMES_DIR;
 use swarm_types::id::NodeId;
 use swarm_types::meta::Labels;
+use swarm_types::task::resources::Resources;
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::{NoNetworks, TaskNetworks};
 use swarm_worker_core::image_collection::Rules;
@@ -167,6 +168,14 @@ impl RuntimeExecutor {
     #[must_use]
     pub fn with_metrics_addr(mut self, addr: Option<SocketAddr>) -> Self {
         self.description.metrics_addr = addr;
+        self
+    }
+
+    /// Keeps resources for the host. They are subtracted here, so that managers of every release respect them.
+    #[must_use]
+    pub fn with_host_reserve(mut self, reserve: Resources) -> Self {
+        self.description.resources = self.description.capacity().minus(reserve);
+        self.description.host_reserve = reserve;
         self
     }
 }

@@ -102,6 +102,11 @@ fn load(view: &View, node: &Node) -> Finding {
         bytes(size.memory_bytes)
     );
     let mut finding = Finding::new(Topic::State, &view.node_name(&node.id), text);
+    let reserve = node.description.host_reserve;
+    if reserve != Resources::default() {
+        let (cpu, memory) = (cpus(reserve.nano_cpus), bytes(reserve.memory_bytes));
+        finding.details.push(format!("kept for the host, in addition: {cpu} CPUs, {memory}"));
+    }
     let mut services: Vec<(&str, (u64, Resources))> = services.into_iter().collect();
     services.sort_by_key(|(_, (tasks, own))| Reverse((own.memory_bytes, own.nano_cpus, *tasks)));
     for (name, (tasks, own)) in services.into_iter().take(MOST_SHOWN) {

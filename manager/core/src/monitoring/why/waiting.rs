@@ -22,7 +22,7 @@ use crate::node::absence::is_lost;
 use crate::scheduler::GroupKey;
 use crate::scheduler::advice::minute;
 use crate::scheduler::feasibility::info;
-use crate::scheduler::filter::FilterReason;
+use crate::scheduler::filter::{FilterReason, bytes, cpus};
 use crate::scheduler::needs::Needs;
 use crate::scheduler::node_info::NodeInfo;
 use crate::store::View;
@@ -157,6 +157,13 @@ fn describe(reason: &FilterReason, spec: &TaskSpec, info: &NodeInfo) -> String {
             Some(value) => format!("{reason} (the label is {value})"),
             None => format!("{reason} (no such label)"),
         };
+    }
+    let reserve = info.node().map(|node| node.description.host_reserve).unwrap_or_default();
+    if matches!(reason, FilterReason::Cpu { .. }) && reserve.nano_cpus > 0 {
+        return format!("{reason} ({} kept for the host)", cpus(reserve.nano_cpus));
+    }
+    if matches!(reason, FilterReason::Memory { .. }) && reserve.memory_bytes > 0 {
+        return format!("{reason} ({} kept for the host)", bytes(reserve.memory_bytes));
     }
     reason.to_string()
 }

@@ -54,6 +54,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         hostname,
         platform,
         resources: _,
+        host_reserve: _,
         engine_version,
         engine_build,
         engine_labels,
