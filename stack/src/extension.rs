@@ -28,6 +28,8 @@ pub(crate) enum Extension {
     Follow,
     /// The clients that a published port admits.
     From,
+    /// Limit of the growing restart delay.
+    MaxDelay,
 }
 
 /// Mapping of a stack file in which one of these keys has its effect.
@@ -37,6 +39,7 @@ pub(crate) enum Level {
     Mount,
     Volume,
     Port,
+    RestartPolicy,
 }
 
 impl Level {
@@ -46,6 +49,11 @@ impl Level {
             [section, _] if section == "services" => Some(Level::Service),
             [section, _, key] if section == "services" && key == "volumes" => Some(Level::Mount),
             [section, _, key] if section == "services" && key == "ports" => Some(Level::Port),
+            [section, _, deploy, key]
+                if section == "services" && deploy == "deploy" && key == "restart_policy" =>
+            {
+                Some(Level::RestartPolicy)
+            }
             [section, _] if section == "volumes" => Some(Level::Volume),
             _ => None,
         }
@@ -57,12 +65,13 @@ impl Level {
             Level::Mount => "a mount of a service",
             Level::Volume => "a volume",
             Level::Port => "a port of a service",
+            Level::RestartPolicy => "the restart policy of a service",
         }
     }
 }
 
 impl Extension {
-    pub(crate) const ALL: [Extension; 9] = [
+    pub(crate) const ALL: [Extension; 10] = [
         Extension::Domains,
         Extension::DomainCertificates,
         Extension::Schedule,
@@ -72,6 +81,7 @@ impl Extension {
         Extension::Standby,
         Extension::Follow,
         Extension::From,
+        Extension::MaxDelay,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -85,6 +95,7 @@ impl Extension {
             Extension::Standby => "x-standby",
             Extension::Follow => "x-follow",
             Extension::From => "x-from",
+            Extension::MaxDelay => "x-max_delay",
         }
     }
 
@@ -98,6 +109,7 @@ impl Extension {
             Extension::Backup | Extension::Snapshots | Extension::Standby => &[Level::Volume],
             Extension::Follow => &[Level::Mount, Level::Volume],
             Extension::From => &[Level::Port],
+            Extension::MaxDelay => &[Level::RestartPolicy],
         }
     }
 
@@ -115,6 +127,7 @@ impl Extension {
             Extension::Standby => "gives it a [standby copy](standby.md)",
             Extension::Follow => "whether a task [waits for the newest copy](volumes.md#caches)",
             Extension::From => "the [allowed clients](networks.md#sources-of-a-port)",
+            Extension::MaxDelay => "the limit of a [growing restart delay](services.md#restart-policy)",
         }
     }
 
@@ -229,10 +242,11 @@ mod tests {
         let at = |here| if level == Some(here) { line } else { "labels: {}" };
         let mount = if level == Some(Level::Mount) { line } else { "read_only: false" };
         let port = if level == Some(Level::Port) { line } else { "protocol: tcp" };
+        let restart = if level == Some(Level::RestartPolicy) { line } else { "delay: 1s" };
         let text = format!(
             "services:\n  web:\n    image: a\n    {}\n    volumes:\n      - type: volume\n        source: data\n        \
-             target: /data\n        {mount}\n    ports:\n      - target: 80\n        {port}\n\
-             volumes:\n  data:\n    {}\n{}\n",
+             target: /data\n        {mount}\n    ports:\n      - target: 80\n        {port}\n    deploy:\n      \
+             restart_policy:\n        {restart}\nvolumes:\n  data:\n    {}\n{}\n",
             at(Level::Service),
             at(Level::Volume),
             if level.is_none() { line } else { "" },
@@ -242,8 +256,14 @@ mod tests {
         [errors, warnings].map(|all| all.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
     }
 
-    const LEVELS: [Option<Level>; 5] =
-        [None, Some(Level::Service), Some(Level::Mount), Some(Level::Volume), Some(Level::Port)];
+    const LEVELS: [Option<Level>; 6] = [
+        None,
+        Some(Level::Service),
+        Some(Level::Mount),
+        Some(Level::Volume),
+        Some(Level::Port),
+        Some(Level::RestartPolicy),
+    ];
 
     /// Returns the name in other letters, with other separators, and with typing errors.
     fn misspelt(name: &str) -> Vec<String> {

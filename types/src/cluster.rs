@@ -97,6 +97,8 @@ pub struct ClusterSpec {
     pub heartbeat_period: Duration,
     /// Longest time that the tasks of a node stay on it while its daemon is silent and its host answers; zero: none.
     pub node_down_grace: Duration,
+    /// Limit of the growing restart delay for services without their own; zero: the delay does not grow.
+    pub restart_max_delay: Duration,
     /// Lifetime of a node's certificate.
     pub cert_expiry: Duration,
     /// True if new services, containers and builds get user namespaces. None: off, in a cluster that began with a release
@@ -147,6 +149,7 @@ impl Default for ClusterSpec {
             task_history_limit: defaults::TASK_HISTORY_LIMIT,
             heartbeat_period: defaults::HEARTBEAT_PERIOD,
             node_down_grace: defaults::NODE_DOWN_GRACE,
+            restart_max_delay: Duration::ZERO,
             cert_expiry: defaults::CERT_EXPIRY,
             user_namespaces: None,
             user_namespaces_required: None,

@@ -30,6 +30,8 @@ pub const SLOW_FOLLOWER_ENTRIES: u64 = 500;
 pub const MAX_SLOW_FOLLOWER_ENTRIES: u64 = 1_000_000;
 /// Time between a task's end and its replacement's start.
 pub const RESTART_DELAY: Duration = Duration::from_secs(5);
+/// Time for which a task must run to reset a restart delay that has grown.
+pub const BACKOFF_RESET: Duration = Duration::from_secs(60);
 /// Time for which an update monitors a new task.
 pub const UPDATE_MONITOR: Duration = Duration::from_secs(5);
 /// Time between the stop signal and SIGKILL.

@@ -218,6 +218,8 @@ pub struct Attempt {
     pub count: u64,
     /// Start of the window for `count`.
     pub window_start: Timestamp,
+    /// Number of early failures in a row; only counted while the delay may grow.
+    pub failures: u32,
 }
 
 /// Value of [`Task::service`] for a container that a user started on the node, and that belongs to no service.

@@ -146,6 +146,7 @@ pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
     if spec.key_rotation < defaults::MIN_KEY_ROTATION {
         return invalid("key-rotation", "a tunnel key must be valid for at least 1s");
     }
+    restart_time("restart-max-delay", spec.restart_max_delay)?;
     network::pools(spec)?;
     network::data_path_port(spec.data_path_port)
 }
@@ -254,9 +255,13 @@ fn resources(r: &Requirements) -> Result<(), Invalid> {
 }
 
 fn restart(policy: &RestartPolicy) -> Result<(), Invalid> {
-    let century = Duration::from_secs(100 * 365 * 24 * 3600);
-    if policy.delay > century || policy.window > century {
-        return invalid("restart-delay", "longer than a century");
+    restart_time("restart-delay", policy.delay.max(policy.window))?;
+    restart_time("restart-max-delay", policy.max_delay.unwrap_or_default())
+}
+
+fn restart_time(field: &str, time: Duration) -> Result<(), Invalid> {
+    if time > Duration::from_secs(100 * 365 * 24 * 3600) {
+        return invalid(field, "longer than a century");
     }
     Ok(())
 }

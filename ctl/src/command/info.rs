@@ -59,6 +59,7 @@ fn object(info: &InfoResponse) -> Value {
             "VolumePool": spec.volume_pool.unwrap_or(false),
             "PublishedPorts": published_ports(spec),
             "NodeDownGrace": node_down_grace_ms(spec).saturating_mul(1_000_000),
+            "RestartMaxDelay": spec.restart_max_delay_ms.saturating_mul(1_000_000),
             "TrustedProxies": spec.trusted_proxies,
             "TrustedProxySends": spec.trusted_proxy_sends,
         })
@@ -124,6 +125,7 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
         line(1, "Old Snapshots Kept", &cluster.max_snapshots);
         line(1, "Heartbeat Period", &time(cluster.heartbeat_period_ms));
         line(1, "Node Down Grace", &time(node_down_grace_ms(cluster)));
+        line(1, "Restart Max Delay", &time(cluster.restart_max_delay_ms));
         line(1, "Certificate Expiry Duration", &time(cluster.cert_expiry_ms));
         line(1, "Trusted Proxies", &trusted_proxies(cluster));
     }

@@ -47,6 +47,9 @@ pub(crate) struct SpecFlags {
     /// Delay between restart attempts [default: 5s]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     restart_delay: Option<Duration>,
+    /// Double the delay up to this limit while tasks keep failing; 0s keeps it constant [default: that of the cluster]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
+    restart_max_delay: Option<Duration>,
     /// Maximum number of restart attempts (0: no limit)
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     pub(crate) restart_max_attempts: Option<u64>,
@@ -166,6 +169,7 @@ impl SpecFlags {
         let task = Arc::make_mut(&mut spec.task);
         set(&mut task.restart.condition, self.restart_condition);
         set(&mut task.restart.delay, self.restart_delay);
+        task.restart.max_delay = self.restart_max_delay.or(task.restart.max_delay);
         set(&mut task.restart.max_attempts, self.restart_max_attempts);
         set(&mut task.restart.window, self.restart_window);
         set(&mut task.placement.max_replicas_per_node, self.replicas_max_per_node);

@@ -230,10 +230,14 @@ fn amounts(r: Resources, generic: &BTreeMap<String, u64>) -> Value {
 }
 
 fn restart(policy: &RestartPolicy) -> Value {
-    json!({
+    let mut out = json!({
         "Condition": policy.condition.as_str(), "Delay": nanos(policy.delay),
         "MaxAttempts": policy.max_attempts, "Window": nanos(policy.window),
-    })
+    });
+    if let Some(limit) = policy.max_delay {
+        out["MaxDelay"] = json!(nanos(limit));
+    }
+    out
 }
 
 fn update(policy: &UpdatePolicy) -> Value {

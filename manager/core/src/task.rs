@@ -5,9 +5,10 @@
 //! Never:   chooses a node.
 //! Start:   [`rules`].
 //!
-//! Files in reading order: `rules.rs`, `enforcer.rs`, `succession.rs`, `restart.rs`, `reaper.rs`. In other crates:
-//! `types/src/task.rs`, `worker/core/src/step.rs`.
+//! Files in reading order: `rules.rs`, `enforcer.rs`, `succession.rs`, `restart.rs`, `backoff.rs`, `reaper.rs`. In other
+//! crates: `types/src/task.rs`, `worker/core/src/step.rs`.
 
+mod backoff;
 pub mod enforcer;
 pub mod reaper;
 pub mod restart;

@@ -41,6 +41,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             published_ports: s.published_ports.as_str().into(),
             key_rotation_ms: ms(s.key_rotation),
             node_down_grace_ms: Some(ms(s.node_down_grace)),
+            restart_max_delay_ms: ms(s.restart_max_delay),
             slow_follower_entries: Some(s.slow_follower_entries),
             trusted_proxies: super::trusted_proxy::nets(&s.trusted_proxies),
             trusted_proxy_sends: super::trusted_proxy::sends(&s.trusted_proxies),
@@ -81,6 +82,7 @@ impl TryFrom<v1::ClusterSpec> for ClusterSpec {
             trusted_proxies: super::trusted_proxy::read(&s.trusted_proxies, &s.trusted_proxy_sends)?,
             force_rotate: s.force_rotate,
             autolock: s.autolock.unwrap_or(default.autolock),
+            restart_max_delay: Duration::from_millis(s.restart_max_delay_ms),
             slow_follower_entries: s.slow_follower_entries.unwrap_or(default.slow_follower_entries),
             node_down_grace: s.node_down_grace_ms.map_or(default.node_down_grace, Duration::from_millis),
         })

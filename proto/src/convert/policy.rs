@@ -18,6 +18,7 @@ impl From<&RestartPolicy> for v1::RestartPolicy {
         v1::RestartPolicy {
             condition: condition.into(),
             delay_ms: ms(p.delay),
+            max_delay_ms: p.max_delay.map(ms),
             max_attempts: p.max_attempts,
             window_ms: ms(p.window),
         }
@@ -35,6 +36,7 @@ impl TryFrom<v1::RestartPolicy> for RestartPolicy {
         Ok(RestartPolicy {
             condition,
             delay: Duration::from_millis(p.delay_ms),
+            max_delay: p.max_delay_ms.map(Duration::from_millis),
             max_attempts: p.max_attempts,
             window: Duration::from_millis(p.window_ms),
         })

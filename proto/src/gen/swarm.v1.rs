@@ -1043,6 +1043,9 @@ pub struct RestartPolicy {
     pub max_attempts: u64,
     #[prost(uint64, tag = "4")]
     pub window_ms: u64,
+    /// The delay doubles up to this limit while tasks keep failing. Absent: that of the cluster. Zero: it does not grow.
+    #[prost(uint64, optional, tag = "640")]
+    pub max_delay_ms: ::core::option::Option<u64>,
 }
 /// Nested message and enum types in `RestartPolicy`.
 pub mod restart_policy {
@@ -1281,6 +1284,9 @@ pub struct ClusterSpec {
     /// All new volumes are on a file system with reflinks. Absent: off; in a change: as it is.
     #[prost(bool, optional, tag = "230")]
     pub volume_pool: ::core::option::Option<bool>,
+    /// `RestartPolicy.max_delay_ms` of services without their own.
+    #[prost(uint64, tag = "640")]
+    pub restart_max_delay_ms: u64,
     /// Feature level of the sender: an update keeps newer settings. 0: release 0.2.0 or earlier.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,
@@ -1818,6 +1824,9 @@ pub struct Task {
     pub attempt_count: u64,
     #[prost(uint64, tag = "12")]
     pub attempt_window_start_ms: u64,
+    /// Early failures in a row, from which the restart delay has grown.
+    #[prost(uint32, tag = "640")]
+    pub attempt_failures: u32,
     #[prost(uint64, tag = "13")]
     pub start_after_ms: u64,
     #[prost(message, repeated, tag = "14")]

@@ -207,9 +207,12 @@ pub static TABLE: &[Row] = &[
     harmless(4, "VolumeStandby.obstacle"),
     harmless(4, "VolumeStandby.previous"),
     // 0.4.0
+    setting(5, "ClusterSpec.restart_max_delay_ms"),
+    setting_if(5, "RestartPolicy.max_delay_ms", has_max_delay),
     harmless(5, "NodeDescription.host_reserve"),
     harmless(5, "Service.is_previous_unproven"),
     harmless(5, "Service.is_unproven"),
+    harmless(5, "Task.attempt_failures"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {
@@ -224,6 +227,11 @@ fn has_own_grace(spec: &[u8]) -> bool {
 fn has_own_follower_entries(spec: &[u8]) -> bool {
     let default = ClusterSpec::default().slow_follower_entries;
     read::<v1::ClusterSpec>(spec).slow_follower_entries.is_some_and(|entries| entries != default)
+}
+
+/// Zero is a choice.
+fn has_max_delay(policy: &[u8]) -> bool {
+    read::<v1::RestartPolicy>(policy).max_delay_ms.is_some()
 }
 
 fn closes_ports(spec: &[u8]) -> bool {

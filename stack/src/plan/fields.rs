@@ -226,9 +226,12 @@ fn task_fields(fields: &mut Fields, task: &TaskSpec, known: &[Network]) {
     fields.size("deploy.resources.reservations.memory", *memory_bytes);
     let generic = generic.iter().map(|(kind, number)| format!("{kind}={number}"));
     fields.list("deploy.resources.reservations.generic_resources", generic);
-    let RestartPolicy { condition, delay, max_attempts, window } = restart;
+    let RestartPolicy { condition, delay, max_delay, max_attempts, window } = restart;
     fields.put("deploy.restart_policy.condition", condition.as_str());
     fields.put("deploy.restart_policy.delay", written(&Time(*delay)));
+    if let Some(limit) = max_delay {
+        fields.put("deploy.restart_policy.x-max_delay", written(&Time(*limit)));
+    }
     fields.changed("deploy.restart_policy.max_attempts", *max_attempts);
     fields.time("deploy.restart_policy.window", *window);
     let Placement { constraints, platforms, max_replicas_per_node, spread } = placement;

@@ -11,9 +11,11 @@ use swarm_types::task::TaskSpec;
 use swarm_types::task::placement::{Constraint, Placement, Platform, Subject};
 use swarm_types::task::policy::{FailureAction, RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
 use swarm_types::task::resources::{Limits, Requirements, Resources};
+use swarm_types::text::duration::{self, Units};
 use swarm_types::valid;
 
 use super::{IMAGE_LABEL, REPLICAS_LABEL, Scope, StackService};
+use crate::extension::Extension;
 use crate::model::{self, Condition, Deploy, DeployMode, Order, Service, UpdateConfig};
 use crate::node::quoted;
 use crate::value::Context;
@@ -42,7 +44,7 @@ impl Scope<'_> {
         let task = TaskSpec {
             container,
             resources: resources(&deploy),
-            restart: restart(&deploy, self.ending.contains(name) || mode(&deploy).is_job()),
+            restart: restart(&deploy, self.ending.contains(name) || mode(&deploy).is_job(), context),
             placement: placement(service, &deploy, context),
             networks: attachments.specs,
             generic: generic(&deploy),
@@ -136,7 +138,7 @@ fn update(config: &UpdateConfig) -> UpdatePolicy {
 
 /// Returns the restart policy. `ends` is true for jobs, and for services on whose successful end others wait: these are
 /// not restarted after a success.
-fn restart(deploy: &Deploy, ends: bool) -> RestartPolicy {
+fn restart(deploy: &Deploy, ends: bool, context: &mut Context<'_>) -> RestartPolicy {
     let default = RestartPolicy::default();
     let own = deploy.restart_policy.clone().unwrap_or_default();
     RestartPolicy {
@@ -148,9 +150,19 @@ fn restart(deploy: &Deploy, ends: bool) -> RestartPolicy {
             Some(model::RestartCondition::Any) | None => RestartCondition::OnFailure,
         },
         delay: own.delay.map_or(default.delay, |time| time.0),
+        max_delay: max_delay(&own, context),
         max_attempts: own.max_attempts.unwrap_or_default(),
         window: own.window.map_or(Duration::ZERO, |time| time.0),
     }
+}
+
+fn max_delay(policy: &model::RestartPolicy, context: &mut Context<'_>) -> Option<Duration> {
+    let node = policy.extensions.node(Extension::MaxDelay).filter(|node| !node.is_null())?;
+    let time = node.as_text().and_then(|text| duration::parse(text, Units::Compose).ok());
+    if time.is_none() {
+        context.error(node.at, format!("{}: expected a duration such as 5m", Extension::MaxDelay.name()));
+    }
+    time.map(duration::whole_millis)
 }
 
 fn resources(deploy: &Deploy) -> Requirements {

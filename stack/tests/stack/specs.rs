@@ -129,7 +129,7 @@ services:
       replicas: 3
       update_config: {parallelism: 0, failure_action: rollback, max_failure_ratio: 0.25}
       rollback_config: {parallelism: 2}
-      restart_policy: {condition: on-failure, max_attempts: 3}
+      restart_policy: {condition: on-failure, max_attempts: 3, x-max_delay: 2m}
       placement: {constraints: [node.role==worker], preferences: [spread: node.labels.zone], max_replicas_per_node: 2}
       resources: {reservations: {cpus: 0.5, generic_resources: [discrete_resource_spec: {kind: gpu, value: 2}]}}
 ",
@@ -141,6 +141,7 @@ services:
         ("sh -c".into(), "exec nginx".into())
     );
     assert_eq!(container.env, ["A=1", "EMPTY="]);
+    assert_eq!(task.restart.max_delay, Some(Duration::from_secs(120)));
     assert_eq!(web.mode, Mode::Replicated { replicas: 3 });
     let ports = &web.endpoint.ports;
     assert_eq!((ports[0].published, ports[0].target, ports[1].mode), (8080, 80, PublishMode::Host));

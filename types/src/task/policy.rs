@@ -27,13 +27,15 @@ impl RestartCondition {
     }
 }
 
-/// Restart policy: rules for replacing ended tasks (Docker Swarm's).
+/// Restart policy: rules for replacing ended tasks (Docker Swarm's, except for `max_delay`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RestartPolicy {
     /// Condition under which a task is replaced.
     pub condition: RestartCondition,
     /// Time between the end of a task and the start of its replacement.
     pub delay: Duration,
+    /// Limit up to which the delay doubles while tasks keep failing; none: that of the cluster. Zero: it does not grow.
+    pub max_delay: Option<Duration>,
     /// Maximum number of restarts (within `window`, if that is not zero); 0: unlimited.
     pub max_attempts: u64,
     /// Time for which a restart counts towards `max_attempts`; zero: for ever.
@@ -53,6 +55,7 @@ impl Default for RestartPolicy {
         Self {
             condition: RestartCondition::Any,
             delay: defaults::RESTART_DELAY,
+            max_delay: None,
             max_attempts: 0,
             window: Duration::ZERO,
         }

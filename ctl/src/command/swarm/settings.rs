@@ -26,6 +26,10 @@ pub(crate) struct Settings {
     /// immediately [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     node_down_grace: Option<Duration>,
+    /// Double the restart delay up to this limit while tasks keep failing, for services without their own; 0s keeps it constant
+    /// [default: 0s]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
+    restart_max_delay: Option<Duration>,
     /// Validity period of node certificates, at least 1h [default: 2160h]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
@@ -100,6 +104,7 @@ impl Settings {
         spec.task_history_limit = self.task_history_limit.unwrap_or(spec.task_history_limit);
         spec.heartbeat_period = self.dispatcher_heartbeat.unwrap_or(spec.heartbeat_period);
         spec.node_down_grace = self.node_down_grace.unwrap_or(spec.node_down_grace);
+        spec.restart_max_delay = self.restart_max_delay.unwrap_or(spec.restart_max_delay);
         spec.cert_expiry = self.cert_expiry.unwrap_or(spec.cert_expiry);
         if let Some(userns) = self.user_namespaces {
             spec.user_namespaces = Some(userns.is_own());

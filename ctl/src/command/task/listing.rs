@@ -1,6 +1,7 @@
 //! Task lists of `service ps`, `node ps` and `task ls`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::json;
 use swarm_gateway_model::filter::Filters;
@@ -125,7 +126,6 @@ fn row(
     };
     let image = &task.spec.container.image;
     let image = if whole { image } else { image.split('@').next().unwrap_or(image) };
-    let ago = human::duration(now.since(task.status.at)).to_lowercase();
     // Notices are shown in the column for errors, where users look for problems.
     let error = match if task.status.err.is_empty() { task.notice.as_str() } else { &task.status.err } {
         "" => String::new(),
@@ -141,13 +141,24 @@ fn row(
             json!(image),
             json!(node),
             json!(human::capital(task.desired_state.as_str())),
-            json!(format!("{} {ago} ago", human::capital(task.status.state.as_str()))),
+            json!(current_state(task, now)),
             json!(error),
             ports.into(),
             json!(health.map_or("", |health| health.state.as_str())),
             json!(user_namespace::reason(task).unwrap_or_default()),
         ],
     }
+}
+
+/// Returns the state with its age, and the time until the next attempt of a task whose restart delay can grow.
+fn current_state(task: &Task, now: Timestamp) -> String {
+    let ago = human::duration(now.since(task.status.at)).to_lowercase();
+    let state = format!("{} {ago} ago", human::capital(task.status.state.as_str()));
+    if task.attempt.failures == 0 || !task.is_wanted() || task.start_after <= now {
+        return state;
+    }
+    let left = Duration::from_secs((task.start_after.0 - now.0).div_ceil(1000));
+    format!("{state}, next attempt in {}", human::go_duration(left))
 }
 
 #[cfg(test)]
@@ -171,6 +182,15 @@ mod tests {
         task.status.err = err.into();
         task.desired_state = if state.is_terminal() { TaskState::Shutdown } else { TaskState::Running };
         task
+    }
+    #[test]
+    fn a_growing_delay_shows_the_next_attempt() {
+        let mut waiting = task("a", 1, 1000, TaskState::Ready, "");
+        waiting.start_after = Timestamp(83_500);
+        assert_eq!(current_state(&waiting, Timestamp(4000)), "Ready 3 seconds ago");
+        waiting.attempt.failures = 5;
+        assert_eq!(current_state(&waiting, Timestamp(4000)), "Ready 3 seconds ago, next attempt in 1m20s");
+        assert!(!current_state(&waiting, Timestamp(84_000)).contains("next"));
     }
     fn show(flags: &TaskFlags) -> String {
         let mut tasks = vec![

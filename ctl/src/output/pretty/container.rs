@@ -49,6 +49,9 @@ pub(super) fn spec(out: &mut Sheet, service: &Service) {
     out.title("RestartPolicy:");
     out.line(" Condition:", restart.condition.as_str());
     out.line(" Delay:", human::go_duration(restart.delay));
+    if let Some(limit) = restart.max_delay {
+        out.line(" Max delay:", human::go_duration(limit));
+    }
     out.line(" Max attempts:", restart.max_attempts);
     if !restart.window.is_zero() {
         out.line(" Window:", human::go_duration(restart.window));

@@ -280,6 +280,7 @@ pub fn read_change(spec: Value, stored: &ServiceSpec, networks: &[Network]) -> R
     // It ends only if the client names a predefined network, such as `none`.
     task.node_bridge = stored.task.node_bridge && (task.node_bridge || !task.networks.is_empty());
     keep(&mut task.restart, &shown.task.restart, &stored.task.restart);
+    task.restart.max_delay = stored.task.restart.max_delay;
     keep_each(
         &mut task.placement.constraints,
         &shown.task.placement.constraints,
@@ -414,6 +415,7 @@ impl Restart {
         Ok(RestartPolicy {
             condition: word("RestartPolicy.Condition", &self.condition, &all, RestartCondition::as_str)?,
             delay: time("RestartPolicy.Delay", self.delay, default.delay)?,
+            max_delay: None,
             max_attempts: self.max_attempts.unwrap_or(default.max_attempts),
             window: time("RestartPolicy.Window", self.window, default.window)?,
         })

@@ -29,6 +29,7 @@ use crate::scheduler::filter;
 use crate::service::update::policy;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
+use crate::task::backoff;
 use crate::task::enforcer::handover;
 use crate::task::rules::{Decision, decide, unfit};
 use crate::task::succession::has_room;
@@ -173,10 +174,12 @@ fn answer(
         Decision::At(..) if may_fit_elsewhere(plan, slot, task) => {
             replace(plan, ctx, service, task, Start::Now, task.attempt, Reason::TaskEnded);
         }
-        Decision::At(at, mut attempt) => {
-            if is_dirty(plan, task, service) {
-                attempt = Attempt::default();
-            }
+        Decision::At(at, attempt) => {
+            let (at, attempt) = match is_dirty(plan, task, service) {
+                false => backoff::extend(plan, task, at, attempt),
+                true if keeps_old_spec(service) => backoff::extend(plan, task, at, Attempt::default()),
+                true => (at, Attempt::default()),
+            };
             let start = if at <= ctx.now { Start::Now } else { Start::After(at) };
             replace(plan, ctx, service, task, start, attempt, Reason::TaskEnded);
         }

@@ -180,7 +180,7 @@ fn next_attempt(before: Attempt, policy: &RestartPolicy, ended: Timestamp) -> At
     let over = policy.window > Duration::ZERO
         && ended.since(before.window_start) > policy.window.saturating_add(waited);
     if before.count == 0 || over {
-        Attempt { count: 1, window_start: ended }
+        Attempt { count: 1, window_start: ended, ..before }
     } else {
         Attempt { count: before.count.saturating_add(1), ..before }
     }

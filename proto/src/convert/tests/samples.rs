@@ -94,6 +94,7 @@ pub(super) fn full_spec() -> TaskSpec {
     spec.restart.condition = RestartCondition::OnFailure;
     spec.restart.delay = Duration::from_millis(6);
     spec.restart.max_attempts = 7;
+    spec.restart.max_delay = Some(Duration::ZERO);
     spec.restart.window = Duration::from_millis(8);
     spec.placement.constraints = vec![Constraint::parse("node.labels.zone!=a").unwrap()];
     spec.placement.platforms = vec![Platform { os: "linux".into(), architecture: "arm64".into() }];
@@ -310,7 +311,7 @@ pub(super) fn full_task() -> Task {
     task.spec = Arc::new(full_spec());
     task.spec_version = 2;
     task.desired_state = TaskState::Remove;
-    task.attempt = Attempt { count: 3, window_start: Timestamp(9) };
+    task.attempt = Attempt { count: 3, window_start: Timestamp(9), failures: 2 };
     task.start_after = Timestamp(11);
     task.origin.cause = swarm_types::task::origin::Cause::NodeDrained;
     let criterion = swarm_types::task::origin::Criterion::Tasks;

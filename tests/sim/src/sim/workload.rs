@@ -191,6 +191,7 @@ impl Sim {
         let task = Arc::make_mut(&mut spec.task);
         self.some_data(task);
         task.restart.delay = Duration::from_millis(self.dice.below(3000));
+        task.restart.max_delay = (self.dice.below(3) == 0).then_some(Duration::from_secs(12));
         task.restart.max_attempts = self.dice.below(4);
         task.restart.condition = match self.dice.below(4) {
             0 => RestartCondition::None,

@@ -123,6 +123,9 @@ fn settings(fields: &mut Fields, spec: &ClusterSpec) {
     fields.show("task-history-limit", spec.task_history_limit);
     fields.show("dispatcher-heartbeat", duration::format(spec.heartbeat_period));
     fields.show("node-down-grace", duration::format(spec.node_down_grace));
+    if !spec.restart_max_delay.is_zero() {
+        fields.show("restart-max-delay", duration::format(spec.restart_max_delay));
+    }
     fields.show("cert-expiry", duration::format(spec.cert_expiry));
     match (spec.user_namespaces, spec.user_namespaces_required) {
         (Some(true), Some(true)) => fields.show("user-namespaces", "require"),

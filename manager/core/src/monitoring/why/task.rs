@@ -76,9 +76,17 @@ fn delay(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task) -> Opti
     }
     if task.start_after > query.now {
         let (left, delay) = (task.start_after.since(query.now), task.spec.restart.delay);
-        let text = format!("starts in {}, after the restart delay of {}", span(left), span(delay));
-        let mut finding = Finding::new(Topic::Waits, &name, text);
-        if left > LONG_DELAY && !task.spec.job {
+        let failures = task.attempt.failures;
+        let reason = match failures {
+            0 | 1 => format!("the restart delay of {}", span(delay)),
+            _ => format!("a restart delay that has grown with {failures} failures in a row"),
+        };
+        let mut finding =
+            Finding::new(Topic::Waits, &name, format!("starts in {}, after {reason}", span(left)));
+        if left > LONG_DELAY && !task.spec.job && failures > 1 {
+            let step = format!("swarmctl service restart {}", service.spec.annotations.name);
+            finding.remedies.push(Remedy::new(step, "a task starts now"));
+        } else if left > LONG_DELAY && !task.spec.job {
             let step = remedy::update(service, &format!("--restart-delay {}", span(RESTART_DELAY)));
             finding.remedies.push(Remedy::new(step, "a task starts now"));
         }

@@ -1,0 +1,133 @@
+//! Backoff: the restart delay grows while the tasks of a slot keep failing.
+//!
+//! Reads:   an ended task, the cluster's settings.
+//! Writes:  nothing.
+//! Never:   decides whether a task is replaced; delays the next task after exit code 0.
+//! Start:   [`extend`].
+
+use std::time::Duration;
+
+use swarm_types::defaults::BACKOFF_RESET;
+use swarm_types::task::state::TaskState;
+use swarm_types::task::{Attempt, Task};
+use swarm_types::time::Timestamp;
+
+use crate::store::View;
+
+/// Shortest delay that has grown: doubling would not lengthen a delay of zero.
+const LEAST: Duration = Duration::from_secs(1);
+
+/// Returns the start and the counter of the replacement of `task`, given those that the plain delay yields.
+pub(super) fn extend(view: &View, task: &Task, at: Timestamp, attempt: Attempt) -> (Timestamp, Attempt) {
+    let (policy, status) = (&task.spec.restart, &task.status);
+    // The program did not fail: its node stopped it.
+    if status.state == TaskState::Shutdown {
+        return (at, attempt);
+    }
+    let limit = policy.max_delay.or_else(|| Some(view.cluster()?.spec.restart_max_delay)).unwrap_or_default();
+    if limit <= policy.delay || status.state == TaskState::Complete {
+        return (at, Attempt { failures: 0, ..attempt });
+    }
+    let has_lasted =
+        !status.running_since.is_zero() && status.applied_at.since(status.running_since) >= BACKOFF_RESET;
+    let earlier = if has_lasted { 0 } else { task.attempt.failures };
+    let delay = match earlier.checked_sub(1) {
+        None => policy.delay,
+        Some(more) => policy.delay.saturating_mul(2).max(LEAST).saturating_mul(2_u32.saturating_pow(more)),
+    };
+    let extra = delay.min(limit).saturating_sub(policy.delay);
+    // Waiting is not part of the restart window, or `max_attempts` would never be reached.
+    let window_start = attempt.window_start.plus(extra);
+    (at.plus(extra), Attempt { failures: earlier.saturating_add(1), window_start, ..attempt })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::cluster::Cluster;
+    use swarm_types::id::ServiceId;
+    use swarm_types::task::policy::RestartPolicy;
+    use swarm_types::testing::service;
+
+    use super::*;
+    use crate::testbed::{Loops, Testbed};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn world(of_cluster: u32, policy: RestartPolicy) -> (Testbed, ServiceId) {
+        let mut world = Testbed::new(&["w1"]);
+        let mut cluster = Cluster { id: "c".into(), ..Cluster::default() };
+        cluster.spec.restart_max_delay = of_cluster * SECOND;
+        world.change(|draft| assert!(draft.put_cluster(cluster)));
+        let id = world.service(service("web").restart(policy).build());
+        world.settle_now();
+        (world, id)
+    }
+
+    fn limited(delay: u32, limit: Option<u32>) -> RestartPolicy {
+        RestartPolicy {
+            delay: delay * SECOND,
+            max_delay: limit.map(|s| s * SECOND),
+            ..RestartPolicy::default()
+        }
+    }
+
+    /// Ends the task after some seconds, under a new leader. Returns the seconds until the next one runs; none without one.
+    fn end(world: &mut Testbed, after: u32, state: TaskState) -> Option<u64> {
+        let wanted = |world: &Testbed| world.view().tasks().find(|task| task.is_wanted()).cloned();
+        world.settle(after * SECOND);
+        world.set_task(&wanted(world)?, state);
+        world.loops = Loops::restore(&world.view());
+        world.settle_now();
+        let delay = wanted(world)?.start_after.since(world.now);
+        world.settle(delay);
+        assert_eq!(wanted(world)?.status.running_since, world.now);
+        Some(delay.as_secs())
+    }
+
+    fn crashes(world: &mut Testbed, count: usize) -> Vec<u64> {
+        (0..count).map_while(|_| end(world, 1, TaskState::Failed)).collect()
+    }
+
+    #[test]
+    fn the_delay_doubles_up_to_the_limit_of_the_service_or_the_cluster() {
+        for (of_cluster, policy, delays) in [
+            (0, limited(5, None), [5, 5, 5, 5, 5]),
+            (0, limited(5, Some(30)), [5, 10, 20, 30, 30]),
+            (15, limited(5, None), [5, 10, 15, 15, 15]),
+            (15, limited(5, Some(60)), [5, 10, 20, 40, 60]),
+            (15, limited(5, Some(0)), [5, 5, 5, 5, 5]),
+            (15, limited(20, None), [20, 20, 20, 20, 20]),
+            (15, limited(0, None), [0, 1, 2, 4, 8]),
+        ] {
+            assert_eq!(crashes(&mut world(of_cluster, policy).0, 5), delays, "{of_cluster} {policy:?}");
+        }
+        assert_eq!(crashes(&mut world(0, limited(5, Some(30))).0, 70).last(), Some(&30));
+    }
+
+    #[test]
+    fn a_long_run_a_success_and_an_update_reset_the_delay() {
+        let (mut world, id) = world(0, limited(5, Some(600)));
+        assert_eq!(crashes(&mut world, 3), [5, 10, 20]);
+        assert_eq!(end(&mut world, 60, TaskState::Failed), Some(5));
+        assert_eq!(crashes(&mut world, 2), [10, 20]);
+        assert_eq!(end(&mut world, 1, TaskState::Complete), Some(5));
+        assert_eq!(crashes(&mut world, 5), [5, 10, 20, 40, 80]);
+
+        world.set_task(
+            &world.view().tasks().find(|task| task.is_wanted()).cloned().unwrap(),
+            TaskState::Failed,
+        );
+        world.settle_now();
+        world.service(service("web").image("fixed").restart(limited(5, Some(600))).build());
+        world.settle(SECOND);
+        assert_eq!(world.running(&id, "fixed"), 1, "a fix does not wait for the delay");
+        world.settle(10 * SECOND);
+        assert_eq!(crashes(&mut world, 2), [5, 10]);
+    }
+
+    #[test]
+    fn longer_delays_do_not_outlast_the_restart_window() {
+        let policy = RestartPolicy { max_attempts: 4, window: 10 * SECOND, ..limited(5, Some(600)) };
+        assert_eq!(crashes(&mut world(0, policy).0, 9), [5, 10, 20, 40]);
+    }
+}
