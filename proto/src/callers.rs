@@ -98,6 +98,8 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Control/PreviewNodeLeave", USERS),
     ("/swarm.v1.Control/RemoveService", USERS),
     ("/swarm.v1.Control/RunService", USERS),
+    ("/swarm.v1.Control/RebalanceServices", USERS),
+    ("/swarm.v1.Control/GetBalance", USERS),
     ("/swarm.v1.Control/UpdateCluster", USERS),
     ("/swarm.v1.Control/UpdateNode", USERS),
     ("/swarm.v1.Control/UpdateService", USERS),

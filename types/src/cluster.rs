@@ -1,9 +1,10 @@
 //! The cluster object: settings, certificate authority and join tokens.
 //!
-//! Files in reading order: `admin_certificate.rs`, `backup_file.rs`, `version.rs`, `upgrade.rs`.
+//! Files in reading order: `admin_certificate.rs`, `backup_file.rs`, `version.rs`, `upgrade.rs`, `rebalancing.rs`.
 
 pub mod admin_certificate;
 pub mod backup_file;
+pub mod rebalancing;
 pub mod upgrade;
 pub mod version;
 
@@ -70,6 +71,8 @@ pub struct Cluster {
     pub alerts: Alerts,
     /// Place for the backups of volumes.
     pub backup_target: BackupTarget,
+    /// State of the rebalancing of tasks.
+    pub rebalancing: rebalancing::Rebalancing,
 }
 
 impl Cluster {
@@ -99,6 +102,8 @@ pub struct ClusterSpec {
     pub node_down_grace: Duration,
     /// Limit of the growing restart delay for services without their own; zero: the delay does not grow.
     pub restart_max_delay: Duration,
+    /// True if tasks are rebalanced without a request.
+    pub auto_rebalance: bool,
     /// Lifetime of a node's certificate.
     pub cert_expiry: Duration,
     /// True if new services, containers and builds get user namespaces. None: off, in a cluster that began with a release
@@ -150,6 +155,7 @@ impl Default for ClusterSpec {
             heartbeat_period: defaults::HEARTBEAT_PERIOD,
             node_down_grace: defaults::NODE_DOWN_GRACE,
             restart_max_delay: Duration::ZERO,
+            auto_rebalance: false,
             cert_expiry: defaults::CERT_EXPIRY,
             user_namespaces: None,
             user_namespaces_required: None,

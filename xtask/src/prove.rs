@@ -99,6 +99,11 @@ const PROOFS: &[Proof] = &[
         run: |_, _| long_form("sim", &["data::"], &[("SIM_DATA_SEEDS", "10000")]),
     },
     Proof {
+        name: "sim/rebalancing",
+        about: "2000 seeds of rebalancing after a rolling reboot",
+        run: |_, _| long_form("sim", &["rebalance::"], &[("SIM_REBALANCE_SEEDS", "2000")]),
+    },
+    Proof {
         name: "sim/schedules",
         about: "10 000 due times of scheduled jobs",
         run: |_, _| long_form("sim", &["schedule::"], &[("SIM_RUNS", "10000")]),

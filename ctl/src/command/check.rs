@@ -64,6 +64,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     if cluster.is_limited {
         output::note("Note: your certificate is limited to stacks, so the other cluster checks are skipped.");
     } else if let Some(client) = client.filter(|_| !cluster.has_outage()) {
+        super::service::rebalance::print_warnings(&client).await;
         super::task::user_namespace::print_all(&client).await;
         super::volume::unchosen::print(&client).await?;
         super::domain::closing::print(&client).await?;

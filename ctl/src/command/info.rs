@@ -33,6 +33,10 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
 }
 
 /// Returns the balancers as `--trust-proxy` takes them.
+fn rebalance(spec: &ClusterSpec) -> &'static str {
+    if spec.auto_rebalance { "auto" } else { "off" }
+}
+
 fn trusted_proxies(spec: &swarm_proto::v1::ClusterSpec) -> String {
     let proxy = |net: &String| match spec.trusted_proxy_sends.get(net) {
         Some(sends) => format!("{net},sends={sends}"),
@@ -60,6 +64,7 @@ fn object(info: &InfoResponse) -> Value {
             "PublishedPorts": published_ports(spec),
             "NodeDownGrace": node_down_grace_ms(spec).saturating_mul(1_000_000),
             "RestartMaxDelay": spec.restart_max_delay_ms.saturating_mul(1_000_000),
+            "Rebalance": rebalance(spec),
             "TrustedProxies": spec.trusted_proxies,
             "TrustedProxySends": spec.trusted_proxy_sends,
         })
@@ -82,6 +87,26 @@ fn object(info: &InfoResponse) -> Value {
         },
         "Warnings": info.warnings, "SecurityModules": info.security_modules,
     })
+}
+
+fn settings(cluster: &ClusterSpec, line: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
+    let time = |ms| human::go_duration(Duration::from_millis(ms));
+    line("Default Address Pool", &cluster.address_pools.join("  "));
+    line("SubnetSize", &cluster.subnet_size);
+    line("Data Path Port", &cluster.data_path_port);
+    let on = if cluster.user_namespaces_required() { "require" } else { "on" };
+    line("User Namespaces", &if cluster.user_namespaces() { on } else { "off" });
+    line("Volume Pool", &if cluster.volume_pool == Some(true) { "on" } else { "off" });
+    line("Published Ports", &published_ports(cluster));
+    line("Task History Retention Limit", &cluster.task_history_limit);
+    line("Snapshot Interval", &cluster.snapshot_interval);
+    line("Old Snapshots Kept", &cluster.max_snapshots);
+    line("Heartbeat Period", &time(cluster.heartbeat_period_ms));
+    line("Node Down Grace", &time(node_down_grace_ms(cluster)));
+    line("Restart Max Delay", &time(cluster.restart_max_delay_ms));
+    line("Rebalance", &rebalance(cluster));
+    line("Certificate Expiry Duration", &time(cluster.cert_expiry_ms));
+    line("Trusted Proxies", &trusted_proxies(cluster));
 }
 
 fn sheet(info: &InfoResponse, now: Timestamp) -> String {
@@ -112,22 +137,7 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
         line(1, "Feature Level Held Back By", &crate::level::older_managers(level));
     }
     if let Some(cluster) = &info.cluster {
-        let time = |ms| human::go_duration(Duration::from_millis(ms));
-        line(1, "Default Address Pool", &cluster.address_pools.join("  "));
-        line(1, "SubnetSize", &cluster.subnet_size);
-        line(1, "Data Path Port", &cluster.data_path_port);
-        let on = if cluster.user_namespaces_required() { "require" } else { "on" };
-        line(1, "User Namespaces", &if cluster.user_namespaces() { on } else { "off" });
-        line(1, "Volume Pool", &if cluster.volume_pool == Some(true) { "on" } else { "off" });
-        line(1, "Published Ports", &published_ports(cluster));
-        line(1, "Task History Retention Limit", &cluster.task_history_limit);
-        line(1, "Snapshot Interval", &cluster.snapshot_interval);
-        line(1, "Old Snapshots Kept", &cluster.max_snapshots);
-        line(1, "Heartbeat Period", &time(cluster.heartbeat_period_ms));
-        line(1, "Node Down Grace", &time(node_down_grace_ms(cluster)));
-        line(1, "Restart Max Delay", &time(cluster.restart_max_delay_ms));
-        line(1, "Certificate Expiry Duration", &time(cluster.cert_expiry_ms));
-        line(1, "Trusted Proxies", &trusted_proxies(cluster));
+        settings(cluster, &mut |key, value| line(1, key, value));
     }
     if info.cert_expires_at_ms > 0 {
         // Uses the node's clock, which decides when the certificate is renewed.
@@ -210,6 +220,8 @@ mod tests {
              Old Snapshots Kept: 0
              Heartbeat Period: 1s
              Node Down Grace: 5m0s
+             Restart Max Delay: 0s
+             Rebalance: off
              Certificate Expiry Duration: 2160h0m0s
              This Node's Certificate Expires In: 3 months
              Manager Addresses: 10.0.0.1:2377

@@ -245,9 +245,9 @@ fn task_waits_until(task: &Task) -> Option<Timestamp> {
     (waits && task.is_wanted()).then(|| task.start_after.max(task.meta.created_at).plus(MARGIN))
 }
 
-/// Returns the latest time at which a timer may let the update of a service go on; none without an update.
+/// Returns the latest time at which a timer may let the update or the rebalancing of a service go on; none without either.
 fn update_waits_until(view: &View, service: &Service) -> Option<Timestamp> {
-    if !is_updating(service) {
+    if !is_updating(service) && !view.cluster().is_some_and(|cluster| cluster.rebalancing.is_requested) {
         return None;
     }
     let changes = view.tasks_of_service(&service.id).map(|task| task.meta.updated_at);

@@ -33,6 +33,7 @@ use crate::orchestrator::Orchestrator;
 use crate::plan::{MAX_CHANGES, Plan};
 use crate::scheduler::Scheduler;
 use crate::service::pre_deploy::Steps;
+use crate::service::rebalance::Rebalancer;
 use crate::service::update::Update;
 use crate::store::{Event, View};
 use crate::task::enforcer::Enforcer;
@@ -66,6 +67,8 @@ pub const LOOPS: &[(&str, Restore)] = &[
     ("restart", |view| Box::new(Restart::restore(view))),
     ("job runs", |view| Box::new(JobRuns::restore(view))),
     ("update", |view| Box::new(Update::restore(view))),
+    // Just before the scheduler, so that the nodes are still as it has seen them.
+    ("rebalancer", |view| Box::new(Rebalancer::restore(view))),
     ("allocator", |view| Box::new(Allocator::restore(view))),
     ("scheduler", |view| Box::new(Scheduler::restore(view))),
     ("reaper", |view| Box::new(Reaper::restore(view))),

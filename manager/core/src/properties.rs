@@ -28,6 +28,7 @@ use crate::orchestrator::Orchestrator;
 use crate::orchestrator::slot::{Slot, numbered};
 use crate::plan::Plan;
 use crate::scheduler::Scheduler;
+use crate::service::rebalance;
 use crate::service::update::Update;
 use crate::store::{Change, Event, View};
 use crate::task::enforcer::Enforcer;
@@ -50,6 +51,7 @@ enum Op {
     RemoveNode(u8),
     Container { node: u8, nth: u8, there: bool },
     End { nth: u8, state: u8 },
+    Rebalance { is_auto: bool },
     Agents,
     Pass,
     Wait(u16),
@@ -68,6 +70,7 @@ fn op() -> impl Strategy<Value = Op> {
         1 => (0u8..4).prop_map(Op::RemoveNode),
         2 => (0u8..4, 0u8..4, any::<bool>()).prop_map(|(node, nth, there)| Op::Container { node, nth, there }),
         3 => (any::<u8>(), 0u8..3).prop_map(|(nth, state)| Op::End { nth, state }),
+        1 => any::<bool>().prop_map(|is_auto| Op::Rebalance { is_auto }),
         4 => Just(Op::Agents),
         5 => Just(Op::Pass),
         2 => (0u16..20_000).prop_map(Op::Wait),
@@ -191,6 +194,14 @@ fn perform(world: &mut Testbed, op: &Op) {
         }),
         Op::Container { node, nth, there } => container(world, &name(node), nth, there),
         Op::End { nth, state } => end(world, nth, state),
+        Op::Rebalance { is_auto: false } => world.change(|d| {
+            rebalance::control::request(d, &[]).unwrap();
+        }),
+        Op::Rebalance { is_auto: true } => world.change(|d| {
+            let mut cluster = control::cluster::get(d).unwrap();
+            cluster.spec.auto_rebalance ^= true;
+            d.put_cluster(cluster);
+        }),
         Op::Agents => {
             world.agents();
         }
@@ -234,7 +245,7 @@ fn plan_of(mut looped: impl ControlLoop, world: &Testbed) -> (String, Vec<Change
 
 /// Checks one loop with the state that it has in `world`: the same input gives the same plan, a loop restored from the
 /// store plans the same, and repeated events change nothing.
-fn check_loop<L: ControlLoop + Clone>(which: &str, grown: &L, world: &Testbed) {
+pub(crate) fn check_loop<L: ControlLoop + Clone>(which: &str, grown: &L, world: &Testbed) {
     let view = world.view();
     let (restored, changes) = plan_of(L::restore(&view), world);
     let check = |looped: L, law| {
@@ -270,6 +281,7 @@ fn check_loops(world: &Testbed) {
         restart,
         job_runs,
         update,
+        rebalancer,
         allocator,
         scheduler,
         reaper,
@@ -283,6 +295,7 @@ fn check_loops(world: &Testbed) {
     check_loop::<Restart>("restart", restart, world);
     check_loop::<crate::job::run::JobRuns>("job runs", job_runs, world);
     check_loop::<Update>("update", update, world);
+    check_loop::<rebalance::Rebalancer>("rebalancer", rebalancer, world);
     check_loop::<Allocator>("allocator", allocator, world);
     check_loop::<Scheduler>("scheduler", scheduler, world);
     check_loop::<Reaper>("reaper", reaper, world);

@@ -32,6 +32,7 @@ pub enum Reason {
     AttemptsUsedUp,
     Relieved,
     SpecChanged,
+    Rebalancing,
     // Updates of services.
     UpdateStarted,
     UpdatePaused,
@@ -96,6 +97,7 @@ impl Reason {
             Reason::AttemptsUsedUp => "restart attempts exhausted",
             Reason::Relieved => "replaced by another task",
             Reason::SpecChanged => "spec changed",
+            Reason::Rebalancing => "rebalancing",
             Reason::UpdateStarted => "update started",
             Reason::UpdatePaused => "update paused",
             Reason::UpdateCompleted => "update completed",

@@ -28,6 +28,7 @@ use crate::orchestrator::Orchestrator;
 use crate::plan::Plan;
 use crate::scheduler::Scheduler;
 use crate::service::pre_deploy::Steps;
+use crate::service::rebalance::Rebalancer;
 use crate::service::update::Update;
 use crate::store::{Draft, Event, Refused, Store, Transaction, View};
 use crate::task::enforcer::Enforcer;
@@ -48,6 +49,7 @@ pub(crate) struct Loops {
     pub(crate) restart: Restart,
     pub(crate) job_runs: JobRuns,
     pub(crate) update: Update,
+    pub(crate) rebalancer: Rebalancer,
     pub(crate) allocator: Allocator,
     pub(crate) scheduler: Scheduler,
     pub(crate) reaper: Reaper,
@@ -65,6 +67,7 @@ impl Loops {
             restart: Restart::restore(view),
             job_runs: JobRuns::restore(view),
             update: Update::restore(view),
+            rebalancer: Rebalancer::restore(view),
             allocator: Allocator::restore(view),
             scheduler: Scheduler::restore(view),
             reaper: Reaper::restore(view),
@@ -85,6 +88,7 @@ impl Loops {
         f(&mut self.restart);
         f(&mut self.job_runs);
         f(&mut self.update);
+        f(&mut self.rebalancer);
         f(&mut self.allocator);
         f(&mut self.scheduler);
         f(&mut self.reaper);

@@ -14,6 +14,7 @@ mod image;
 mod middleware;
 mod network;
 mod node;
+mod rebalance;
 mod removal_record;
 mod served_domains;
 mod service;
@@ -237,6 +238,15 @@ impl v1::control_server::Control for ControlApi {
     }
     async fn run_service(&self, r: Request<v1::RunServiceRequest>) -> Answer<v1::RunServiceResponse> {
         answer(service::run(&self.shared, r.into_inner()).await)
+    }
+    async fn rebalance_services(
+        &self,
+        r: Request<v1::RebalanceServicesRequest>,
+    ) -> Answer<v1::RebalanceServicesResponse> {
+        answer(rebalance::request(&self.shared, r.into_inner()).await)
+    }
+    async fn get_balance(&self, r: Request<v1::GetBalanceRequest>) -> Answer<v1::GetBalanceResponse> {
+        answer(rebalance::balance(&self.shared, r.into_inner()).await)
     }
     async fn remove_service(
         &self,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use swarm_types::alert::Alerts;
 use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
+use swarm_types::cluster::rebalancing::{FailedMove, Rebalancing};
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::id::NodeId;
 use swarm_types::network::published_ports::PublishedPorts;
@@ -41,6 +42,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             published_ports: s.published_ports.as_str().into(),
             key_rotation_ms: ms(s.key_rotation),
             node_down_grace_ms: Some(ms(s.node_down_grace)),
+            auto_rebalance: s.auto_rebalance,
             restart_max_delay_ms: ms(s.restart_max_delay),
             slow_follower_entries: Some(s.slow_follower_entries),
             trusted_proxies: super::trusted_proxy::nets(&s.trusted_proxies),
@@ -82,6 +84,7 @@ impl TryFrom<v1::ClusterSpec> for ClusterSpec {
             trusted_proxies: super::trusted_proxy::read(&s.trusted_proxies, &s.trusted_proxy_sends)?,
             force_rotate: s.force_rotate,
             autolock: s.autolock.unwrap_or(default.autolock),
+            auto_rebalance: s.auto_rebalance,
             restart_max_delay: Duration::from_millis(s.restart_max_delay_ms),
             slow_follower_entries: s.slow_follower_entries.unwrap_or(default.slow_follower_entries),
             node_down_grace: s.node_down_grace_ms.map_or(default.node_down_grace, Duration::from_millis),
@@ -120,6 +123,7 @@ impl From<&Cluster> for v1::Cluster {
             next_root: c.next_root.as_ref().map(Into::into),
             alerts: (c.alerts != Alerts::default()).then(|| (&c.alerts).into()),
             backup_target: (c.backup_target != BackupTarget::default()).then(|| (&c.backup_target).into()),
+            rebalancing: (c.rebalancing != Rebalancing::default()).then(|| (&c.rebalancing).into()),
             unlock_key: c.unlock_key.text.clone(),
             unlock_key_version: c.unlock_key.version,
         }
@@ -152,6 +156,37 @@ impl TryFrom<v1::AdminCertificate> for AdminCertificate {
             is_for_docker: c.is_for_docker,
             renews: c.renews,
             rights: c.rights,
+        })
+    }
+}
+
+impl From<&Rebalancing> for v1::Rebalancing {
+    fn from(r: &Rebalancing) -> Self {
+        let failure = |one: &FailedMove| v1::FailedMove { at_ms: one.at.0, text: one.text.clone() };
+        v1::Rebalancing {
+            is_requested: r.is_requested,
+            requested_at_ms: r.requested_at.0,
+            service_ids: r.services.iter().map(ToString::to_string).collect(),
+            failures: r.failures.iter().map(|(service, one)| (service.to_string(), failure(one))).collect(),
+        }
+    }
+}
+
+impl TryFrom<v1::Rebalancing> for Rebalancing {
+    type Error = Malformed;
+    fn try_from(r: v1::Rebalancing) -> Result<Self, Malformed> {
+        let services = r.service_ids.iter().map(|service| id(service, "rebalancing.service_ids"));
+        let failures = r.failures.into_iter().map(|(service, one)| {
+            Ok((
+                id(&service, "rebalancing.failures")?,
+                FailedMove { at: Timestamp(one.at_ms), text: one.text },
+            ))
+        });
+        Ok(Rebalancing {
+            is_requested: r.is_requested,
+            requested_at: Timestamp(r.requested_at_ms),
+            services: services.collect::<Result<_, Malformed>>()?,
+            failures: failures.collect::<Result<_, Malformed>>()?,
         })
     }
 }
@@ -194,6 +229,7 @@ impl v1::Cluster {
             backup_keys: Vec::new(),
             alerts: None,
             backup_target: None,
+            rebalancing: None,
             unlock_key: String::new(),
             ..cluster.into()
         }
@@ -233,6 +269,7 @@ impl TryFrom<v1::Cluster> for Cluster {
             next_root: c.next_root.map(TryInto::try_into).transpose()?,
             alerts: c.alerts.unwrap_or_default().into(),
             backup_target: c.backup_target.unwrap_or_default().into(),
+            rebalancing: c.rebalancing.unwrap_or_default().try_into()?,
             unlock_key: UnlockKey { text: c.unlock_key, version: c.unlock_key_version },
         })
     }

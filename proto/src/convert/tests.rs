@@ -114,6 +114,8 @@ fn objects_come_back_the_same() {
     cluster.spec.node_down_grace = Duration::ZERO;
     cluster.middlewares.0.insert("traefik.http.middlewares.a.compress".into(), "true".into());
     cluster.spec.force_rotate = 3;
+    cluster.spec.auto_rebalance = true;
+    cluster.rebalancing = samples::full_rebalancing();
     cluster.spec.restart_max_delay = Duration::from_secs(78);
     cluster.spec.autolock = true;
     cluster.spec.user_namespaces = Some(true);

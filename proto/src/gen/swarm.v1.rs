@@ -1287,6 +1287,9 @@ pub struct ClusterSpec {
     /// `RestartPolicy.max_delay_ms` of services without their own.
     #[prost(uint64, tag = "640")]
     pub restart_max_delay_ms: u64,
+    /// Tasks are rebalanced without a request.
+    #[prost(bool, tag = "641")]
+    pub auto_rebalance: bool,
     /// Feature level of the sender: an update keeps newer settings. 0: release 0.2.0 or earlier.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,
@@ -2503,6 +2506,33 @@ pub struct Cluster {
     /// Number of changes of the unlock key.
     #[prost(uint64, tag = "111")]
     pub unlock_key_version: u64,
+    /// Only in the managers' log and snapshots: clients call GetBalance.
+    #[prost(message, optional, tag = "640")]
+    pub rebalancing: ::core::option::Option<Rebalancing>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rebalancing {
+    /// From a request until nothing is left to move.
+    #[prost(bool, tag = "1")]
+    pub is_requested: bool,
+    #[prost(uint64, tag = "2")]
+    pub requested_at_ms: u64,
+    /// Of the open request; empty: all.
+    #[prost(string, repeated, tag = "3")]
+    pub service_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// By the ID of the service.
+    #[prost(btree_map = "string, message", tag = "4")]
+    pub failures: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        FailedMove,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedMove {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
 }
 /// Place outside of the cluster for the backups of volumes: a repository of restic.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5115,6 +5145,68 @@ pub struct RunServiceResponse {
     pub due_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebalanceServicesRequest {
+    /// Empty: all services whose tasks may be moved.
+    #[prost(string, repeated, tag = "1")]
+    pub references: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebalanceServicesResponse {
+    #[prost(uint64, tag = "1")]
+    pub requested_at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetBalanceRequest {
+    /// Time from which moves and failures are listed; 0: none are.
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    /// Services to report on; empty: all.
+    #[prost(string, repeated, tag = "2")]
+    pub service_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetBalanceResponse {
+    /// A request is still being carried out.
+    #[prost(bool, tag = "1")]
+    pub is_rebalancing: bool,
+    /// Those whose new task has started, the oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub moves: ::prost::alloc::vec::Vec<TaskMove>,
+    #[prost(string, repeated, tag = "3")]
+    pub failures: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty while `is_rebalancing`.
+    #[prost(message, repeated, tag = "4")]
+    pub uneven: ::prost::alloc::vec::Vec<UnevenService>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskMove {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Names of the nodes. `from` is empty if the old task is no longer stored.
+    #[prost(string, tag = "3")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub to: ::prost::alloc::string::String,
+}
+/// A service with too many tasks on a node, although another node fits.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnevenService {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Name of that node, and its number of the service's tasks.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub tasks: u64,
+    #[prost(uint64, tag = "4")]
+    pub replicas: u64,
+    /// Why its tasks are not moved; empty: they can be.
+    #[prost(string, tag = "5")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveServiceRequest {
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,
@@ -5665,7 +5757,7 @@ pub struct DryRunRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DryRunCommand {
-    #[prost(oneof = "dry_run_command::Command", tags = "1, 2, 3, 4, 5, 6, 224")]
+    #[prost(oneof = "dry_run_command::Command", tags = "1, 2, 3, 4, 5, 6, 224, 640")]
     pub command: ::core::option::Option<dry_run_command::Command>,
 }
 /// Nested message and enum types in `DryRunCommand`.
@@ -5688,6 +5780,8 @@ pub mod dry_run_command {
         UpgradeNode(::prost::alloc::string::String),
         #[prost(message, tag = "224")]
         RunService(super::RunServiceRequest),
+        #[prost(message, tag = "640")]
+        RebalanceServices(super::RebalanceServicesRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7156,6 +7250,56 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "RunService"));
             self.inner.unary(req, path, codec).await
         }
+        /// Begins to move running tasks to nodes with fewer tasks.
+        pub async fn rebalance_services(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RebalanceServicesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceServicesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RebalanceServices",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RebalanceServices"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the progress of that, and the services whose tasks are spread unevenly.
+        pub async fn get_balance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetBalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/GetBalance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "GetBalance"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn create_network(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateNetworkRequest>,
@@ -8498,6 +8642,22 @@ pub mod control_server {
             request: tonic::Request<super::RunServiceRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RunServiceResponse>,
+            tonic::Status,
+        >;
+        /// Begins to move running tasks to nodes with fewer tasks.
+        async fn rebalance_services(
+            &self,
+            request: tonic::Request<super::RebalanceServicesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceServicesResponse>,
+            tonic::Status,
+        >;
+        /// Returns the progress of that, and the services whose tasks are spread unevenly.
+        async fn get_balance(
+            &self,
+            request: tonic::Request<super::GetBalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalanceResponse>,
             tonic::Status,
         >;
         async fn create_network(
@@ -10002,6 +10162,96 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RunServiceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RebalanceServices" => {
+                    #[allow(non_camel_case_types)]
+                    struct RebalanceServicesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RebalanceServicesRequest>
+                    for RebalanceServicesSvc<T> {
+                        type Response = super::RebalanceServicesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RebalanceServicesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::rebalance_services(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RebalanceServicesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/GetBalance" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetBalanceSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::GetBalanceRequest>
+                    for GetBalanceSvc<T> {
+                        type Response = super::GetBalanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetBalanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::get_balance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetBalanceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -207,8 +207,10 @@ pub static TABLE: &[Row] = &[
     harmless(4, "VolumeStandby.obstacle"),
     harmless(4, "VolumeStandby.previous"),
     // 0.4.0
+    setting(5, "ClusterSpec.auto_rebalance"),
     setting(5, "ClusterSpec.restart_max_delay_ms"),
     setting_if(5, "RestartPolicy.max_delay_ms", has_max_delay),
+    harmless(5, "Cluster.rebalancing"),
     harmless(5, "NodeDescription.host_reserve"),
     harmless(5, "Service.is_previous_unproven"),
     harmless(5, "Service.is_unproven"),

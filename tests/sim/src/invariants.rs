@@ -7,6 +7,7 @@ pub mod discarded_writes_stay_away;
 pub mod living_hosts_keep_tasks;
 pub mod logs_agree;
 pub mod loss_is_reported;
+pub mod moves_are_safe;
 pub mod newest_copy_is_kept;
 pub mod newest_leader_obeyed;
 pub mod no_acknowledged_write_lost;
@@ -49,6 +50,8 @@ pub struct Invariants {
     obeyed: NewestLeaderObeyed,
     containers: NoContainerTwice,
     addresses: AddressesAreUnique,
+    /// Also counts the moves.
+    pub moves: moves_are_safe::MovesAreSafe,
     acknowledged: BTreeSet<u64>,
     /// For each plan, by term and index: the version of the store that it was made from.
     plans: BTreeMap<(u64, u64), u64>,

@@ -49,6 +49,7 @@ mod pre_deploy;
 mod probe;
 mod process;
 mod reader;
+mod rebalance;
 mod registry;
 mod residents;
 mod scaling;

@@ -9,20 +9,27 @@ use swarm_tests::hosts::{Hosts, until};
 use super::probe::{addr, page_from};
 use super::steady_load::Steady;
 
-const WEB: &str = "sh -c 'mkdir -p /tmp/www && hostname > /tmp/www/who && exec httpd -f -p 80 -h /tmp/www'";
+pub(super) const WEB: &str =
+    "sh -c 'mkdir -p /tmp/www && hostname > /tmp/www/who && exec httpd -f -p 80 -h /tmp/www'";
 
-#[test]
-fn a_shutdown_loses_no_request_and_uses_no_restart_attempt() {
+/// Returns hosts whose daemons take `SIGTERM` for a shutdown, as long as the directory exists.
+pub(super) fn hosts(managers: usize, workers: usize) -> (Hosts, tempfile::TempDir) {
     // Test hosts have no systemd; the ring `machines` has the real one.
     let tools = tempfile::tempdir().unwrap();
     let systemctl = tools.path().join("systemctl");
     std::fs::write(&systemctl, "#!/bin/sh\necho stopping\nexit 1\n").unwrap();
     std::fs::set_permissions(&systemctl, std::fs::Permissions::from_mode(0o755)).unwrap();
     let path = format!("{}:{}", tools.path().display(), std::env::var("PATH").unwrap());
-    let h = Hosts::up_with(1, 1, |settings| {
+    let h = Hosts::up_with(managers, workers, |settings| {
         settings.daemon_env.push(("PATH".into(), path));
     });
     h.ok("m1", "update --dispatcher-heartbeat 5s");
+    (h, tools)
+}
+
+#[test]
+fn a_shutdown_loses_no_request_and_uses_no_restart_attempt() {
+    let (h, _tools) = hosts(1, 1);
     let quick = "--stop-signal SIGKILL -d";
     h.ok("m1", &format!("service create {quick} --name web --mode global -p 8080:80 demo:1 {WEB}"));
     let once = "--restart-condition on-failure --restart-max-attempts 1 --constraint node.hostname==w1";

@@ -1,4 +1,4 @@
-//! Origin of a task: why it was created, and why it got its node. Kept for `swarmctl why`; no decision depends on it.
+//! Origin of a task: why it was created, and why it got its node. `swarmctl why` shows both.
 
 /// Decisions that led to a task. The default means that they were not recorded, as by released managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -33,6 +33,8 @@ pub enum Cause {
     VolumeMoved = 8,
     /// The node of the task before it was shut down or rebooted.
     NodeShutDown = 9,
+    /// Another node had fewer tasks than that of the task before it.
+    Rebalanced = 10,
 }
 
 impl Cause {
@@ -48,6 +50,7 @@ impl Cause {
             Cause::NodeUnfit,
             Cause::VolumeMoved,
             Cause::NodeShutDown,
+            Cause::Rebalanced,
         ];
         all.into_iter().find(|cause| *cause as u32 == number).unwrap_or_default()
     }

@@ -8,6 +8,7 @@ pub(crate) mod logs;
 pub(crate) mod ls;
 mod pre_deploy;
 mod ps;
+pub(super) mod rebalance;
 pub(super) mod registry_login;
 mod restart;
 mod rm;
@@ -44,6 +45,8 @@ pub(crate) enum ServiceCommand {
     Update(Box<update::Args>),
     /// Replace all tasks of a service, following its update settings
     Restart(restart::Args),
+    /// Move running tasks to nodes with fewer tasks
+    Rebalance(rebalance::Args),
     /// List the versions of a service, with user, machine and changes
     History(history::Args),
     /// Undo the last change of a service
@@ -67,6 +70,7 @@ pub(crate) async fn run(command: ServiceCommand, globals: &Globals) -> Outcome {
         ServiceCommand::Scale(args) => scale::run(args, &client).await,
         ServiceCommand::Update(args) => Box::pin(update::run(*args, &client)).await,
         ServiceCommand::Restart(args) => Box::pin(restart::run(args, &client)).await,
+        ServiceCommand::Rebalance(args) => Box::pin(rebalance::run(args, &client)).await,
         ServiceCommand::Rollback(args) => update::rollback(args, &client).await,
         ServiceCommand::History(args) => history::run(args, &client).await,
         ServiceCommand::Run(args) => Box::pin(run::run(args, &client)).await,

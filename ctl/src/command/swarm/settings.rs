@@ -30,6 +30,9 @@ pub(crate) struct Settings {
     /// [default: 0s]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     restart_max_delay: Option<Duration>,
+    /// With auto, running tasks move to a node with fewer tasks once it has been ready for five minutes [default: off]
+    #[arg(long, value_name = "auto|off", value_parser = auto_or_off)]
+    rebalance: Option<bool>,
     /// Validity period of node certificates, at least 1h [default: 2160h]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
@@ -70,6 +73,14 @@ fn userns(text: &str) -> Result<Userns, String> {
     }
 }
 
+fn auto_or_off(text: &str) -> Result<bool, String> {
+    match text {
+        "auto" => Ok(true),
+        "off" => Ok(false),
+        _ => Err("expected auto or off".into()),
+    }
+}
+
 fn on_or_off(text: &str) -> Result<bool, String> {
     match text {
         "on" | "true" => Ok(true),
@@ -105,6 +116,7 @@ impl Settings {
         spec.heartbeat_period = self.dispatcher_heartbeat.unwrap_or(spec.heartbeat_period);
         spec.node_down_grace = self.node_down_grace.unwrap_or(spec.node_down_grace);
         spec.restart_max_delay = self.restart_max_delay.unwrap_or(spec.restart_max_delay);
+        spec.auto_rebalance = self.rebalance.unwrap_or(spec.auto_rebalance);
         spec.cert_expiry = self.cert_expiry.unwrap_or(spec.cert_expiry);
         if let Some(userns) = self.user_namespaces {
             spec.user_namespaces = Some(userns.is_own());

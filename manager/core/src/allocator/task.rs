@@ -142,7 +142,8 @@ impl Allocator {
         let is_there =
             |old: &&Arc<Task>| old.is_live() && old.attachments.iter().any(|a| a.network == network);
         let beside = |id: &TaskId| {
-            let task = plan.task(id)?;
+            // Rebalancing is optional, so it gives its move up instead.
+            let task = plan.task(id).filter(|task| !crate::service::rebalance::is_move(task))?;
             Some((task.clone(), plan.task(&task.relieves).filter(is_there)?.clone()))
         };
         let pairs: Vec<(Arc<Task>, Arc<Task>)> = self.waiting.behind(&blocker).filter_map(beside).collect();

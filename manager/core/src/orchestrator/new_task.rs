@@ -116,6 +116,7 @@ fn cause(why: Reason) -> Cause {
         Reason::NodeGone => Cause::NodeRemoved,
         Reason::NodeUnfit => Cause::NodeUnfit,
         Reason::VolumeMoves => Cause::VolumeMoved,
+        Reason::Rebalancing => Cause::Rebalanced,
         _ => Cause::Unknown,
     }
 }

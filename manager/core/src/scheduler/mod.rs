@@ -17,6 +17,7 @@ pub mod filter;
 pub mod needs;
 pub mod node_info;
 pub(crate) mod placement;
+pub(crate) mod relocation;
 pub mod score;
 pub mod spread;
 mod volume;

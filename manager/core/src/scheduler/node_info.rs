@@ -74,6 +74,10 @@ impl NodeInfo {
     pub fn tasks_of(&self, service: &ServiceId) -> u32 {
         if self.by_service.is_empty() { 0 } else { self.by_service.get(service).copied().unwrap_or(0) }
     }
+    /// Returns the services with tasks that are meant to run on the node, each with their number.
+    pub(crate) fn services(&self) -> impl Iterator<Item = (&ServiceId, &u32)> {
+        self.by_service.iter()
+    }
     /// Returns the numbers of the service's tasks and of all tasks that remain once those that are being replaced have stopped.
     pub fn remaining(&self, service: &ServiceId) -> (u32, u32) {
         (self.tasks_of(service).saturating_sub(self.departing), self.tasks.saturating_sub(self.departing))

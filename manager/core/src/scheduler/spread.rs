@@ -19,7 +19,7 @@ use swarm_types::task::placement::Subject;
 use super::node_info::NodeInfo;
 
 /// Label values of a node, in the order of the preferences.
-type Path = Vec<Option<String>>;
+pub(super) type Path = Vec<Option<String>>;
 
 /// Number of the service's tasks in each branch.
 #[derive(Debug, Clone, Default)]
@@ -52,7 +52,17 @@ impl<'a> Branches<'a> {
         (1..=path.len()).map(|depth| self.counts.get(&path[..depth]).copied().unwrap_or(0)).collect()
     }
 
-    fn path(&self, node: &Node) -> Path {
+    /// Does the same as [`Branches::crowd`], without one task on a node with the path `from`.
+    pub(super) fn crowd_without(&self, node: Option<&Arc<Node>>, from: &Path) -> Vec<u32> {
+        let mut crowd = self.crowd(node);
+        let path = node.map(|node| self.path(node)).unwrap_or_default();
+        let shared = path.iter().zip(from).take_while(|(own, other)| own == other).count();
+        crowd.iter_mut().take(shared).for_each(|count| *count = count.saturating_sub(1));
+        crowd
+    }
+
+    /// Returns the label values of a node.
+    pub(super) fn path(&self, node: &Node) -> Path {
         self.labels.iter().map(|label| label.label_of(node).map(str::to_owned)).collect()
     }
 }

@@ -265,7 +265,7 @@ fn make_room(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, why: Opti
         Step::Wait => {}
         Step::Stay => note(plan, task, why),
         Step::Leave(why) => leave(plan, ctx, task, why),
-        Step::LeaveToReliever => set_desired(plan, task, TaskState::Shutdown, Reason::Relieved),
+        Step::LeaveToReliever(reason) => set_desired(plan, task, TaskState::Shutdown, reason),
         Step::Relieve { why, start } => {
             note(plan, task, Some(why));
             if let Some(service) = plan.service(&task.service).cloned() {

@@ -11,6 +11,7 @@ use swarm_manager_core::control::{self, Denied, resolve};
 use swarm_manager_core::domain::access;
 use swarm_manager_core::dry_run::{DryRun, Step, upgrade_node};
 use swarm_manager_core::node::promotion::Member;
+use swarm_manager_core::service::rebalance;
 use swarm_manager_core::store::Draft;
 use swarm_manager_core::volume::left::{effects, take_along};
 use swarm_manager_core::{job, volume};
@@ -38,6 +39,7 @@ enum Command {
     RestoreVolume(Vec<CheckedRestore>),
     UpgradeNode(String),
     RunService(String),
+    Rebalance(Vec<String>),
 }
 
 pub(super) async fn run(
@@ -79,6 +81,7 @@ fn check_rights(request: &Request<v1::DryRunRequest>) -> Result<(), Status> {
             Wire::MoveVolume(_) => "/swarm.v1.Control/MoveVolume",
             Wire::RestoreVolume(_) => "/swarm.v1.Control/RestoreVolume",
             Wire::RunService(_) => "/swarm.v1.Control/RunService",
+            Wire::RebalanceServices(_) => "/swarm.v1.Control/RebalanceServices",
         };
         crate::call::user_rights::check_path(request.extensions(), path)?;
     }
@@ -148,6 +151,7 @@ async fn check(shared: &Arc<Shared>, command: v1::DryRunCommand) -> Result<Comma
         Wire::RestoreVolume(request) => Command::RestoreVolume(check_restore(shared, request).await?),
         Wire::UpgradeNode(reference) => Command::UpgradeNode(reference),
         Wire::RunService(request) => Command::RunService(request.reference),
+        Wire::RebalanceServices(request) => Command::Rebalance(request.references),
     })
 }
 
@@ -188,6 +192,9 @@ fn write(draft: &mut Draft, context: &mut Context<'_>, command: Command) -> Resu
             }
         }
         Command::UpgradeNode(reference) => upgrade_node(draft, &resolve::node(&before, &reference)?.id)?,
+        Command::Rebalance(references) => {
+            rebalance::control::request(draft, &references)?;
+        }
         Command::RunService(reference) => {
             job::control::request(draft, &resolve::service(&before, &reference)?.id)?;
         }

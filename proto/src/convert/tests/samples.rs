@@ -528,3 +528,13 @@ pub(super) fn full_alerts() -> Alerts {
         last_outage: Some(swarm_types::alert::Outage { began: Timestamp(9), ended: Timestamp(10) }),
     }
 }
+
+pub(super) fn full_rebalancing() -> swarm_types::cluster::rebalancing::Rebalancing {
+    let failure = swarm_types::cluster::rebalancing::FailedMove { at: Timestamp(2), text: "failed".into() };
+    swarm_types::cluster::rebalancing::Rebalancing {
+        is_requested: true,
+        requested_at: Timestamp(1),
+        services: ["a".into()].into(),
+        failures: [("b".into(), failure)].into(),
+    }
+}

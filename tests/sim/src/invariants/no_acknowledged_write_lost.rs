@@ -55,7 +55,8 @@ pub fn service_of(command: &Command) -> Option<&str> {
     match command {
         Command::Create(spec) => Some(&spec.annotations.name),
         Command::Update { name, .. } | Command::Rollback(name) | Command::Remove(name) => Some(name),
-        Command::CreateNetwork(_)
+        Command::Rebalance
+        | Command::CreateNetwork(_)
         | Command::RemoveNetwork(_)
         | Command::CreateSecret(_)
         | Command::ReplaceSecret(..)

@@ -48,6 +48,9 @@ pub fn check(sim: &Sim) -> Result<(), String> {
         return Err("a user waits for an answer".into());
     }
     let view = sim.view();
+    if view.cluster().is_some_and(|cluster| cluster.rebalancing.is_requested) {
+        return Err("rebalancing has not ended".into());
+    }
     let restless = restless(view);
     for task in view.tasks().filter(|t| t.is_live() && !restless.contains(&t.service)) {
         self::task(view, task)?;

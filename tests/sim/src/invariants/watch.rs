@@ -71,6 +71,8 @@ impl Sim {
 
     fn check_event(&mut self, before: &View, view: &View, event: &Event, base: Option<u64>) {
         self.must("step_comes_first", step_comes_first::check(before, view, event));
+        let found = self.invariants.moves.check(view, event, base == Some(before.version()));
+        self.must("moves_are_safe", found);
         match event {
             Event::Created(Object::Task(task)) => {
                 let found = slots_within_spec::check(before, view, task, base);

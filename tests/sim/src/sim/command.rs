@@ -7,6 +7,7 @@ use swarm_manager_core::control::cluster::Joining;
 use swarm_manager_core::control::{self, Denied, resolve};
 use swarm_manager_core::node;
 use swarm_manager_core::node::promotion::Member;
+use swarm_manager_core::service::rebalance;
 use swarm_manager_core::store::Draft;
 use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::id::NodeId;
@@ -27,6 +28,8 @@ pub enum Command {
     },
     Rollback(String),
     Remove(String),
+    /// Rebalances all services once.
+    Rebalance,
     CreateNetwork(NetworkSpec),
     RemoveNetwork(String),
     CreateSecret(DataSpec),
@@ -105,6 +108,7 @@ impl Command {
                 let id = resolve::service(draft, name)?.id;
                 control::service::remove(draft, &id)
             }
+            Command::Rebalance => rebalance::control::request(draft, &[]).map(|_| ()),
             Command::CreateNetwork(spec) => control::network::create(draft, spec.clone(), ctx).map(|_| ()),
             Command::RemoveNetwork(name) => {
                 let id = resolve::network(draft, name)?.id;

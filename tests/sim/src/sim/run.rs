@@ -43,6 +43,8 @@ pub struct Outcome {
     pub with_secrets: u64,
     /// Number of reports that a task waits for an earlier one with the same volume.
     pub waits_for_volume: u64,
+    /// Number of tasks that rebalancing has moved.
+    pub moved: u64,
 }
 
 /// Runs a seed. Records the trace as text if `is_told`.
@@ -68,6 +70,7 @@ pub fn run(seed: u64, is_told: bool) -> Outcome {
         joined,
         with_secrets: sim.with_secrets,
         waits_for_volume: sim.waits_for_volume,
+        moved: sim.invariants.moves.moved,
     }
 }
 

@@ -41,6 +41,9 @@ impl Sim {
         }
         let wait = 100 + self.dice.below(3000);
         self.after(wait, What::Idea);
+        if self.dice.below(5) == 0 {
+            self.want(Command::Rebalance);
+        }
         match self.dice.below(10) {
             0 | 1 => return self.idea_about_a_node(),
             2 => return self.idea_about_a_network(),

@@ -2,6 +2,7 @@
 
 mod data;
 mod pre_deploy;
+mod rebalance;
 mod scenarios;
 mod schedule;
 mod seeds;

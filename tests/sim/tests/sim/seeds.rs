@@ -21,7 +21,7 @@ fn nothing_breaks_on_any_seed() {
     // All runs together must reach these states, which no single run has to: otherwise the faults miss their
     // target.
     let (resyncs, joined) = (AtomicU64::new(0), AtomicU64::new(0));
-    let with_secrets = AtomicU64::new(0);
+    let (with_secrets, moved) = (AtomicU64::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(2, std::num::NonZero::get) {
             scope.spawn(|| {
@@ -34,6 +34,7 @@ fn nothing_breaks_on_any_seed() {
                     resyncs.fetch_add(outcome.resyncs, Ordering::Relaxed);
                     joined.fetch_add(outcome.joined as u64, Ordering::Relaxed);
                     with_secrets.fetch_add(outcome.with_secrets, Ordering::Relaxed);
+                    moved.fetch_add(outcome.moved, Ordering::Relaxed);
                     if outcome.broken.is_some() {
                         broken.lock().unwrap().push(outcome.to_string());
                     }
@@ -47,6 +48,7 @@ fn nothing_breaks_on_any_seed() {
         assert!(resyncs.into_inner() > seeds / 10, "no agent missed a message and asked for all of them");
         assert!(joined.into_inner() > seeds / 10, "no machine joined");
         assert!(with_secrets.into_inner() > seeds, "hardly a task had a secret");
+        assert!(moved.into_inner() > 0, "no task was rebalanced");
     }
 }
 

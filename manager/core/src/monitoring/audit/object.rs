@@ -114,6 +114,7 @@ pub(super) fn cluster(cluster: &Cluster, view: &View, is_by_user: bool) -> Field
     for (name, value) in &target.login {
         fields.hide(format!("backup-target.login.{name}"), value);
     }
+    fields.show("rebalance.requested", time(cluster.rebalancing.requested_at));
     fields.show("restored", time(cluster.restored_at));
     fields
 }
@@ -123,6 +124,7 @@ fn settings(fields: &mut Fields, spec: &ClusterSpec) {
     fields.show("task-history-limit", spec.task_history_limit);
     fields.show("dispatcher-heartbeat", duration::format(spec.heartbeat_period));
     fields.show("node-down-grace", duration::format(spec.node_down_grace));
+    fields.show("rebalance", if spec.auto_rebalance { "auto" } else { "" });
     if !spec.restart_max_delay.is_zero() {
         fields.show("restart-max-delay", duration::format(spec.restart_max_delay));
     }

@@ -112,6 +112,7 @@ fn cause(view: &View, task: &Task, old: Option<&Task>) -> Option<String> {
         (Cause::NodeShutDown, _) => format!("{node} was shut down"),
         (Cause::NodeRemoved, _) => format!("{node} was removed from the cluster"),
         (Cause::NodeUnfit, _) => format!("{node} was no longer suitable{}", suffix(error)),
+        (Cause::Rebalanced, _) => format!("rebalancing moved it away from {node}"),
         (Cause::VolumeMoved, _) => "its volume was moved, saved or restored".to_owned(),
         (Cause::Unknown, Some(old)) if has_ended(old) => outcome(view, old),
         (Cause::Unknown, Some(_)) => error.unwrap_or_else(|| "the reason was not recorded".to_owned()),

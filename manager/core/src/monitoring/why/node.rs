@@ -70,7 +70,12 @@ fn state(view: &View, node: &Node) -> Finding {
         steps.push(remedy::command(view, &node.id, &Step::Activate));
     }
     if reasons.is_empty() {
-        let text = "accepts new tasks; running tasks move here only after `swarmctl service restart SERVICE`";
+        let text = match view.cluster().is_some_and(|cluster| cluster.spec.auto_rebalance) {
+            true => {
+                "accepts new tasks; running tasks are rebalanced to it once it has been ready for five minutes"
+            }
+            false => "accepts new tasks; running tasks move here only after `swarmctl service rebalance`",
+        };
         return Finding::new(Topic::State, &name, text.to_owned());
     }
     let mut finding = Finding::new(Topic::Waits, &name, format!("accepts no tasks: {}", reasons.join("; ")));

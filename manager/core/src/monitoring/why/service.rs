@@ -20,6 +20,7 @@ use crate::monitoring::alert::wanted;
 use crate::orchestrator::mode::belongs_on;
 use crate::orchestrator::slot::{Slot, key_of, on_node};
 use crate::scheduler::feasibility::no_room_for;
+use crate::service::rebalance;
 use crate::store::View;
 
 pub(super) fn findings(query: &Query<'_>, service: &Service) -> Vec<Finding> {
@@ -41,6 +42,9 @@ pub(super) fn findings(query: &Query<'_>, service: &Service) -> Vec<Finding> {
     let mut found = vec![state];
     found.extend(release(view, service));
     found.extend(update(view, service));
+    let failure = rebalance::control::failure(view, &service.id, query.now);
+    let paused = failure.map(|failure| format!("rebalancing has stopped: {}", failure.text));
+    found.extend(paused.map(|text| Finding::new(Topic::State, &service.spec.annotations.name, text)));
     found.extend(closed_ports(query, service));
     found.extend(groups.iter().take(MOST_SHOWN).map(|group| waiting::finding(view, service, group, None)));
     found.extend(nodes_without_task(view, service));

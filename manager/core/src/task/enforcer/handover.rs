@@ -26,6 +26,8 @@ use swarm_types::time::Timestamp;
 use crate::node::absence::is_lost;
 use crate::orchestrator::new_task::Start;
 use crate::orchestrator::slot::{Slot, key_of};
+use crate::reason::Reason;
+use crate::service::rebalance::is_move;
 use crate::service::update::policy;
 use crate::store::View;
 use crate::task::rules::{Decision, Unfit, decide, unfit};
@@ -43,8 +45,8 @@ pub(super) enum Step {
     Stay,
     /// Stop the task now, for this reason.
     Leave(Unfit),
-    /// Stop the task because its reliever runs, although its node fits again.
-    LeaveToReliever,
+    /// Stop the task because its reliever runs, although it could stay on its node.
+    LeaveToReliever(Reason),
     /// Create a reliever, and keep the task until that one takes over.
     Relieve {
         /// Reason why the task must leave.
@@ -72,16 +74,20 @@ enum Relief {
 pub(super) fn next_step(view: &View, task: &Task, why: Option<Unfit>, now: Timestamp) -> Step {
     let slot = Slot::read(view, &task.service, key_of(task));
     // The task of an update replaces this one, or not, as the update decides, unless this one must leave its node.
-    let is_ours = |other: &&Arc<Task>| why.is_some() || other.spec == task.spec;
+    let is_ours = |other: &&Arc<Task>| why.is_some() || other.spec == task.spec || is_move(other);
     let mut reliefs: Vec<Relief> = relievers(&slot, task).filter(is_ours).filter_map(relief).collect();
     // One that continues counts more than one that has failed, also if both were created in one millisecond.
     let last = reliefs.iter().rposition(|relief| !matches!(relief, Relief::Failed(_)));
     let relief = last.map(|at| reliefs.swap_remove(at)).or_else(|| reliefs.pop());
     match (why, relief) {
-        (None, Some(Relief::Runs)) => Step::LeaveToReliever,
+        (None, Some(Relief::Runs)) => {
+            let is_moved = relievers(&slot, task).any(|other| other.is_wanted() && is_move(other));
+            Step::LeaveToReliever(if is_moved { Reason::Rebalancing } else { Reason::Relieved })
+        }
         (None, _) if is_lost(task) && settles_at(view, &task.node).is_some_and(|at| at > now) => Step::Wait,
         (None, Some(Relief::Ready(other) | Relief::Comes(other) | Relief::Waits(other))) => {
-            Step::Dismiss(other)
+            // The rebalancer decides whether its move continues.
+            if is_move(&other) { Step::Stay } else { Step::Dismiss(other) }
         }
         (None, Some(Relief::Failed(_)) | None) => Step::Stay,
         (Some(why), Some(Relief::Runs)) => Step::Leave(why),
