@@ -68,10 +68,10 @@ pub(crate) struct Args {
     #[arg(long = "generic-resource", value_name = "KIND=NUMBER", value_parser = generic)]
     pub(crate) generic_resources: Vec<(String, u64)>,
     /// Memory to keep for the host, such as 1g: the reservations of tasks can only use the rest
-    #[arg(long, value_name = "BYTES", value_parser = size::parse, env = "SWARMD_RESERVE_MEMORY")]
+    #[arg(long, value_name = "BYTES", value_parser = memory, env = "SWARMD_RESERVE_MEMORY")]
     pub(crate) reserve_memory: Option<u64>,
     /// CPUs to keep for the host, such as 0.5: the reservations of tasks can only use the rest
-    #[arg(long, value_name = "CPUS", value_parser = decimal::cpus, env = "SWARMD_RESERVE_CPU")]
+    #[arg(long, value_name = "CPUS", value_parser = cpus, env = "SWARMD_RESERVE_CPU")]
     pub(crate) reserve_cpu: Option<u64>,
     /// Give containers SELinux labels, if SELinux is active on this machine
     #[arg(long)]
@@ -161,6 +161,14 @@ fn metrics_addr(text: &str) -> Result<SocketAddr, String> {
     };
     let valid = parsed.filter(|addr| addr.port() != 0);
     valid.ok_or_else(|| format!("`{text}` is not ADDRESS:PORT, e.g. 127.0.0.1:9323"))
+}
+
+fn memory(text: &str) -> Result<u64, String> {
+    size::parse(text).map_err(|why| format!("it {why}; expected a size such as 512m or 1g"))
+}
+
+fn cpus(text: &str) -> Result<u64, String> {
+    decimal::cpus(text).map_err(|why| format!("it {why}; expected a number such as 0.5"))
 }
 
 fn on_or_off(text: &str) -> Result<bool, String> {
