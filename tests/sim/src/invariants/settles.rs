@@ -23,7 +23,7 @@ use swarm_types::node::{NodeState, Role};
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::Task;
-use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::policy::{FailureAction, RestartCondition};
 use swarm_types::task::state::TaskState;
 
 use crate::sim::Sim;
@@ -93,7 +93,14 @@ fn service(view: &View, service: &Service) -> Result<(), String> {
     if matches!(update, Some(UpdateState::Updating | UpdateState::RollbackStarted)) && !waits {
         return Err(format!("{name} is being updated"));
     }
-    if let Some(task) = tasks().find(|t| t.desired_state < TaskState::Running) {
+    // With the failure action `continue`, the successor of a running task waits for a node as long as it takes.
+    let lacks_node = |t: &Task| {
+        service.spec.update.failure_action == FailureAction::Continue
+            && t.status.state == TaskState::Pending
+            && !t.status.err.is_empty()
+            && tasks().any(|old| old.id == t.relieves && old.spec_version != t.spec_version)
+    };
+    if let Some(task) = tasks().find(|t| t.desired_state < TaskState::Running && !lacks_node(t)) {
         return Err(format!("{} is still to wait", task.name()));
     }
     let in_between =
