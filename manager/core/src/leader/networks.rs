@@ -123,6 +123,32 @@ fn a_task_is_stopped_when_every_node_has_taken_it_out() {
 }
 
 #[test]
+fn a_node_that_sends_nothing_to_the_task_is_not_waited_for() {
+    let (mut cluster, web) = served();
+    let port = swarm_types::network::endpoint::Port { target: 80, published: 80, ..Default::default() };
+    cluster
+        .create(testing::service("site").replicas(0).with(|spec, _| spec.endpoint.ports.push(port)).build());
+    // The tasks use the ingress network only for outbound access.
+    cluster.command(|draft, _| {
+        let network = draft.ingress_network().unwrap().id;
+        for (n, task) in (200..).zip(draft.tasks_of_service(&web).cloned().collect::<Vec<_>>()) {
+            let mut task = Arc::unwrap_or_clone(task);
+            let addrs = vec![std::net::Ipv4Addr::new(10, 255, 0, n).into()];
+            task.attachments.push(Attachment { network, addrs, aliases: Vec::new() });
+            draft.put_task(task);
+        }
+        Ok(())
+    });
+    assert_eq!(cluster.agents[&"m".into()].networks.networks.len(), 1, "only the ingress network");
+    (cluster.kernels, cluster.obedient) = (false, false);
+    scale_down(&mut cluster, web);
+    agree(&mut cluster, "n1");
+    agree(&mut cluster, "n2");
+    cluster.pass_time(1, &["n1", "n2", "m"]);
+    assert_eq!(stopping(&cluster), 1);
+}
+
+#[test]
 fn who_is_found_by_name_goes_on_for_as_long_as_an_answer_is_kept() {
     let (mut cluster, web) = served_as(EndpointMode::Dnsrr);
     (cluster.kernels, cluster.obedient) = (false, false);

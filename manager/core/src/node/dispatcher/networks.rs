@@ -367,13 +367,17 @@ impl Networks {
     }
 
     /// Returns the nodes that may send connections to the task, each with the number of the set that ends this. A Ready
-    /// node without a session gets the change when it registers.
+    /// node without a session gets the change when it registers. One that has confirmed all its sets did not get a new one,
+    /// and would never confirm again: it only shares the ingress network with a task that publishes no port.
     fn waiting_for(&self, view: &View, task: &TaskId) -> BTreeMap<NodeId, u64> {
         let networks = self.topology.networks_of_task(task);
         let here = networks.iter().flat_map(|network| self.topology.participants(network));
         let answers: BTreeSet<NodeId> = here.filter(|node| withdrawal::is_ready(view, node)).collect();
-        let version = |node: &NodeId| self.streams.get(node).map_or(u64::MAX, |stream| stream.sent);
-        answers.into_iter().map(|node| (node, version(&node))).collect()
+        let version = |node: &NodeId| match self.streams.get(node) {
+            Some(stream) => (stream.applied < stream.sent).then_some(stream.sent),
+            None => Some(u64::MAX),
+        };
+        answers.into_iter().filter_map(|node| Some((node, version(&node)?))).collect()
     }
 }
 
