@@ -242,3 +242,34 @@ fn report_one(world: &mut Testbed) -> bool {
     world.set_task(task, task.desired_state.min(TaskState::Shutdown));
     true
 }
+
+#[test]
+fn a_node_that_returns_during_a_stop_first_update_runs_one_task_of_the_slot() {
+    use swarm_types::node::NodeState;
+    for is_global in [false, true] {
+        let spec =
+            |image| if is_global { web(image).global().build() } else { web(image).replicas(1).build() };
+        let mut world = Testbed::new(&["w1"]);
+        let id = world.service(spec("a"));
+        world.settle(MINUTE);
+        if !is_global {
+            world.service(spec("b"));
+            world.passes();
+        }
+        world.set_state("w1", NodeState::Down);
+        world.passes();
+        world.set_state("w1", NodeState::Ready);
+        if is_global {
+            world.service(spec("b"));
+        }
+        for _ in 0..20 {
+            world.passes();
+            let may_run =
+                |task: &&Arc<Task>| task.desired_state == TaskState::Running && !task.node.is_empty();
+            assert!(world.view().tasks().filter(may_run).count() <= 1, "{}", world.tasks(&id));
+            world.agents();
+            world.now = world.now.plus(Duration::from_millis(500));
+        }
+        assert_eq!(world.running(&id, "b"), 1, "{}", world.tasks(&id));
+    }
+}

@@ -165,7 +165,9 @@ pub(crate) fn makes_way_for(view: &View, task: &Task, other: &Task) -> bool {
 pub(crate) fn may_overlap(view: &View, task: &Task, reliever: &Task) -> bool {
     // Before it is prepared, the node of the lost task may be back.
     let is_prepared = reliever.status.state >= TaskState::Ready;
-    (is_lost(task) && is_prepared) || (starts_first(view, task) && has_room_beside(view, task, reliever))
+    // On the same node, it is back.
+    let takes_over = is_lost(task) && is_prepared && reliever.node != task.node;
+    takes_over || (starts_first(view, task) && has_room_beside(view, task, reliever))
 }
 
 /// True if the task is a reliever, and the node of the old task has returned but not reported on it yet. The reliever gets
