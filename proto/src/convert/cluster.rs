@@ -50,6 +50,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             force_rotate: s.force_rotate,
             autolock: Some(s.autolock),
             sender_level: crate::level::CURRENT,
+            knows_level_5: true,
         }
     }
 }

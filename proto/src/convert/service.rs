@@ -45,6 +45,7 @@ impl From<&ServiceSpec> for v1::ServiceSpec {
             knows_domains: true,
             knows_node_bridge: true,
             sender_level: crate::level::CURRENT,
+            knows_level_5: true,
         }
     }
 }

@@ -56,6 +56,9 @@ pub struct ServiceSpec {
     /// Feature level of the sender: an update keeps newer settings. 0: release 0.2.0 or earlier.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,
+    /// False: `sender_level` counts as 4 at most. A client of 0.3.0 may return the level that it has read, without newer fields.
+    #[prost(bool, tag = "642")]
+    pub knows_level_5: bool,
     #[prost(oneof = "service_spec::Mode", tags = "3, 4, 7, 8")]
     pub mode: ::core::option::Option<service_spec::Mode>,
 }
@@ -1293,6 +1296,9 @@ pub struct ClusterSpec {
     /// Feature level of the sender: an update keeps newer settings. 0: release 0.2.0 or earlier.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,
+    /// False: `sender_level` counts as 4 at most. A client of 0.3.0 may return the level that it has read, without newer fields.
+    #[prost(bool, tag = "642")]
+    pub knows_level_5: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

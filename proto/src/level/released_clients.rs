@@ -23,6 +23,7 @@ pub fn complete_service(stored: &v1::ServiceSpec, sent: &mut v1::ServiceSpec) ->
         0 if sent.knows_schedule => 3,
         0 if sent.knows_domains => 2,
         0 => 1,
+        level if !sent.knows_level_5 => level.min(4),
         level => level,
     };
     // 80a0fc7 and 207b6d1 send the same spec if it has no setting of the latter.
@@ -67,6 +68,7 @@ pub fn complete_cluster(stored: &v1::ClusterSpec, sent: &mut v1::ClusterSpec) ->
         0 if !sent.published_ports.is_empty() => 3,
         0 if sent.autolock.is_some() => 2,
         0 => u32::from(sent.node_down_grace_ms.is_some()),
+        level if !sent.knows_level_5 => level.min(4),
         level => level,
     };
     // Such a client shows `require` as `on`.

@@ -211,9 +211,11 @@ pub static TABLE: &[Row] = &[
     setting(5, "ClusterSpec.restart_max_delay_ms"),
     setting_if(5, "RestartPolicy.max_delay_ms", has_max_delay),
     harmless(5, "Cluster.rebalancing"),
+    harmless(5, "ClusterSpec.knows_level_5"),
     harmless(5, "NodeDescription.host_reserve"),
     harmless(5, "Service.is_previous_unproven"),
     harmless(5, "Service.is_unproven"),
+    harmless(5, "ServiceSpec.knows_level_5"),
     harmless(5, "Task.attempt_failures"),
 ];
 

@@ -132,7 +132,7 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         spec.node_down_grace_ms.get_or_insert(grace);
         spec.slow_follower_entries.get_or_insert(defaults::SLOW_FOLLOWER_ENTRIES);
         spec.autolock.get_or_insert(false);
-        spec.sender_level = swarm_proto::level::CURRENT;
+        (spec.sender_level, spec.knows_level_5) = (swarm_proto::level::CURRENT, true);
         if spec.published_ports.is_empty() {
             spec.published_ports = "open".into();
         }
@@ -165,7 +165,7 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
             for spec in service.spec.iter_mut().chain(&mut service.previous_spec) {
                 (spec.knows_domains, spec.knows_node_bridge) =
                     (sender.knows_domains, sender.knows_node_bridge);
-                spec.sender_level = sender.sender_level;
+                (spec.sender_level, spec.knows_level_5) = (sender.sender_level, sender.knows_level_5);
                 (spec.knows_schedule, spec.knows_pre_deploy) =
                     (sender.knows_schedule, sender.knows_pre_deploy);
             }
