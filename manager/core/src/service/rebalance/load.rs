@@ -16,6 +16,7 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
+use crate::scheduler::filter::fits_forever;
 use crate::scheduler::node_info::{NodeInfo, NodeTable};
 use crate::scheduler::relocation::{Better, Relocation};
 use crate::store::{Event, Object, View};
@@ -111,11 +112,15 @@ fn takes_tasks(info: &NodeInfo) -> bool {
 
 impl Counts<'_> {
     /// Returns the largest difference between the service's tasks on two nodes; none if no move can help. This ignores
-    /// constraints and resources, so that a balanced service costs little.
+    /// resources and failures, so that a balanced service costs little.
     pub(super) fn gap(&self, service: &Service, nodes: &[(usize, u32)]) -> Option<u32> {
         let own = nodes.iter().filter(|(index, _)| takes_tasks(&self.infos[*index]));
         let own = own.map(|(index, count)| (*count, self.totals[*index]));
-        let without = self.open.iter().find(|index| nodes.binary_search_by_key(*index, |one| one.0).is_err());
+        let is_without = |index: &&usize| nodes.binary_search_by_key(*index, |one| one.0).is_err();
+        let fits = |index: &&usize| {
+            self.infos[**index].node().is_some_and(|node| fits_forever(&service.spec.task, node))
+        };
+        let without = self.open.iter().filter(is_without).find(fits);
         let most = own.clone().max()?;
         let least = own.chain(without.map(|index| (0, self.totals[*index]))).min()?;
         let may_help = (least.0 + 1, least.1 + 1) < most || !service.spec.task.placement.spread.is_empty();
