@@ -25,8 +25,9 @@ pub(crate) fn command() -> Command {
 
 /// Does the same as [`parse`] with a description that can be used again, because making one takes longer than parsing.
 pub(crate) fn parse_by(command: &mut Command, words: &[OsString]) -> Result<Cli, Error> {
-    let is_special = |word: &OsString| switch_value(word).is_some() || is_host(word);
-    let plain = match words.iter().any(is_special) {
+    // `walk` builds every command, which takes as long as the rest of the start. As the first argument, `--host` is the daemon's.
+    let is_special = |(index, word)| switch_value(word).is_some() || (index > 1 && is_host(word));
+    let plain = match words.iter().enumerate().any(is_special) {
         true => walk(command.clone(), words).plain,
         false => words.to_vec(),
     };
