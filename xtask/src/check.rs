@@ -1,6 +1,6 @@
 //! The commands `check`, which writes nothing, and `fix` and `gen`, which write files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -15,6 +15,9 @@ const ANSWER: Duration = Duration::from_secs(60);
 /// `--all-targets` leaves out the tests with `test = false`.
 const TARGETS: [&[&str]; 2] = [&["--all-targets"], &["--bin", "xtask", "--test", "*"]];
 
+/// How `cargo clippy` passes `-D warnings` to its driver. If that changes, [`check_documentation`] only takes longer.
+const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
+
 /// Returns the packages that [`check`] needs besides those of every build.
 pub fn packages() -> &'static [package::Need] {
     if std::env::var_os("SWARM_ARM64_RUST").is_some_and(|dir| !dir.is_empty()) { package::ARM64 } else { &[] }
@@ -28,13 +31,28 @@ pub fn check() -> Result<()> {
     for targets in TARGETS {
         show(workspace::cargo("clippy").args(targets).args(["--quiet", "--", "-D", "warnings"]))?;
     }
-    let mut doc = workspace::cargo("doc");
-    // Private items have pages too, because only developers of this project read them.
-    doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links");
-    show(doc.args(["--no-deps", "--document-private-items", "--quiet"]))?;
+    check_documentation()?;
     let toolchains = check_toolchains()?;
     println!("check: no problems{dependencies}{page}{toolchains}");
     Ok(())
+}
+
+/// Runs the lints of rustdoc, such as that for broken links.
+fn check_documentation() -> Result<()> {
+    let mut doc = workspace::cargo("doc");
+    doc.env("RUSTDOC", program::repository().join("xtask/src/check/rustdoc.sh"));
+    // Private items are checked too, because only developers of this project read them.
+    doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links");
+    // With the features and the variables of `cargo clippy`, cargo reuses what that has compiled. `--examples` selects the
+    // features of the tests.
+    if let Some(driver) = clippy_driver() {
+        doc.env("RUSTC_WORKSPACE_WRAPPER", driver).env("CLIPPY_ARGS", CLIPPY_ARGS);
+    }
+    show(doc.args(["--lib", "--bins", "--examples", "--no-deps", "--document-private-items", "--quiet"]))
+}
+
+fn clippy_driver() -> Option<PathBuf> {
+    Some(Path::new(&std::env::var_os("CARGO")?).with_file_name("clippy-driver")).filter(|path| path.exists())
 }
 
 /// Compiles the binaries with the oldest supported Rust, and for arm64, as the README promises. Each needs another
