@@ -2,26 +2,17 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 
 use crate::program::{self, cargo, cargo_command, show};
 use crate::{package, web, workspace};
-
-/// Time limit of a command that answers immediately.
-const ANSWER: Duration = Duration::from_secs(60);
 
 /// `--all-targets` leaves out the tests with `test = false`.
 const TARGETS: [&[&str]; 2] = [&["--all-targets"], &["--bin", "xtask", "--test", "*"]];
 
 /// How `cargo clippy` passes `-D warnings` to its driver. If that changes, [`check_documentation`] only takes longer.
 const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
-
-/// Returns the packages that [`check`] needs besides those of every build.
-pub fn packages() -> &'static [package::Need] {
-    if std::env::var_os("SWARM_ARM64_RUST").is_some_and(|dir| !dir.is_empty()) { package::ARM64 } else { &[] }
-}
 
 pub fn check() -> Result<()> {
     package::install(package::BUILD)?;
@@ -32,8 +23,7 @@ pub fn check() -> Result<()> {
         show(workspace::cargo("clippy").args(targets).args(["--quiet", "--", "-D", "warnings"]))?;
     }
     check_documentation()?;
-    let toolchains = check_toolchains()?;
-    println!("check: no problems{dependencies}{page}{toolchains}");
+    println!("check: no problems{dependencies}{page}");
     Ok(())
 }
 
@@ -53,41 +43,6 @@ fn check_documentation() -> Result<()> {
 
 fn clippy_driver() -> Option<PathBuf> {
     Some(Path::new(&std::env::var_os("CARGO")?).with_file_name("clippy-driver")).filter(|path| path.exists())
-}
-
-/// Compiles the binaries with the oldest supported Rust, and for arm64, as the README promises. Each needs another
-/// toolchain, whose directory a variable names; `.ci/run` installs both. Returns a note on those that were not checked.
-fn check_toolchains() -> Result<String> {
-    let directory = |variable| std::env::var_os(variable).filter(|value| !value.is_empty());
-    let mut note = String::new();
-    match directory("SWARM_OLDEST_RUST") {
-        Some(toolchain) => {
-            let (toolchain, oldest) = (Path::new(&toolchain), env!("CARGO_PKG_RUST_VERSION"));
-            let version = program::output(Command::new(toolchain.join("bin/rustc")).arg("-V"), ANSWER)?;
-            ensure!(
-                version.starts_with(&format!("rustc {oldest}.")),
-                "SWARM_OLDEST_RUST is not Rust {oldest}: {version}"
-            );
-            check_with(toolchain, "oldest-rust", &[])?;
-        }
-        None => note += "; the oldest supported Rust was not checked (SWARM_OLDEST_RUST)",
-    }
-    match directory("SWARM_ARM64_RUST") {
-        Some(toolchain) => {
-            package::install(packages())?;
-            check_with(Path::new(&toolchain), "arm64", &["--target", "aarch64-unknown-linux-gnu"])?;
-        }
-        None => note += "; arm64 was not checked (SWARM_ARM64_RUST)",
-    }
-    Ok(note)
-}
-
-/// Runs `cargo check` on all that a user compiles, in a target directory of its own.
-fn check_with(toolchain: &Path, name: &str, args: &[&str]) -> Result<()> {
-    let mut command = program::for_cargo(Command::new(toolchain.join("bin/cargo")));
-    command.env("RUSTC", toolchain.join("bin/rustc")).env("CARGO_TARGET_DIR", program::built(name)?);
-    command.args(["check", "--locked", "--quiet", "--workspace", "--exclude", "swarm-tests*"]);
-    show(command.args(args)).with_context(|| format!("compile with {}", toolchain.display()))
 }
 
 /// Runs a command with time that no other process wants. The scheduler divides the time between sessions first

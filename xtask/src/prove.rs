@@ -7,6 +7,7 @@ mod reader;
 mod shutdown;
 mod standby;
 mod testbed;
+mod toolchains;
 mod tutorial;
 mod upgrade;
 
@@ -68,6 +69,16 @@ const PROOFS: &[Proof] = &[
         run: upgrade::run,
     },
     Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
+    Proof {
+        name: "toolchains/oldest",
+        about: "the binaries compile with the oldest supported Rust; needs it in SWARM_OLDEST_RUST",
+        run: |_, _| toolchains::oldest(),
+    },
+    Proof {
+        name: "toolchains/arm64",
+        about: "the binaries compile for arm64; needs a toolchain in SWARM_ARM64_RUST",
+        run: |_, _| toolchains::arm64(),
+    },
     Proof {
         name: "releases",
         about: "upgrades from every release, none of which can undo a setting; needs them in SWARM_OLD_RELEASE",

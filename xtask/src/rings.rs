@@ -148,7 +148,7 @@ impl<'a> Options<'a> {
         let of_ring =
             |ring: &Ring| [ring.tools, if self.is_all { ring.servers } else { &[] }].concat().concat();
         let rings = self.rings().filter(|ring| ring.unsupported().is_none());
-        rings.flat_map(of_ring).chain(check::packages().iter().copied().filter(|_| self.with_lints)).collect()
+        rings.flat_map(of_ring).collect()
     }
 }
 
