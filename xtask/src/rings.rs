@@ -1,17 +1,15 @@
-//! `test`: compiles everything once, then runs the rings (groups of tests) one after the other, and prints the time of
-//! each.
+//! `test`: compiles everything once, then runs the rings (groups of tests), and prints the time of each.
 //!
 //! [`RINGS`] assigns the test binaries to the rings. The ring `kernel` is `guest.rs`, and the ring `machines` is
 //! `prove/quick_start.rs`.
 
+mod outcome;
 mod progress;
 mod runner;
 mod select;
 mod table;
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Sender, channel};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -19,6 +17,7 @@ use crate::package::{self, Need};
 use crate::test_output::{Count, counted};
 use crate::workspace::{self, TestBinary};
 use crate::{check, guest, privileges, prove, web};
+use outcome::{Outcome, summary, timed};
 use runner::Selection;
 pub use runner::run_long_form;
 
@@ -41,8 +40,21 @@ Rings:
   hosts      daemons on hosts that are network namespaces; needs root
   machines   the package on a booted Debian; needs root and installs qemu";
 
+/// When a ring runs. Nodes have deadlines, which they miss while other work takes the cores.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    /// One after the other, before the lints start.
+    First,
+    /// Leaves a core free, for [`Turn::Background`].
+    Second,
+    /// Takes one core, and has no deadlines in real time.
+    Background,
+    Last,
+}
+
 struct Ring {
     name: &'static str,
+    turn: Turn,
     /// Time limit in seconds, enough for a slow machine. 0 for the rings in emulated machines, which have their own limits.
     limit_s: u32,
     /// Names of its test binaries. `units` has all that no other ring names.
@@ -56,24 +68,47 @@ struct Ring {
 const RINGS: &[Ring] = &[
     Ring {
         name: "units",
+        turn: Turn::First,
         limit_s: 1200,
         binaries: &[],
         tools: &[package::TEST_TOOLS],
         servers: &[package::TEST_SERVERS, package::DIST],
     },
-    Ring { name: "sim", limit_s: 900, binaries: &["sim", "tidy"], tools: &[], servers: &[] },
-    Ring { name: "cluster", limit_s: 900, binaries: &["cluster"], tools: &[], servers: &[] },
-    Ring { name: "kernel", limit_s: 0, binaries: &[], tools: &[package::GUEST], servers: &[] },
+    Ring {
+        name: "sim",
+        turn: Turn::First,
+        limit_s: 900,
+        binaries: &["sim", "tidy"],
+        tools: &[],
+        servers: &[],
+    },
+    Ring {
+        name: "cluster",
+        turn: Turn::Second,
+        limit_s: 900,
+        binaries: &["cluster"],
+        tools: &[],
+        servers: &[],
+    },
+    Ring {
+        name: "kernel",
+        turn: Turn::First,
+        limit_s: 0,
+        binaries: &[],
+        tools: &[package::GUEST],
+        servers: &[],
+    },
     Ring {
         name: "hosts",
+        turn: Turn::Last,
         limit_s: 2400,
         binaries: &["hosts"],
         tools: &[package::TEST_TOOLS],
         servers: &[package::TEST_SERVERS, package::HOSTS_SERVERS, package::DIST],
     },
-    // Last, because its machine has one CPU: the lints end on the other core.
     Ring {
         name: "machines",
+        turn: Turn::Background,
         limit_s: 0,
         binaries: &[],
         tools: &[package::MACHINES, package::DIST],
@@ -152,14 +187,6 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Result and duration of a ring, or of the compilation.
-struct Outcome {
-    name: &'static str,
-    took: Duration,
-    count: Count,
-    result: Result<()>,
-}
-
 struct Run<'a> {
     options: Options<'a>,
     machine: Machine,
@@ -228,34 +255,35 @@ impl Run<'_> {
             self.tests.push((binary, tests));
         }
         guests.transpose()?;
+        runner::record_binaries()?;
         installed.context("install the systems on which packages are tested")?;
         select::check_tables(&self.tests)
     }
 
-    /// Runs the rings one after the other: their nodes have deadlines, which they miss while another ring takes the cores.
-    /// Only the lints run at the same time, from `hosts` on, with a priority that takes no time from the tests.
+    /// Runs the rings in their turns. The lints have a priority that takes no time from the tests.
     fn run_rings(&self) -> Vec<Outcome> {
+        let mut outcomes = self.run_turn(Turn::First);
         std::thread::scope(|scope| {
-            let mut outcomes = Vec::new();
-            let (started, start) = channel();
-            let lints = self.options.with_lints.then(|| {
-                scope.spawn(move || {
-                    // Fails when the rings are over, if none of them was `hosts`.
-                    start.recv().ok();
-                    timed("lints", |_| check::in_background())
-                })
-            });
-            for ring in self.options.rings() {
-                println!("== {}", ring.name);
-                outcomes.push(timed(ring.name, |count| match ring.is_emulated() {
-                    true => self.run_emulated(ring, count),
-                    false => self.run_ring(ring, count, &started),
-                }));
-            }
-            drop(started);
+            let lints =
+                self.options.with_lints.then(|| scope.spawn(|| timed("lints", |_| check::in_background())));
+            let background = scope.spawn(|| self.run_turn(Turn::Background));
+            outcomes.extend(self.run_turn(Turn::Second));
+            outcomes.extend(background.join().expect("rings return their errors"));
+            outcomes.extend(self.run_turn(Turn::Last));
             outcomes.extend(lints.map(|lints| lints.join().expect("the lints return their errors")));
-            outcomes
-        })
+        });
+        outcomes
+    }
+
+    fn run_turn(&self, turn: Turn) -> Vec<Outcome> {
+        let run = |ring: &Ring| {
+            println!("== {}", ring.name);
+            timed(ring.name, |count| match ring.is_emulated() {
+                true => self.run_emulated(ring, count),
+                false => self.run_ring(ring, count),
+            })
+        };
+        self.options.rings().filter(|ring| ring.turn == turn).map(run).collect()
     }
 
     fn run_emulated(&self, ring: &Ring, count: &mut Count) -> Result<()> {
@@ -267,7 +295,7 @@ impl Run<'_> {
         if ring.name == "kernel" { run_kernel(count) } else { run_machines(count) }
     }
 
-    fn run_ring(&self, ring: &Ring, count: &mut Count, started: &Sender<()>) -> Result<()> {
+    fn run_ring(&self, ring: &Ring, count: &mut Count) -> Result<()> {
         let mut selections = Vec::new();
         let mut skipped: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
         for (binary, tests) in self.tests.iter().filter(|(binary, _)| ring.has(&binary.name)) {
@@ -293,53 +321,13 @@ impl Run<'_> {
             };
             count.skip_unstarted(&subject, tests.len(), lack);
         }
-        runner::run(ring, &selections, count, started)?;
+        runner::run(ring, &selections, count)?;
         // With apt, `--all` has installed every package, so the needs of a test or the lists of packages are wrong.
         let must_run_all = self.options.is_all && package::has_apt();
         ensure!(skipped.is_empty() || !must_run_all, "tests lack programs: add them to xtask/src/package.rs");
         ensure!(count.passed > 0 || self.options.names.is_empty(), "none of its tests can run here");
         found_tests(count)
     }
-}
-
-fn timed(name: &'static str, run: impl FnOnce(&mut Count) -> Result<()>) -> Outcome {
-    let began = Instant::now();
-    let mut count = Count::default();
-    let result = progress::during(name, || run(&mut count));
-    let took = began.elapsed();
-    match &result {
-        Ok(()) if count.passed == 0 && count.skipped > 0 => println!("== {name}: skipped"),
-        Ok(()) => println!("== {name}: passed in {} s", took.as_secs()),
-        Err(error) => println!("== {name}: FAILED in {} s: {error:#}", took.as_secs()),
-    }
-    Outcome { name, took, count, result }
-}
-
-/// Prints the failures, the time of each ring and, in the last line, the total number of tests, so that the end of a
-/// long output contains the whole result.
-fn summary(outcomes: &[Outcome]) -> Result<()> {
-    outcomes.iter().flat_map(|one| &one.count.reasons).for_each(|reason| println!("{reason}"));
-    for reason in outcomes.iter().flat_map(|one| &one.count.skip_reasons) {
-        println!("skipped: {reason}");
-    }
-    println!("\n{:<10}{:>7}{:>9}{:>9}{:>9}", "ring", "time", "passed", "failed", "skipped");
-    for Outcome { name, took, count, .. } in outcomes {
-        let Count { passed, failed, skipped, .. } = count;
-        println!("{name:<10}{:>5} s{passed:>9}{failed:>9}{skipped:>9}", took.as_secs());
-    }
-    let broken: Vec<_> = outcomes.iter().filter(|one| one.result.is_err()).map(|one| one.name).collect();
-    let sum = |field: fn(&Count) -> u64| outcomes.iter().map(|one| field(&one.count)).sum::<u64>();
-    let (skipped, left_to_all) = (sum(|count| count.skipped), sum(|count| count.left_to_all));
-    if left_to_all > 0 {
-        println!(
-            "`cargo xtask test --all` runs {left_to_all} slower tests too, and those in emulated machines."
-        );
-    }
-    let skipped = if skipped == 0 { String::new() } else { format!(", {skipped} skipped") };
-    // a ring that did not compile has no failed tests, but counts as one failure
-    let failed = sum(|count| count.failed).max(broken.len() as u64);
-    println!("{} passed, {failed} failed{skipped}", sum(|count| count.passed));
-    if broken.is_empty() { Ok(()) } else { bail!("failed: {}", broken.join(" ")) }
 }
 
 fn run_kernel(count: &mut Count) -> Result<()> {

@@ -1,12 +1,12 @@
 //! Runs selected tests with nextest where it is installed, and otherwise one test binary after the other.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{Sender, channel};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Ring, progress};
+use super::{Ring, Turn, progress};
 use crate::test_output::{Count, is_pass, is_routine, pass_on};
 use crate::workspace::{self, TestBinary};
 use crate::{package, program};
@@ -22,23 +22,53 @@ pub struct Selection<'a> {
     pub left_out: Vec<&'a str>,
 }
 
-/// Runs the tests of a ring. Sends to `started` when those of `hosts` start: until then cargo locks the folder in which the
-/// lints compile.
-pub fn run(ring: &Ring, selections: &[Selection], count: &mut Count, started: &Sender<()>) -> Result<()> {
+fn has_nextest() -> bool {
+    package::find("cargo-nextest").is_some()
+}
+
+/// Returns the file that lists the binaries that cargo selects by default, or the others. No single command has both.
+fn binaries_file(is_default: bool) -> Result<PathBuf> {
+    Ok(program::built("debug")?.join(if is_default {
+        "nextest-default.json"
+    } else {
+        "nextest-privileged.json"
+    }))
+}
+
+/// Lists the compiled test binaries for nextest. Without the lists it starts a build, which waits for the lints.
+pub fn record_binaries() -> Result<()> {
+    if !has_nextest() {
+        return Ok(());
+    }
+    for (is_default, targets) in [(true, vec!["--tests"]), (false, workspace::privileged_targets())] {
+        let path = binaries_file(is_default)?;
+        let file = std::fs::File::create(&path).with_context(|| format!("create {}", path.display()))?;
+        let mut list = workspace::cargo("nextest list");
+        list.args(targets).args(["--cargo-quiet", "--list-type=binaries-only", "--message-format=json"]);
+        program::show(list.stdout(file))?;
+    }
+    Ok(())
+}
+
+/// Runs the tests of a ring.
+pub fn run(ring: &Ring, selections: &[Selection], count: &mut Count) -> Result<()> {
     let total = selections.iter().map(|selection| selection.selected).sum();
     progress::set_total(ring.name, total);
-    let commands: Vec<_> = if package::find("cargo-nextest").is_some() {
-        [true, false]
-            .into_iter()
-            .filter_map(|is_default| with_nextest(ring, selections, is_default))
-            .collect()
+    let mut commands = Vec::new();
+    if has_nextest() {
+        for is_default in [true, false] {
+            let selections: Vec<_> =
+                selections.iter().filter(|one| one.binary.is_default == is_default).collect();
+            commands.extend(with_nextest(ring, &selections, &binaries_file(is_default)?));
+        }
     } else {
-        selections.iter().filter(|one| one.selected > 0).map(|one| without_nextest(ring, one)).collect()
-    };
+        commands
+            .extend(selections.iter().filter(|one| one.selected > 0).map(|one| without_nextest(ring, one)));
+    }
     let skipped_before = count.skipped;
     let mut result = Ok(());
     for command in commands {
-        result = result.and(run_command(ring, &command, count, started));
+        result = result.and(run_command(ring, &command, count));
     }
     result?;
     let reported = count.passed + count.skipped - skipped_before;
@@ -46,9 +76,8 @@ pub fn run(ring: &Ring, selections: &[Selection], count: &mut Count, started: &S
     Ok(())
 }
 
-/// Returns the command for the binaries that cargo selects by default, or for the others. No single command has both.
-fn with_nextest(ring: &Ring, selections: &[Selection], is_default: bool) -> Option<Command> {
-    let selections: Vec<_> = selections.iter().filter(|one| one.binary.is_default == is_default).collect();
+/// Returns the command for tests of the binaries that a file lists, unless no test is selected.
+fn with_nextest(ring: &Ring, selections: &[&Selection], binaries: &Path) -> Option<Command> {
     selections.iter().find(|one| one.selected > 0)?;
     // Binaries of different packages may have the same name.
     let mut filters: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -56,15 +85,9 @@ fn with_nextest(ring: &Ring, selections: &[Selection], is_default: bool) -> Opti
         let left_out = one.left_out.iter().map(|test| format!(" - test(={test})"));
         filters.entry(&one.binary.name).or_default().extend(left_out);
     }
-    let mut run = workspace::cargo("nextest run");
-    run.args(if is_default { vec!["--tests"] } else { workspace::privileged_targets() });
-    run.args([
-        "--no-fail-fast",
-        "--no-tests=fail",
-        "--cargo-quiet",
-        "--run-ignored=all",
-        "--status-level=pass",
-    ]);
+    let mut run = program::cargo_command();
+    run.args(["nextest", "run", "--binaries-metadata"]).arg(binaries);
+    run.args(["--no-fail-fast", "--no-tests=fail", "--run-ignored=all", "--status-level=pass"]);
     if ring.name == "hosts" {
         run.args(["--test-threads", HOSTS_AT_ONCE]);
     }
@@ -91,7 +114,8 @@ fn without_nextest(ring: &Ring, selection: &Selection) -> Command {
 /// Runs the tests of a binary that these arguments select. `variables` select their long form, unless they are set already.
 /// Returns the reasons of the tests that were skipped.
 pub fn run_long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<Vec<String>> {
-    let ring = Ring { name: "prove", limit_s: 6 * 3600, binaries: &[], tools: &[], servers: &[] };
+    let ring =
+        Ring { name: "prove", turn: Turn::First, limit_s: 6 * 3600, binaries: &[], tools: &[], servers: &[] };
     package::install(package::BUILD)?;
     if let Some(own) = super::RINGS.iter().find(|ring| ring.has(binary)) {
         package::install(&[own.tools, own.servers].concat().concat())?;
@@ -102,7 +126,7 @@ pub fn run_long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) ->
         let mut command = binary.command();
         command.args(args).args(["--include-ignored", "--nocapture", "--test-threads", "1"]);
         command.envs(variables.iter().copied().filter(|(name, _)| std::env::var_os(name).is_none()));
-        run_command(&ring, &command, &mut count, &channel().0)?;
+        run_command(&ring, &command, &mut count)?;
     }
     super::found_tests(&count)?;
     Ok(count.skip_reasons.into_iter().collect())
@@ -127,7 +151,7 @@ fn with_limit(inner: &Command, limit_s: u32) -> Command {
 
 /// Runs nextest or a test binary with the ring's time limit, prints what is not routine and adds the numbers of tests to
 /// `total`.
-fn run_command(ring: &Ring, tests: &Command, total: &mut Count, started: &Sender<()>) -> Result<()> {
+fn run_command(ring: &Ring, tests: &Command, total: &mut Count) -> Result<()> {
     let (shown, summary) = if tests.get_args().next().is_some_and(|word| word == "nextest") {
         ("cargo nextest".to_owned(), "Summary [")
     } else {
@@ -144,9 +168,6 @@ fn run_command(ring: &Ring, tests: &Command, total: &mut Count, started: &Sender
     let mut child = command.spawn().with_context(|| format!("run `{shown}`"))?;
     let streams = (child.stdout.take(), child.stderr.take());
     let print = |line: &str| {
-        if ring.name == "hosts" && line.trim_start().starts_with("Starting ") {
-            started.send(()).ok();
-        }
         if is_pass(line) {
             progress::count_test(ring.name);
         }
