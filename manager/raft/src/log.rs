@@ -120,6 +120,8 @@ pub struct Log {
     closed: Vec<Closed>,
     active: Active,
     hard_state: HardState,
+    /// Hard state of the last record.
+    durable: HardState,
     /// True if the newest hard state is not on disk yet; only its commit index may differ.
     lazy: bool,
     failed: bool,
@@ -162,6 +164,7 @@ impl Log {
             closed: found.closed,
             active,
             hard_state,
+            durable: hard_state,
             lazy: false,
             failed: false,
         };
@@ -234,6 +237,7 @@ impl Log {
             self.rotate()?;
         }
         self.active.append(&plain, record.max_index())?;
+        self.durable = record.hard_state;
         self.failed = false;
         self.lazy = false;
         Ok(())
@@ -242,7 +246,8 @@ impl Log {
     fn rotate(&mut self) -> Result<(), AppendError> {
         let closed = self.active.close()?;
         let sequence = closed.sequence + 1;
-        let begin = Record::begin(closed.records, self.hard_state);
+        // The newest commit index may refer to entries of the record that follows, which a crash can still lose.
+        let begin = Record::begin(closed.records, self.durable);
         self.active = Active::create(&self.dir, &self.key, sequence, &self.options, &begin)
             .map_err(|source| AppendError::Write { path: segment::path(&self.dir, sequence), source })?;
         self.closed.push(closed);

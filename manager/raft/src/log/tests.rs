@@ -195,6 +195,23 @@ fn segments_rotate_compact_and_must_all_be_there() {
     assert_eq!(open(dir.path()).unwrap().1.entries.last().unwrap().index, 60);
 }
 
+/// A follower gets entries together with a commit index that includes them.
+#[test]
+fn a_crash_after_a_rotation_commits_no_entry_that_is_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, _) = Log::open(dir.path(), &key(), LogOptions { segment_bytes: 4096, ..small() }).unwrap();
+    let first_record_end = log.active.end;
+    let durable = [entry(1, 1, 1500), entry(2, 1, 1500)];
+    log.append(Some(hs(1, 1)), &durable, true).unwrap();
+    log.append(Some(hs(2, 2)), &[entry(2, 2, 1500)], true).unwrap();
+    assert_eq!(log.segments(), 2);
+    drop(log);
+    let new = fs::File::options().write(true).open(files(dir.path()).pop().unwrap()).unwrap();
+    new.set_len(first_record_end).unwrap();
+    let recovered = open(dir.path()).unwrap().1;
+    assert_eq!((recovered.hard_state, &recovered.entries[..]), (hs(1, 1), &durable[..]));
+}
+
 /// After a failed sync the kernel keeps the data in memory, marks it as clean and never writes it: a reader of the file
 /// sees it until the power is lost.
 #[test]
