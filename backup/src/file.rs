@@ -10,11 +10,11 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 
+use age::stream::StreamWriter;
 use serde::{Deserialize, Serialize};
 
-use crate::age::{self, HeaderError};
 use crate::key::Key;
-use crate::stream::{Damage, Decryptor, Encryptor};
+use crate::stream::{Damage, Decrypted};
 
 /// Version of the format that this program writes. It reads all up to this one.
 pub const FORMAT: u32 = 1;
@@ -84,31 +84,20 @@ impl From<io::Error> for OpenError {
     }
 }
 
-impl From<HeaderError> for OpenError {
-    fn from(error: HeaderError) -> Self {
-        match error {
-            HeaderError::Io(error) => OpenError::Io(error),
-            HeaderError::Cut => OpenError::Damaged(Damage::Cut.to_string()),
-            HeaderError::Changed => OpenError::Damaged(Damage::Changed.to_string()),
-            HeaderError::WrongKey => OpenError::WrongKey(String::new()),
-        }
-    }
-}
-
 /// Writes the content of a backup. The file is complete after [`Writer::finish`].
-pub struct Writer<W: Write>(zstd::Encoder<'static, Encryptor<W>>);
+pub struct Writer<W: Write>(zstd::Encoder<'static, StreamWriter<W>>);
 
 /// Begins a backup for the owner of `key`, which replaces [`About::key`].
 ///
 /// # Errors
-/// If `out` cannot be written, or the system's random generator fails.
+/// If `out` cannot be written.
 pub fn create<W: Write>(mut out: W, about: &About, key: &Key) -> io::Result<Writer<W>> {
     let about = About { key: key.public_text(), ..about.clone() };
     let line = format!("{MAGIC}{FORMAT} {}\n", serde_json::to_string(&about)?);
     out.write_all(line.as_bytes())?;
-    let (file_key, header) = age::write(&key.public())?;
-    out.write_all(&header)?;
-    let mut content = zstd::Encoder::new(Encryptor::new(out, &file_key)?, LEVEL)?;
+    let recipient = key.0.to_public();
+    let encryptor = age::Encryptor::with_recipients([&recipient as &dyn age::Recipient].into_iter());
+    let mut content = zstd::Encoder::new(encryptor.map_err(io::Error::other)?.wrap_output(out)?, LEVEL)?;
     content.write_all(line.as_bytes())?;
     Ok(Writer(content))
 }
@@ -134,7 +123,7 @@ impl<W: Write> Write for Writer<W> {
 
 /// Content of an open backup. Damage causes a read error, never wrong bytes. Only at its end is it certain that the
 /// whole file is good.
-pub struct Content<R: BufRead>(zstd::Decoder<'static, BufReader<Decryptor<R>>>);
+pub struct Content<R: BufRead>(zstd::Decoder<'static, BufReader<Decrypted<R>>>);
 
 impl<R: BufRead> Read for Content<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
@@ -156,11 +145,8 @@ pub fn about(from: &mut impl BufRead) -> Result<About, OpenError> {
 /// If the file is no backup, or one of a newer format, none of the keys opens it, or its beginning is damaged.
 pub fn open<R: BufRead>(mut from: R, keys: &[Key]) -> Result<(About, Content<R>), OpenError> {
     let (about, line) = first_line(&mut from)?;
-    let file_key = age::read(&mut from, keys).map_err(|e| match OpenError::from(e) {
-        OpenError::WrongKey(_) => OpenError::WrongKey(about.key.clone()),
-        other => other,
-    })?;
-    let mut content = zstd::Decoder::new(Decryptor::new(from, &file_key)?)?;
+    let decrypted = Decrypted::open(from, keys)?.ok_or_else(|| OpenError::WrongKey(about.key.clone()))?;
+    let mut content = zstd::Decoder::new(decrypted)?;
     let mut protected = vec![0; line.len()];
     content.read_exact(&mut protected)?;
     if protected != line {
@@ -200,8 +186,10 @@ fn first_line(from: &mut impl BufRead) -> Result<(About, Vec<u8>), OpenError> {
 mod tests {
     use super::*;
 
-    fn key(number: u8) -> Key {
-        Key(x25519_dalek::StaticSecret::from([number; 32]))
+    fn key(number: usize) -> Key {
+        static KEYS: std::sync::LazyLock<[Key; 2]> =
+            std::sync::LazyLock::new(|| [Key::generate(), Key::generate()]);
+        KEYS[number - 1].clone()
     }
 
     fn description() -> About {
@@ -283,6 +271,10 @@ mod tests {
         let mut changed = file.clone();
         changed[body + 70_000] ^= 1;
         assert_eq!(error(&changed, 1), "the file was changed or damaged after it was written");
+        let first_line = file.split_inclusive(|byte| *byte == b'\n').next().unwrap();
+        let endless =
+            io::BufReader::new(first_line.chain(&b"age-encryption.org/v1\n-> "[..]).chain(io::repeat(b'a')));
+        assert!(matches!(open(endless, &[key(1)]), Err(OpenError::Damaged(_))));
         let newer = String::from_utf8_lossy(&file).replacen("swarm-backup 1", "swarm-backup 7", 1);
         let newer = error(newer.as_bytes(), 1);
         assert!(newer.starts_with("the file was written by swarmd 0.1.0 in format 7,"), "{newer}");

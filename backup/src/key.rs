@@ -3,19 +3,13 @@
 use std::fmt;
 use std::str::FromStr;
 
-use bech32::primitives::decode::CheckedHrpstring;
-use bech32::{Bech32, Hrp};
+use age::secrecy::ExposeSecret;
+use age::x25519::Identity;
 use ring::rand::{SecureRandom, SystemRandom};
-use x25519_dalek::{PublicKey, StaticSecret};
-
-/// First part of the text of a secret key, up to the separator `1`.
-const SECRET: &str = "age-secret-key-";
-/// The same of a public key.
-const PUBLIC: &str = "age";
 
 /// Secret key that opens the backups which were made for it. `Debug` shows the public part only.
 #[derive(Clone)]
-pub struct Key(pub(crate) StaticSecret);
+pub struct Key(pub(crate) Identity);
 
 /// Reason why a text is not a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -39,27 +33,26 @@ impl Key {
     /// # Errors
     /// If the system's random generator fails.
     pub fn password() -> std::io::Result<String> {
-        Ok(format!("{:032x}", u128::from_be_bytes(random()?)))
+        let mut bytes = [0; 16];
+        let drawn = SystemRandom::new().fill(&mut bytes);
+        drawn.map_err(|_| std::io::Error::other("the operating system's random generator failed"))?;
+        Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
     }
-    /// Generates a key. Fails only if the system's random generator does.
-    pub fn generate() -> std::io::Result<Key> {
-        Ok(Key(StaticSecret::from(random::<32>()?)))
+
+    /// Generates a key.
+    #[expect(deprecated, reason = "released managers and clients cannot read post-quantum keys")]
+    pub fn generate() -> Key {
+        Key(Identity::generate())
     }
 
     /// Returns the text of the key. Secret: it opens the backups.
     pub fn secret_text(&self) -> String {
-        let hrp = Hrp::parse(SECRET).expect("a valid constant");
-        bech32::encode_upper::<Bech32>(hrp, self.0.as_bytes()).expect("32 bytes are short enough")
+        self.0.to_string().expose_secret().to_owned()
     }
 
     /// Returns the text of the public part, which names the key and opens nothing.
     pub fn public_text(&self) -> String {
-        let hrp = Hrp::parse(PUBLIC).expect("a valid constant");
-        bech32::encode::<Bech32>(hrp, self.public().as_bytes()).expect("32 bytes are short enough")
-    }
-
-    pub(crate) fn public(&self) -> PublicKey {
-        PublicKey::from(&self.0)
+        self.0.to_public().to_string()
     }
 }
 
@@ -68,17 +61,14 @@ impl FromStr for Key {
     /// Parses a key in any letter case, with spaces and quotes around it.
     fn from_str(text: &str) -> Result<Key, KeyError> {
         let text =
-            text.trim_matches(|c: char| c.is_whitespace() || "'\"`\u{feff}".contains(c)).to_lowercase();
-        if text.starts_with("age1") {
+            text.trim_matches(|c: char| c.is_whitespace() || "'\"`\u{feff}".contains(c)).to_uppercase();
+        if text.starts_with("AGE1") {
             return Err(KeyError::Public);
         }
-        if !text.starts_with(SECRET) {
+        if !text.starts_with("AGE-SECRET-KEY-") {
             return Err(KeyError::NoKey);
         }
-        let parsed = CheckedHrpstring::new::<Bech32>(&text).map_err(|_| KeyError::Typo)?;
-        let bytes: Vec<u8> = parsed.byte_iter().collect();
-        let bytes: [u8; 32] = bytes.try_into().map_err(|_| KeyError::Typo)?;
-        Ok(Key(StaticSecret::from(bytes)))
+        text.parse().map(Key).map_err(|_| KeyError::Typo)
     }
 }
 
@@ -98,14 +88,6 @@ pub fn keys(text: &str) -> Result<Vec<Key>, KeyError> {
     let keys = lines.map(str::parse::<Key>).filter(|key| !matches!(key, Err(KeyError::NoKey)));
     let keys = keys.collect::<Result<Vec<Key>, KeyError>>()?;
     if keys.is_empty() { Err(KeyError::NoKey) } else { Ok(keys) }
-}
-
-/// Returns random bytes of the operating system.
-pub(crate) fn random<const N: usize>() -> std::io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    let drawn = SystemRandom::new().fill(&mut bytes);
-    drawn.map_err(|_| std::io::Error::other("the operating system's random generator failed"))?;
-    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -133,7 +115,7 @@ mod tests {
 
     #[test]
     fn what_is_no_key_is_named() {
-        let key = Key::generate().unwrap();
+        let key = Key::generate();
         let error = |text: &str| keys(text).unwrap_err();
         assert_eq!(error(""), KeyError::NoKey);
         assert_eq!(error("SWMTKN-1-abc"), KeyError::NoKey);

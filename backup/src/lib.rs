@@ -5,7 +5,6 @@
 //!
 //! [`create`] writes a backup, [`about`] reads its first line, [`open`] reads all of it with a [`Key`].
 
-mod age;
 mod file;
 mod key;
 mod stream;

@@ -205,7 +205,7 @@ impl Node {
             spec,
             root_ca: StoredCa { cert_pem: ca.cert_pem(), key_pem: ca.key_pem() },
             join_tokens: tokens,
-            backup_keys: swarm_manager_server::backup::first_keys()?,
+            backup_keys: swarm_manager_server::backup::first_keys(),
             unlock_key,
             node,
             description: self.describe_as_manager().await,

@@ -42,32 +42,21 @@ impl Timestamp {
 }
 
 impl fmt::Display for Timestamp {
-    /// Formats the time as in RFC 3339, in UTC with milliseconds: `2026-11-21T03:41:00.123Z`.
+    /// Formats the time as in RFC 3339, in UTC with milliseconds: `2026-11-21T03:41:00.123Z`. The format ends with the year 9999.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, ms) = (self.0 / 86_400_000, self.0 % 86_400_000);
-        let (year, month, day) = civil(days);
-        let (h, m, s) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
-        write!(f, "{year:04}-{month:02}-{day:02}T{h:02}:{m:02}:{s:02}.{:03}Z", ms % 1000)
+        let at = i64::try_from(self.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+        write!(f, "{:.3}", at.unwrap_or(jiff::Timestamp::MAX))
     }
 }
 
-/// Returns the proleptic Gregorian date of a day number since 1970-01-01 (era arithmetic on 400-year cycles).
-pub(crate) fn civil(days: u64) -> (u64, u64, u64) {
-    let z = days + 719_468;
-    let (era, doe) = (z / 146_097, z % 146_097);
-    let yoe = (doe - doe / 1460 + doe / 36_524 - doe / 146_096) / 365;
-    let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-    let mp = (5 * doy + 2) / 153;
-    let month = if mp < 10 { mp + 3 } else { mp - 9 };
-    (yoe + era * 400 + u64::from(month <= 2), month, doy - (153 * mp + 2) / 5 + 1)
+/// Returns the time so many seconds after 1970; none after the year 9999.
+pub(crate) fn instant(second: u64) -> Option<jiff::Timestamp> {
+    jiff::Timestamp::from_second(i64::try_from(second).ok()?).ok()
 }
 
-/// Returns the day number since 1970-01-01 of a date from then on: the inverse of [`civil`].
-pub(crate) fn day_of(year: u64, month: u64, day: u64) -> u64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, yoe) = (year / 400, year % 400);
-    let doy = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + yoe * 365 + yoe / 4 - yoe / 100 + doy - 719_468
+/// Returns the date so many days after 1970-01-01; none after the year 9999.
+pub(crate) fn date(day: u64) -> Option<jiff::civil::Date> {
+    Some(jiff::tz::Offset::UTC.to_datetime(instant(day.checked_mul(86_400)?)?).date())
 }
 
 /// Only source of wall-clock time. Implemented in `node` and in the simulator.
@@ -90,6 +79,7 @@ mod tests {
         assert_eq!(Timestamp(0).to_string(), "1970-01-01T00:00:00.000Z");
         assert_eq!(Timestamp(951_782_400_000).to_string(), "2000-02-29T00:00:00.000Z");
         assert_eq!(Timestamp(1_795_232_523_007).to_string(), "2026-11-21T03:42:03.007Z");
+        assert_eq!(Timestamp::MAX.to_string(), "9999-12-30T22:00:00.999Z");
     }
 
     #[test]

@@ -34,7 +34,8 @@ fn seconds(text: &str) -> Option<Timestamp> {
     whole.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(ms).map(Timestamp)
 }
 
-fn dated(text: &str) -> Option<Timestamp> {
+/// Parses a date, or a date with a time as in RFC 3339. None for other texts, and before 1970.
+pub fn dated(text: &str) -> Option<Timestamp> {
     let full = match text.len() {
         10 => format!("{text}T00:00:00"),
         16 => format!("{text}:00"),

@@ -100,17 +100,9 @@ pub(crate) async fn history(daemon: &Daemon, call: &Call, name: &str) -> Outcome
     Ok(reply::json(&steps.into()))
 }
 
-/// Converts an RFC 3339 time in UTC to seconds since 1970. Returns 0 for any other text.
+/// Converts an RFC 3339 time to seconds since 1970. Returns 0 for any other text.
 fn seconds_of(text: &str) -> u64 {
-    let number = |range: std::ops::Range<usize>| text.get(range).and_then(|part| part.parse::<u64>().ok());
-    let parts = [0..4, 5..7, 8..10, 11..13, 14..16, 17..19].map(number);
-    let [Some(year), Some(month), Some(day), Some(hour), Some(minute), Some(second)] = parts else {
-        return 0;
-    };
-    // Calculates the days since 1970 with years that begin in March.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year.saturating_sub(1), month + 9) };
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
-    days.saturating_sub(719_469) * 86_400 + hour * 3600 + minute * 60 + second
+    swarm_gateway_model::moment::dated(text).map_or(0, |at| at.0 / 1000)
 }
 
 pub(crate) async fn tag(daemon: &Daemon, call: &Call, name: &str) -> Outcome<Reply> {
@@ -193,6 +185,7 @@ mod tests {
         assert_eq!(seconds_of("1970-01-01T00:00:00Z"), 0);
         assert_eq!(seconds_of("2023-11-14T22:13:20.5Z"), 1_700_000_000);
         assert_eq!(seconds_of("2024-02-29T00:00:01Z"), 1_709_164_801);
-        assert_eq!(seconds_of("once"), 0);
+        assert_eq!(seconds_of("2023-11-14T23:13:20+01:00"), 1_700_000_000);
+        assert_eq!([seconds_of("0001-01-01T00:00:00Z"), seconds_of("once")], [0, 0]);
     }
 }

@@ -42,17 +42,13 @@ const WINDOW: usize = 4;
 pub(crate) type BackupStream = BoxStream<'static, Result<v1::CreateBackupResponse, Status>>;
 
 /// Generates the first backup key of a new cluster.
-///
-/// # Errors
-/// If the system's random generator fails.
-pub fn first_keys() -> io::Result<BackupKeys> {
-    Ok(BackupKeys(vec![Key::generate()?.secret_text()]))
+pub fn first_keys() -> BackupKeys {
+    BackupKeys(vec![Key::generate().secret_text()])
 }
 
 /// Returns the keys that open the cluster's backups, the newest first. Creates the first one if there is none.
 pub(crate) async fn keys(shared: &Shared, request: KeyRequest) -> Result<Vec<String>, Status> {
-    let new =
-        Key::generate().map_err(|e| Status::internal(format!("generate a backup key: {e}")))?.secret_text();
+    let new = Key::generate().secret_text();
     let keys = shared.write(|draft, _| backup::key::request(draft, request, &new)).await?;
     if request.rotate {
         tracing::info!("backup key rotated");
@@ -199,7 +195,7 @@ mod tests {
     fn state() -> (Arc<ClusterState>, Machine) {
         let (state, mut machine) = ClusterState::new();
         let mut draft = Draft::new(state.view(), Timestamp(5000));
-        let backup_keys = first_keys().unwrap();
+        let backup_keys = first_keys();
         draft.put_cluster(Cluster { id: "c".into(), backup_keys, ..Cluster::default() });
         for n in 0..700 {
             draft.put_node(testing::node(&format!("n{n}")));
@@ -225,7 +221,7 @@ mod tests {
         for end in [0, 100, 600, file.len() - 1] {
             assert!(load(&file[..end], keys).is_err(), "cut at {end}");
         }
-        let other = first_keys().unwrap().0;
+        let other = first_keys().0;
         assert!(matches!(load(&file[..], &other), Err(LoadError::Open(OpenError::WrongKey(_)))));
     }
 

@@ -171,32 +171,13 @@ pub(crate) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> O
 pub(crate) fn edits(a: &str, b: &str) -> usize {
     const LONGEST: usize = 40;
     match [a, b].map(plain) {
-        [a, b] if a.len().max(b.len()) <= LONGEST => distance(&a, &b),
+        [a, b] if a.len().max(b.len()) <= LONGEST => strsim::osa_distance(&a, &b),
         _ => usize::MAX,
     }
 }
 
 fn plain(name: &str) -> String {
     name.to_ascii_lowercase().replace(['-', '_', ' '], "")
-}
-
-/// Returns the number of letters to insert, delete, replace or swap with the next one (Damerau-Levenshtein distance).
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut rows = vec![(0..=b.len()).collect::<Vec<usize>>()];
-    for i in 1..=a.len() {
-        let mut row = vec![i];
-        for j in 1..=b.len() {
-            let replaced = rows[i - 1][j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            let mut least = replaced.min(rows[i - 1][j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                least = least.min(rows[i - 2][j - 2] + 1);
-            }
-            row.push(least);
-        }
-        rows.push(row);
-    }
-    rows[a.len()][b.len()]
 }
 
 /// Merges a mapping over another one, key by key.

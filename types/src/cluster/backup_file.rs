@@ -1,7 +1,7 @@
 //! Names of the files with backups of clusters, and their folder in the place for backups of volumes.
 
 use crate::id::ClusterId;
-use crate::time::{Timestamp, day_of};
+use crate::time::Timestamp;
 
 /// Last part of the names.
 pub const EXTENSION: &str = "swb";
@@ -29,15 +29,10 @@ pub fn read(name: &str) -> Option<(ClusterId, Timestamp)> {
 
 /// Reads what [`time_out`] returns.
 pub(crate) fn time_in(text: &str) -> Option<Timestamp> {
-    let (day, time) = text.split_once('T').filter(|_| text.len() == TIME)?;
-    let number = |text: &str| text.parse::<u64>().ok().filter(|_| text.bytes().all(|b| b.is_ascii_digit()));
-    let [year, month, day] = day.split('-').map(number).collect::<Option<Vec<_>>>()?.try_into().ok()?;
-    let (hour, minute, second) = (number(time.get(..2)?)?, number(time.get(2..4)?)?, number(time.get(4..)?)?);
-    if !(1970..).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day) {
-        return None;
-    }
-    let seconds = day_of(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second;
-    Some(Timestamp(seconds * 1000))
+    let time = jiff::civil::DateTime::strptime("%Y-%m-%dT%H%M%S", text).ok()?;
+    let at = Timestamp(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_millisecond().try_into().ok()?);
+    // The parser also accepts signs, and numbers without their leading zeros.
+    (time_out(at) == text).then_some(at)
 }
 
 /// Divides the URL of a backup into the place and the name of the file; none if it is the URL of a place.
@@ -65,6 +60,8 @@ mod tests {
             "",
             "Z.swb",
             "c1-2026-13-21T034203Z.swb",
+            "c1-2026-02-30T034203Z.swb",
+            "c1-1969-12-31T235959Z.swb",
             "c1-2026-11-21T034203Z.swb-tmp-7",
             "ä-11-21T034203Z.swb",
         ] {

@@ -1,7 +1,7 @@
 //! [`TimeZone`]: the offsets of a place from UTC. The rules are part of the program, so all managers of one version compute
 //! the same times, whatever files their machines have.
 
-use crate::time::Timestamp;
+use crate::time::{Timestamp, instant};
 
 /// A zone of the IANA database. Its methods count seconds since 1970.
 #[derive(Debug, Clone)]
@@ -101,8 +101,4 @@ impl TimeZone {
         let transition = self.rules.following(instant(second)?).next()?;
         u64::try_from(transition.timestamp().as_second()).ok()
     }
-}
-
-fn instant(second: u64) -> Option<jiff::Timestamp> {
-    jiff::Timestamp::from_second(i64::try_from(second).ok()?).ok()
 }

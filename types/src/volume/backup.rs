@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::time::schedule::Schedule;
-use crate::time::{Timestamp, civil};
+use crate::time::{Timestamp, date};
 
 /// Place for the backups of volumes: a repository of restic. `Debug` omits the secrets.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -269,7 +269,8 @@ impl fmt::Display for Keep {
 fn periods(at: Timestamp) -> [u64; 5] {
     let hour = at.0 / 3_600_000;
     let day = hour / 24;
-    let (year, month, _) = civil(day);
+    let date = date(day).unwrap_or(jiff::civil::Date::MAX);
+    let [year, month] = [date.year(), date.month().into()].map(|number| u64::from(number.unsigned_abs()));
     [hour, day, (day + 3) / 7, year * 12 + month, year]
 }
 

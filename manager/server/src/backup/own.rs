@@ -185,8 +185,7 @@ mod tests {
             key: String::new(),
             authority: String::new(),
         };
-        let file =
-            swarm_backup::create(Vec::new(), &about, &Key::generate().unwrap()).unwrap().finish().unwrap();
+        let file = swarm_backup::create(Vec::new(), &about, &Key::generate()).unwrap().finish().unwrap();
         file::replace(&dir.join(name(&cluster.into(), made_at)), &file, Durability::ThisBoot).unwrap();
     }
 

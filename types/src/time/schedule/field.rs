@@ -1,6 +1,6 @@
 //! Fields of a line of crontab(5), and the local times that they name.
 
-use crate::time::civil;
+use crate::time::date;
 
 const DAY_S: u64 = 86_400;
 /// Days in which each schedule has a time: the fifth Monday of a February comes every 40 years at the latest.
@@ -122,10 +122,11 @@ impl Fields {
     }
 
     fn has_day(&self, day: u64) -> bool {
-        let (_, month, of_month) = civil(day);
-        let is_month_over_in = |days: u64| civil(day + days).1 != month;
-        // 1970-01-01 was a Thursday.
-        let of_week = (day + 4) % 7;
+        let Some(date) = date(day) else { return false };
+        let [month, of_month, of_week, length] =
+            [date.month(), date.day(), date.weekday().to_sunday_zero_offset(), date.days_in_month()]
+                .map(|number| u64::from(number.unsigned_abs()));
+        let is_month_over_in = |days: u64| of_month + days > length;
         let is_numbered = |(weekday, number): &(u64, Option<u64>)| {
             *weekday == of_week && number.map_or_else(|| is_month_over_in(7), |n| n == of_month.div_ceil(7))
         };

@@ -54,22 +54,7 @@ pub(super) fn here_doc(doc: &HereDoc, content: &str, dir: &Path) -> Result<Vec<S
 
 /// Returns the name of a file for its address, in which `%20` stands for a space.
 fn file_name(address: &reqwest::Url) -> String {
-    let text = address.path().as_bytes();
-    let (mut name, mut at) = (Vec::new(), 0);
-    while at < text.len() {
-        let digits = text.get(at + 1..at + 3).and_then(|digits| std::str::from_utf8(digits).ok());
-        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) if text[at] == b'%' => {
-                name.push(byte);
-                at += 3;
-            }
-            _ => {
-                name.push(text[at]);
-                at += 1;
-            }
-        }
-    }
-    let name = String::from_utf8_lossy(&name).into_owned();
+    let name = percent_encoding::percent_decode_str(address.path()).decode_utf8_lossy();
     match name.rsplit('/').next() {
         None | Some("" | "." | "..") => "index.html".to_owned(),
         Some(last) => last.replace('\0', ""),

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
 use serde::Deserialize;
 
 use super::reference::Reference;
@@ -74,26 +76,10 @@ fn host_of(key: &str) -> &str {
     }
 }
 
-/// Decodes base64 (RFC 4648 with padding).
+/// Decodes base64, with or without padding.
 fn base64(text: &str) -> Option<Vec<u8>> {
-    let (mut out, mut bits, mut have) = (Vec::new(), 0u32, 0u32);
-    for c in text.trim().trim_end_matches('=').bytes() {
-        let value = match c {
-            b'A'..=b'Z' => c - b'A',
-            b'a'..=b'z' => c - b'a' + 26,
-            b'0'..=b'9' => c - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = (bits << 6) | u32::from(value);
-        have += 6;
-        if have >= 8 {
-            have -= 8;
-            out.push(u8::try_from((bits >> have) & 0xff).expect("masked to a byte"));
-        }
-    }
-    Some(out)
+    let lenient = GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    lenient.decode(text.trim().trim_end_matches('=')).ok()
 }
 
 #[cfg(test)]
@@ -109,6 +95,11 @@ mod tests {
         assert!(!format!("{bob:?}").contains("ecret"));
         assert_eq!(find("reg:5000/a").unwrap().unwrap().password, "p");
         assert!(find("other.io/a").unwrap().is_none() && find("empty.io/a").unwrap().is_none());
+        for (text, decoded) in
+            [("YTpi", Some("a:b")), (" YTpiYw==\n", Some("a:bc")), ("YTpiYx", Some("a:bc")), ("!!", None)]
+        {
+            assert_eq!(base64(text), decoded.map(Vec::from), "{text}");
+        }
         assert!(auth_for(b"{", &Reference::parse("a").unwrap()).is_err());
     }
 }

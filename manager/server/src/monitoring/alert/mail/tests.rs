@@ -1,5 +1,7 @@
 //! Mails to small servers on loopback.
 
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+
 use super::*;
 
 #[test]
@@ -10,10 +12,11 @@ fn a_mail_has_the_head_that_providers_require() {
     assert_eq!(server("smtps://bot%40b.c:p@mail.b.c").sender(&ops), "bot@b.c");
     assert_eq!(server("smtps://bot:p@mail.b.c").sender(&ops), "ops@a.b");
     assert_eq!(server("smtp://mail.b.c").sender(&ops), "ops@a.b");
-    let mail = letter("bot@b.c", &["ops@a.b"], &Text::default());
-    assert!(mail.starts_with("Date: 01 Jan 1970 00:00:00 +0000\r\nMessage-ID: <"), "{mail}");
-    assert!(mail.contains("@b.c>\r\nFrom: swarmd <bot@b.c>\r\nTo: <ops@a.b>\r\n"), "{mail}");
-    assert_eq!(date(Timestamp(1_798_078_873_333)), "24 Dec 2026 02:21:13 +0000");
+    let mail = String::from_utf8(letter("bot@b.c", &["ops@a.b"], &Text::default()).unwrap()).unwrap();
+    assert!(mail.starts_with("Date: Thu, 01 Jan 1970 00:00:00 +0000\r\nMessage-ID: <"), "{mail}");
+    for line in ["@b.c>\r\nFrom: swarmd <bot@b.c>\r\n", "\r\nTo: ops@a.b\r\n", "\r\nMIME-Version: 1.0\r\n"] {
+        assert!(mail.contains(line), "{line} in {mail}");
+    }
 }
 
 #[tokio::test]
@@ -23,21 +26,107 @@ async fn a_server_without_plain_gets_the_login_in_parts() {
         ("250-AUTH=LOGIN PLAIN\r\n250 auth login plain\r\n", "AUTH PLAIN AHUAcA==\r\n"),
         ("250 mail\r\n", "AUTH PLAIN AHUAcA==\r\n"),
     ] {
-        let (client, server) = tokio::io::duplex(1000);
-        let mut server = BufReader::new(server);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = Server::read(&format!("smtp://{}", listener.local_addr().unwrap())).unwrap();
         let answers = async {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            stream.write_all(b"220 mail\r\n").await.unwrap();
+            stream.read_line(&mut String::new()).await.unwrap();
+            stream.write_all(abilities.as_bytes()).await.unwrap();
             let mut received = String::new();
-            while !received.ends_with(sent) {
-                server.read_line(&mut received).await.unwrap();
-                let answer: &[u8] = if received.ends_with(sent) { b"235 ok\r\n" } else { b"334 more\r\n" };
-                server.write_all(answer).await.unwrap();
+            // `Username:` and `Password:`.
+            for challenge in ["334 VXNlcm5hbWU6\r\n", "334 UGFzc3dvcmQ6\r\n", "535 too many\r\n"] {
+                stream.read_line(&mut received).await.unwrap();
+                if received == sent {
+                    stream.write_all(b"235 ok\r\n").await.unwrap();
+                    break;
+                }
+                stream.write_all(challenge.as_bytes()).await.unwrap();
             }
             received
         };
-        let mut session = Session::new(client);
-        let (done, received) = tokio::join!(session.log_in(abilities, "u", "p"), answers);
-        assert_eq!((done.is_ok(), received.as_str()), (true, sent), "{abilities}");
+        let login = Credentials::new("u".into(), "p".into());
+        let client =
+            async { log_in(&mut connect(&server, ClientConfig::with_platform_verifier).await?, login).await };
+        let (done, received) = tokio::join!(client, answers);
+        assert_eq!((done, received.as_str()), (Ok(()), sent), "{abilities}");
     }
+}
+
+/// Sends each answer, and returns the line that follows each.
+async fn converse(stream: impl AsyncRead + AsyncWrite + Unpin, answers: &[&[u8]]) -> String {
+    let (mut stream, mut received) = (BufReader::new(stream), String::new());
+    for answer in answers {
+        stream.write_all(answer).await.unwrap();
+        stream.flush().await.unwrap();
+        // The client may have closed the connection.
+        let _closed = stream.read_line(&mut received).await;
+    }
+    received
+}
+
+#[tokio::test]
+async fn the_password_is_sent_only_to_a_verified_server() {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = rustls_pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = config.with_single_cert(vec![own.cert.der().clone()], key.into()).unwrap();
+    let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
+    for (scheme, trusted, error) in [
+        ("smtps", &own, ""),
+        ("smtp", &own, ""),
+        ("smtps", &other, "TLS with the mail server: "),
+        ("smtp", &other, "TLS with the mail server: "),
+    ] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = Server::read(&format!("{scheme}://u:p@{}", listener.local_addr().unwrap())).unwrap();
+        let answers = async {
+            let mut stream = listener.accept().await.unwrap().0;
+            let mut answers: Vec<&[u8]> =
+                vec![b"220 gr\xfc\xdf dich\r\n", b"250-mail\r\n250 AUTH PLAIN\r\n", b"235 ok\r\n"];
+            if scheme == "smtp" {
+                let plain =
+                    converse(&mut stream, &[answers.remove(0), b"250-mail\r\n250 STARTTLS\r\n"]).await;
+                assert!(plain.ends_with("\r\nSTARTTLS\r\n"), "{plain}");
+                // The second line is not from the server, and must not count as an answer in the encrypted session.
+                stream.write_all(b"220 ready\r\n554 injected\r\n").await.unwrap();
+                answers.insert(0, b"");
+            }
+            Some(converse(acceptor.accept(stream).await.ok()?, &answers).await)
+        };
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(trusted.cert.der().clone()).unwrap();
+        let tls = || Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+        let login = Credentials::new("u".into(), "p".into());
+        let client = async { log_in(&mut connect(&server, tls).await?, login).await };
+        match tokio::join!(client, answers) {
+            (Ok(()), Some(received)) if error.is_empty() => {
+                assert!(
+                    received.starts_with("EHLO ") && received.ends_with("\nAUTH PLAIN AHUAcA==\r\n"),
+                    "{received}"
+                );
+            }
+            (Err(refusal), None) if !error.is_empty() => {
+                assert!(refusal.why.starts_with(error), "{refusal:?}")
+            }
+            other => panic!("{scheme}: {other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_password_is_not_sent_without_encryption() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("smtp://u:p@{}", listener.local_addr().unwrap());
+    let server = async {
+        converse(listener.accept().await.unwrap().0, &[b"220 mail\r\n", b"250-mail\r\n250 AUTH PLAIN\r\n"])
+            .await
+    };
+    let text = Text::default();
+    let (sent, received) = tokio::join!(send(&url, "ops@b.c", &text, Ending::new().0), server);
+    assert!(sent.unwrap_err().why.ends_with("refusing to send the password"));
+    assert_eq!(received.lines().count(), 1, "{received}");
 }
 
 #[test]
@@ -56,7 +145,7 @@ fn addresses_of_servers() {
         assert_eq!((&*server.host, server.port), (host, port));
     }
     assert!(Server::read("smtps://::1").is_err(), "the port would be unclear");
-    assert_eq!(decoded("50%"), "50%");
+    assert_eq!(Server::read("smtps://u:50%@mail.b.c"), server(true, Some(("u", "50%")), 465));
 }
 
 /// Sends a mail to a server without encryption, which has a Latin-1 letter in its greeting, and refuses names without a dot or
@@ -112,7 +201,7 @@ async fn a_mail_arrives() {
         received.contains("MAIL FROM:<bot@d.e>\r\nRCPT TO:<ops@b.c>\r\nRCPT TO:<dev@b.c>\r\n"),
         "{received}"
     );
-    assert!(received.contains("To: <ops@b.c>,\r\n <dev@b.c>\r\nSubject: =?utf-8?B?"), "{received}");
+    assert!(received.contains("\r\nTo: ops@b.c, dev@b.c\r\n"), "{received}");
     let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let refused = send(&format!("smtp://u:p@{unused}"), "ops@b.c", &Text::default(), Ending::new().0).await;
     assert!(refused.unwrap_err().why.starts_with("connect to mail server 127.0.0.1:"));
@@ -149,5 +238,5 @@ async fn an_answer_without_an_end_is_refused() {
     };
     let text = Text::default();
     let (sent, ()) = tokio::join!(send(&url, "ops@b.c", &text, Ending::new().0), server);
-    assert!(sent.unwrap_err().why.starts_with("the mail server responded: 222"));
+    assert_eq!(sent.unwrap_err().why, "communicate with the mail server: SMTP response too large");
 }
