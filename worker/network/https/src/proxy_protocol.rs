@@ -2,7 +2,7 @@
 //! the client before anything else.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -14,6 +14,10 @@ const LONGEST_LINE: usize = 107;
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Octets of version 2 before the addresses.
 const FIXED: usize = 16;
+/// Version and command of a connection of the balancer itself, which checks whether this node answers.
+const LOCAL: u8 = 0x20;
+/// Version and command of a client's connection.
+const PROXY: u8 = 0x21;
 /// Most octets of addresses and extensions.
 const MOST: u16 = 4096;
 /// Pause if only a part of the first octets has arrived.
@@ -61,18 +65,18 @@ async fn binary(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<IpAd
     let mut head = [0; FIXED];
     stream.read_exact(&mut head).await?;
     let length = u16::from_be_bytes([head[14], head[15]]);
-    if head[12] >> 4 != 2 || length > MOST {
+    if !matches!(head[12], LOCAL | PROXY) || length > MOST {
         return Err(malformed());
     }
     let mut rest = vec![0; length.into()];
     stream.read_exact(&mut rest).await?;
-    // The balancer checks whether this node answers.
-    let is_own = head[12] & 0xf == 0;
-    Ok(match head[13] >> 4 {
-        1 if !is_own => rest.first_chunk::<4>().map(|addr| Ipv4Addr::from(*addr).into()),
-        2 if !is_own => rest.first_chunk::<16>().map(|addr| Ipv6Addr::from(*addr).into()),
-        _ => None,
-    })
+    // Two addresses and two ports.
+    let source = match (head[12], head[13] >> 4) {
+        (PROXY, 1) => rest.first_chunk::<4>().filter(|_| length >= 12).map(|addr| IpAddr::from(*addr)),
+        (PROXY, 2) => rest.first_chunk::<16>().filter(|_| length >= 36).map(|addr| IpAddr::from(*addr)),
+        _ => return Ok(None),
+    };
+    source.map(Some).ok_or_else(malformed)
 }
 
 fn malformed() -> io::Error {
@@ -81,6 +85,8 @@ fn malformed() -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
 
@@ -121,6 +127,11 @@ mod tests {
         assert_eq!(read(b"POST").await.1, b"POST");
         for sent in [&b"PROXY TCP4 x\r\n"[..], &[&b"PROXY "[..], &[b'x'; 200]].concat()] {
             assert!(read(sent).await.0.is_err());
+        }
+        // An unknown command, and addresses that are missing or incomplete.
+        for (kind, length) in [([0x22, 0x11], 12), ([0x21, 0x11], 0), ([0x21, 0x11], 11), ([0x21, 0x21], 35)]
+        {
+            assert!(read(&binary(kind, &vec![1; length])).await.0.is_err(), "{kind:x?} with {length} octets");
         }
     }
 }
