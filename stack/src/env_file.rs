@@ -32,9 +32,13 @@ pub(crate) struct Parsed {
 
 /// Parses a file. Values may refer to earlier variables and to those that `lookup` finds.
 pub(crate) fn parse(text: &str, lookup: Lookup<'_>) -> Parsed {
-    let mut reader = Reader { text, rest: text, lookup, parsed: Parsed::default(), added: Cell::new(0) };
+    let mut reader =
+        Reader { text, rest: text, number: 1, lookup, parsed: Parsed::default(), added: Cell::new(0) };
     while !reader.rest.is_empty() {
+        let start = reader.rest;
         reader.line();
+        let lines = start[..start.len() - reader.rest.len()].matches('\n').count();
+        reader.number = reader.number.saturating_add(u32::try_from(lines).unwrap_or(u32::MAX));
     }
     reader.parsed
 }
@@ -68,6 +72,8 @@ fn bad_name(name: &str) -> Option<String> {
 struct Reader<'a> {
     text: &'a str,
     rest: &'a str,
+    /// Number of the line in which the current variable begins.
+    number: u32,
     lookup: Lookup<'a>,
     parsed: Parsed,
     /// Bytes of the variables that were looked up so far.
@@ -76,7 +82,6 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn line(&mut self) {
-        let start = self.rest;
         let line = self.rest_of_line();
         let trimmed = line.trim();
         if trimmed.is_empty() || trimmed.starts_with('#') {
@@ -89,7 +94,7 @@ impl<'a> Reader<'a> {
             None => (trimmed.split(" #").next().unwrap_or_default().trim(), None),
         };
         if let Some(text) = bad_name(name) {
-            return self.problem(start, text);
+            return self.problem(text);
         }
         let value = match value {
             None => (self.lookup)(name),
@@ -97,7 +102,7 @@ impl<'a> Reader<'a> {
             Some(value) if value.starts_with('#') && !trimmed.contains("=#") => Some(String::new()),
             Some(value) => {
                 let end = value.find(" #").or_else(|| value.find("\t#")).unwrap_or(value.len());
-                self.expand(start, value[..end].trim_end())
+                self.expand(value[..end].trim_end())
             }
         };
         self.parsed.found.extend(value.map(|value| (name.to_owned(), value)));
@@ -121,26 +126,23 @@ impl<'a> Reader<'a> {
             closes
         });
         let Some(end) = end else {
-            self.problem(
-                all,
-                format!("the quote of {} is not closed: add {quote} at its end", quoted(value)),
-            );
+            self.problem(format!("the quote of {} is not closed: add {quote} at its end", quoted(value)));
             return None;
         };
         let inner = &all[1..=end];
         self.rest = &all[end + 2..];
         let after = self.rest_of_line().trim();
         if !after.is_empty() && !after.starts_with('#') {
-            self.problem(all, format!("{} follows a closed quote: quote the whole value", quoted(after)));
+            self.problem(format!("{} follows a closed quote: quote the whole value", quoted(after)));
             return None;
         }
         match quote {
-            '"' => self.expand(all, &unescape(inner)),
+            '"' => self.expand(&unescape(inner)),
             _ => Some(inner.replace("\\'", "'").replace("\r\n", "\n")),
         }
     }
 
-    fn expand(&mut self, at: &str, value: &str) -> Option<String> {
+    fn expand(&mut self, value: &str) -> Option<String> {
         let is_too_large = || self.added.get() > MOST_ADDED;
         let lookup = |name: &str| {
             if is_too_large() {
@@ -153,38 +155,28 @@ impl<'a> Reader<'a> {
         match expand(value, &lookup) {
             _ if is_too_large() => {
                 let most = MOST_ADDED >> 20;
-                self.problem(
-                    at,
-                    format!(
-                        "variables add more than {most} MB to the values: check how they refer to each other"
-                    ),
-                );
+                self.problem(format!(
+                    "variables add more than {most} MB to the values: check how they refer to each other"
+                ));
                 self.rest = "";
                 None
             }
             Ok(Expanded { text, unset }) => {
-                let line = self.line_of(at);
+                let line = self.number;
                 self.parsed.unset.extend(unset.into_iter().map(|name| (line, name)));
                 Some(text)
             }
             Err(problems) => {
                 for text in problems {
-                    self.problem(at, format!("{text} (in single quotes `$` has no meaning)"));
+                    self.problem(format!("{text} (in single quotes `$` has no meaning)"));
                 }
                 None
             }
         }
     }
 
-    fn problem(&mut self, at: &str, text: String) {
-        let line = self.line_of(at);
-        self.parsed.problems.push(Problem { line, text });
-    }
-
-    /// Returns the number of the line at which the rest `at` of the text begins.
-    fn line_of(&self, at: &str) -> u32 {
-        let before = &self.text[..self.text.len() - at.len()];
-        u32::try_from(before.matches('\n').count()).unwrap_or(u32::MAX - 1) + 1
+    fn problem(&mut self, text: String) {
+        self.parsed.problems.push(Problem { line: self.number, text });
     }
 }
 
@@ -268,12 +260,21 @@ mod tests {
             ("\n\na b=1", 3, "invalid variable name `a b`"),
             ("A=1\nB=\"x\nC=2", 2, "the quote of `\"x` is not closed"),
             ("A=\"x\" y", 1, "`y` follows a closed quote"),
+            ("A='x\n\ny'\nB='\n' z", 4, "`z` follows a closed quote"),
             ("=x", 1, "invalid variable name ``"),
         ] {
             let problems = parse(text, &lookup).problems;
             assert!(problems[0].text.starts_with(expected), "{text}: {problems:?}");
             assert_eq!(problems[0].line, line, "{text}");
         }
+    }
+
+    /// Counting the lines from the start for each variable would take hours.
+    #[test]
+    fn a_long_file_is_read_once() {
+        let lines = 300_000;
+        let problems = parse(&("A=1\n".repeat(lines) + "="), &lookup).problems;
+        assert_eq!(problems[0].line as usize, lines + 1);
     }
 
     #[test]
