@@ -32,5 +32,7 @@ pub use reader::Reader;
 pub use repository::{Access, Repository, User};
 pub use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile, SnapshotId};
 pub use rustic_core::{DataId, ReadSource, ReadSourceEntry, RusticResult, TreeId, jiff};
+#[cfg(any(test, fuzzing))]
+pub use sftp::fuzz;
 pub use side_folder::SideFolder;
 pub use writer::{BLOB_MIN, ChangedFile, Failures, Kind, Writer};

@@ -1,5 +1,7 @@
 //! [`Sftp`]: a repository on an SFTP server, reached with the program `ssh`. A lost connection is opened again.
 
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod session;
 mod wire;
 
@@ -18,6 +20,8 @@ use crate::store::{HOST_KEYS, Login, Part, Store, clean, value};
 use session::Session;
 
 const ATTEMPTS: u32 = 3;
+/// Most levels of folders in a listing. A repository has two; a link that the server follows can make them endless.
+const DEEPEST: usize = 16;
 const FOLDERS: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
 
 pub(crate) struct Sftp {
@@ -169,10 +173,19 @@ fn make(session: &mut Session, path: &str) -> io::Result<()> {
     session.make_folder(path).or_else(|e| session.look(path).map(drop).map_err(|_| e))
 }
 
-fn add_files(session: &mut Session, folder: &str, files: &mut Vec<(String, u64)>) -> io::Result<()> {
+/// `depth`: number of folders between the listed one and this one.
+fn add_files(
+    session: &mut Session,
+    folder: &str,
+    depth: usize,
+    files: &mut Vec<(String, u64)>,
+) -> io::Result<()> {
+    if depth > DEEPEST {
+        return Err(io::Error::other(format!("{folder} is nested too deeply for a repository: remove it")));
+    }
     for (name, about) in found(session.list(folder))?.unwrap_or_default() {
         match about.is_folder {
-            true => add_files(session, &format!("{folder}/{name}"), files)?,
+            true => add_files(session, &format!("{folder}/{name}"), depth + 1, files)?,
             false => files.push((name, about.size)),
         }
     }
@@ -191,7 +204,7 @@ impl Store for Sftp {
     fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
         self.run(|session| {
             let mut files = Vec::new();
-            add_files(session, &self.path(folder), &mut files)?;
+            add_files(session, &self.path(folder), 0, &mut files)?;
             Ok(files)
         })
     }
@@ -292,6 +305,28 @@ mod tests {
         store.remove("config").unwrap();
         store.remove("config").unwrap();
         assert_eq!(store.read("config", None).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn replies_cannot_make_a_call_endless_or_its_result_wrong() {
+        use fuzz::{END, HANDLE, OK, folder_entry, framed};
+        use wire::kind;
+        let server = |replies: &[&[u8]]| fuzz::session(fuzz::stream(&framed(replies))).unwrap();
+        let data = |length: u8| [&[kind::DATA, 0, 0, 0, length][..], &vec![7; length.into()]].concat();
+        assert_eq!(server(&[HANDLE, &data(1), &data(1), OK]).read("f", 0, 2).unwrap(), [7, 7]);
+        for wrong in [0, 3] {
+            let mut session = server(&[HANDLE, &data(wrong), OK]);
+            assert_eq!(session.read("f", 0, 2).unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+            assert!(!session.is_lost(), "the handle was closed after {wrong} bytes");
+        }
+        assert_eq!(server(&[HANDLE]).read("f", 0, 1 << 62).unwrap_err().kind(), io::ErrorKind::OutOfMemory);
+        assert!(
+            server(&[&[kind::ATTRS, 0x80, 0, 0, 0, 0x80, 0, 0, 0]]).look("f").is_err(),
+            "2^31 extensions"
+        );
+        let entry = folder_entry(true);
+        let endless = add_files(&mut server(&[HANDLE, &entry, END, OK].repeat(100)), "d", 0, &mut Vec::new());
+        assert!(endless.unwrap_err().to_string().contains("nested too deeply"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! server is as fast as its line.
 
 use std::io::{self, BufReader, Read, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use super::wire::{About, Fields, kind, malformed, put};
 
@@ -18,9 +18,10 @@ const RENAME: &[u8] = b"posix-rename@openssh.com";
 const SYNC: &[u8] = b"fsync@openssh.com";
 
 pub(super) struct Session {
-    child: Child,
-    to: ChildStdin,
-    from: BufReader<ChildStdout>,
+    /// Program at the other end of `to` and `from`.
+    child: Option<Child>,
+    to: Box<dyn Write + Send>,
+    from: Box<dyn Read + Send>,
     next: u32,
     is_lost: bool,
     /// The server can replace a file by another in one step.
@@ -61,7 +62,15 @@ impl Session {
         let (Some(to), Some(from)) = (child.stdin.take(), child.stdout.take()) else {
             return Err(io::Error::other("connect to the server"));
         };
-        let from = BufReader::with_capacity(PIECE * 2, from);
+        Session::begin(Some(child), Box::new(to), Box::new(BufReader::with_capacity(PIECE * 2, from)))
+    }
+
+    /// Greets the server.
+    pub(super) fn begin(
+        child: Option<Child>,
+        to: Box<dyn Write + Send>,
+        from: Box<dyn Read + Send>,
+    ) -> io::Result<Session> {
         let mut session =
             Session { child, to, from, next: 0, is_lost: false, can_replace: false, can_sync: false };
         let greeted = session.greet();
@@ -93,9 +102,10 @@ impl Session {
     /// Ends the program, and returns its error message.
     pub(super) fn reason(&mut self) -> Option<io::Error> {
         self.is_lost = true;
-        let _ended = self.child.kill(); // fails if it has ended
+        let child = self.child.as_mut()?;
+        let _ended = child.kill(); // fails if it has ended
         let mut text = String::new();
-        self.child.stderr.take()?.read_to_string(&mut text).ok()?;
+        child.stderr.take()?.read_to_string(&mut text).ok()?;
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let is_refused = text.contains("Permission denied") || text.contains("verification failed");
         let kind =
@@ -228,9 +238,13 @@ impl Session {
     }
 
     pub(super) fn read(&mut self, path: &str, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        // The length may be that which the server has reported.
+        let mut data = Vec::new();
+        data.try_reserve_exact(usize::try_from(length).unwrap_or(usize::MAX)).map_err(|_| {
+            io::Error::new(io::ErrorKind::OutOfMemory, format!("{path} has {length} bytes, too many to read"))
+        })?;
         let rest = [READ.to_be_bytes(), 0u32.to_be_bytes()].concat();
         let handle = self.open_path(kind::OPEN, path, &rest)?;
-        let mut data = Vec::with_capacity(usize::try_from(length).map_err(io::Error::other)?);
         let mut failed = None;
         while failed.is_none() && (data.len() as u64) < length {
             // A server may answer with less than requested: what follows is requested again.
@@ -244,9 +258,13 @@ impl Session {
                 let wanted = u32::try_from(*wanted).map_err(io::Error::other)?;
                 self.send(kind::READ, &[&handle[..], &at.to_be_bytes(), &wanted.to_be_bytes()].concat())?;
             }
-            for (number, (at, _)) in (0u32..).zip(pieces) {
+            for (number, (at, wanted)) in (0u32..).zip(pieces) {
                 match self.answer(first.wrapping_add(number), kind::DATA) {
-                    Ok(answer) if at == offset + data.len() as u64 => data.extend(Fields(&answer).text()?),
+                    Ok(answer) if at == offset + data.len() as u64 => match Fields(&answer).text() {
+                        // After an empty piece, the same request would be repeated without end.
+                        Ok(piece) if (1..=wanted).contains(&(piece.len() as u64)) => data.extend(piece),
+                        _ => drop(failed.get_or_insert(malformed())),
+                    },
                     Ok(_) => {}
                     Err(e) if self.is_lost => return Err(e),
                     Err(e) => drop(failed.get_or_insert(e)),
@@ -293,15 +311,18 @@ impl Session {
 
     #[cfg(test)]
     pub(super) fn kill(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        let child = self.child.as_mut().unwrap();
+        child.kill().unwrap();
+        child.wait().unwrap();
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        let _ended = self.child.kill(); // fails if it has ended
-        let _reaped = self.child.wait();
+        if let Some(child) = &mut self.child {
+            let _ended = child.kill(); // fails if it has ended
+            let _reaped = child.wait();
+        }
     }
 }
 

@@ -83,8 +83,8 @@ impl<'a> Fields<'a> {
             self.take(8)?;
         }
         if has >> 31 == 1 {
-            for _ in 0..self.number()? * 2 {
-                self.text()?;
+            for _ in 0..self.number()? {
+                let (_name, _value) = (self.text()?, self.text()?);
             }
         }
         Ok(about)
