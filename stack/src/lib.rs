@@ -14,6 +14,8 @@ mod decode;
 pub mod document;
 mod env_file;
 mod extension;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod interpolate;
 mod load;
 mod message;

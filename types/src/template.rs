@@ -7,6 +7,8 @@ mod error;
 mod eval;
 mod format;
 mod function;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod parse;
 pub mod task;
 #[cfg(test)]

@@ -52,6 +52,12 @@ pub const ARM64: &[Need] = &[
     need("libc6-dev-arm64-cross", "/usr/aarch64-linux-gnu/include/stdlib.h", "C library for arm64"),
 ];
 
+pub const FUZZ: &[Need] = &[
+    need("g++", "c++", "compiles libFuzzer"),
+    need("bubblewrap", "bwrap", "hides the machine's files and network from a fuzz target"),
+    need("util-linux", "setpriv", "runs a fuzz target without privileges, and limits its memory"),
+];
+
 pub const BENCH: &[Need] = &[
     need("nftables", "nft", "flushes and lists firewall rules"),
     need("chromium", "chromium", "browser for the web interface"),

@@ -2,6 +2,7 @@
 //!
 //! To add one, add a row to [`PROOFS`].
 
+mod fuzz;
 mod quick_start;
 mod reader;
 mod shutdown;
@@ -257,8 +258,12 @@ pub fn run(words: &[&str]) -> Result<()> {
     Ok(())
 }
 
+fn all() -> impl Iterator<Item = &'static Proof> {
+    PROOFS.iter().chain(fuzz::PROOFS)
+}
+
 fn help() -> String {
-    let proofs = PROOFS.iter().map(|proof| format!("\n  {:<20} {}", proof.name, proof.about));
+    let proofs = all().map(|proof| format!("\n  {:<20} {}", proof.name, proof.about));
     format!("{HELP}\n{}", proofs.collect::<String>())
 }
 
@@ -266,13 +271,10 @@ fn help() -> String {
 fn select(names: &[&str]) -> Result<Vec<&'static Proof>> {
     let is_named =
         |proof: &Proof, name: &str| proof.name == name || proof.name.split('/').next() == Some(name);
-    if let Some(name) = names.iter().find(|name| !PROOFS.iter().any(|proof| is_named(proof, name))) {
+    if let Some(name) = names.iter().find(|name| !all().any(|proof| is_named(proof, name))) {
         bail!("unknown argument {name}\n\n{}", help());
     }
-    Ok(PROOFS
-        .iter()
-        .filter(|proof| names.is_empty() || names.iter().any(|name| is_named(proof, name)))
-        .collect())
+    Ok(all().filter(|proof| names.is_empty() || names.iter().any(|name| is_named(proof, name))).collect())
 }
 
 struct Row {
@@ -352,7 +354,7 @@ mod tests {
             |names: &[&str]| select(names).map(|all| all.iter().map(|one| one.name).collect::<Vec<_>>());
         assert_eq!(selected(&["machines/arm64"]).unwrap(), ["machines/arm64"]);
         assert!(selected(&["machines"]).unwrap().contains(&"machines/debian13"));
-        assert_eq!(selected(&[]).unwrap().len(), PROOFS.len());
+        assert_eq!(selected(&[]).unwrap().len(), all().count());
         for unknown in ["machine", "arm64", "machines/debian", "--fast"] {
             assert!(selected(&["machines", unknown]).is_err(), "{unknown}");
         }

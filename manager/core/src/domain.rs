@@ -15,3 +15,6 @@ pub mod exposure;
 pub mod label_domain;
 pub(crate) mod port;
 pub(crate) mod traefik;
+
+#[cfg(any(test, fuzzing))]
+pub use traefik::fuzz;

@@ -8,6 +8,8 @@
 //! Only the process that created a file appends to it: [`Log::open`] rewrites the last file and then starts a new
 //! segment.
 
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod record;
 mod recover;
 mod segment;

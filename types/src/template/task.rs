@@ -13,7 +13,7 @@ use crate::task::Task;
 use crate::task::placement::Platform;
 
 /// Most steps for a setting of a task: as many as the longest variable of Linux has bytes.
-const SETTING: usize = 1 << 17;
+pub(super) const SETTING: usize = 1 << 17;
 /// Most steps for a name, which managers determine for each task that they place.
 const NAME: usize = 1 << 12;
 /// Most steps for the content of a secret or config.

@@ -1,6 +1,8 @@
 //! [`Schedule`]: the times at which something is done again and again, as in crontab(5), in a time zone.
 
 mod field;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod words;
 
 use std::fmt;

@@ -5,6 +5,8 @@
 //! contains the stages. [`Report`] describes a Dockerfile without building it.
 
 mod flags;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod instruction;
 mod lines;
 mod lint;

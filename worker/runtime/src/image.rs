@@ -20,6 +20,8 @@ mod error;
 mod event;
 mod export;
 mod flight;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod index;
 mod ingest;
 mod lease;

@@ -9,6 +9,8 @@
 mod access;
 mod constraint;
 pub(crate) mod file;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod guard;
 mod middleware;
 pub(crate) mod proxy;

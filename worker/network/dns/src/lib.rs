@@ -33,6 +33,8 @@
 
 mod flood;
 mod forward;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod handler;
 mod listener;
 mod message;

@@ -48,6 +48,8 @@ pub use client::Proxy;
 pub use counter::{Counters, LATENCIES_MS};
 pub use message::{Certificate, Reply, Request, own_build};
 pub use program::main;
+#[cfg(any(test, fuzzing))]
+pub use proxy_protocol::fuzz;
 
 /// First argument of `swarmd` for this process.
 pub const ARGUMENT: &str = "--https";

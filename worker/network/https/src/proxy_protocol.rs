@@ -1,6 +1,9 @@
 //! The PROXY protocol of haproxy, versions 1 and 2: a trusted balancer that does not decrypt connections sends the address of
 //! the client before anything else.
 
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
+
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use nix::time::{ClockId, clock_gettime};
 use proptest::prelude::*;
 
+use super::fuzz::read;
 use super::*;
 
 /// Pieces to nest, to leave open and to repeat.
@@ -58,26 +59,6 @@ const PIECES: &[&str] = &[
     "\0",
     "\u{feff}",
 ];
-
-/// Parses a file and expands variables in all of its text, as a build does.
-fn read(text: &str) -> Result<usize, DockerfileError> {
-    let file = Dockerfile::parse(text)?;
-    let value = |name: &str| (name == "A").then(|| "aaaa/b*".repeat(30));
-    let steps = file.args.iter().chain(file.stages.iter().flat_map(|stage| &stage.steps));
-    let expanded = steps.map(|step| {
-        let of_line = |why| DockerfileError::new(step.line, why);
-        let documents = match &step.instruction {
-            Instruction::Copy(copy) => copy.here_docs.as_slice(),
-            _ => &[],
-        };
-        let texts = documents.iter().map(|doc| expand_document(&doc.content, &value));
-        let texts = texts.chain([expand(&step.text, file.escape, &value)]);
-        texts.map(|text| text.map(|text| text.len()).map_err(of_line)).sum::<Result<usize, _>>()
-    });
-    let length = expanded.sum::<Result<usize, _>>()?;
-    let args = file.global_args(&Default::default())?;
-    file.needed(file.stages.len() - 1, &args).map(|_| length)
-}
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
