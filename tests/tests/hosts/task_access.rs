@@ -151,25 +151,34 @@ fn from_its_worker(h: &Hosts) {
     h.refused("w1", "exec web.7 true", "workers only know their own tasks");
 }
 
+/// Returns the resident memory of a host's daemon, in KiB.
+fn daemon_memory(h: &Hosts, host: &str) -> u64 {
+    let pid = h.cluster.daemon_pid(host).unwrap_or_else(|| panic!("{host} has no daemon"));
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    line.and_then(|line| line.trim().strip_suffix(" kB")?.parse().ok())
+        .unwrap_or_else(|| panic!("no VmRSS for the daemon of {host}: {status}"))
+}
+
 /// The program waits for a slow reader; the hosts buffer only little.
 fn slow_reader(h: &Hosts, host: &str) {
-    let memory = || {
-        ["m1", "m2", "m3", "w1"].map(|host| {
-            let status = h.sh(host, "cat /proc/$(pgrep -xo swarmd)/status").out;
-            let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or("0");
-            line.trim().trim_end_matches(" kB").parse::<u64>().unwrap_or(0)
-        })
-    };
+    let nodes = ["m1", "m2", "m3", "w1"];
+    let memory = || nodes.map(|node| daemon_memory(h, node));
     let before = memory();
     let mut command = h.ctl_command(host, "exec web.1 busybox head -c 50000000 /dev/zero");
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut stdout = child.stdout.take().unwrap();
     let mut first = vec![0; 1 << 20];
     stdout.read_exact(&mut first).unwrap();
-    std::thread::sleep(Duration::from_secs(1));
-    let after = memory();
-    for (before, after) in before.iter().zip(&after) {
-        assert!(after.saturating_sub(*before) < 30_000, "KiB before {before}, after {after}");
+    // After a fixed time, a busy machine may not have transferred enough to exceed the limit.
+    let mut after = memory();
+    until("the buffers have stopped growing", || {
+        std::thread::sleep(Duration::from_secs(1));
+        let last = std::mem::replace(&mut after, memory());
+        last.iter().zip(after).all(|(last, now)| now < last + 500)
+    });
+    for ((node, before), after) in nodes.into_iter().zip(before).zip(after) {
+        assert!(after.saturating_sub(before) < 30_000, "{node}: {before} KiB before, {after} KiB after");
     }
     let rest = std::io::copy(&mut stdout, &mut std::io::sink()).unwrap();
     assert_eq!(rest + (1 << 20), 50_000_000);
