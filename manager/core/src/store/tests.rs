@@ -293,8 +293,8 @@ fn a_hundred_thousand_tasks_fit() {
     const TASKS: u64 = 100_000;
     #[allow(clippy::disallowed_methods)] // The test reads the memory use that the kernel reports.
     let resident = || -> u64 {
-        let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-        statm.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0) * 4096
+        let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
+        statm.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096
     };
     let mut store = with_service(TASKS);
     let before = resident();

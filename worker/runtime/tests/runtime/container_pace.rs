@@ -53,10 +53,11 @@ async fn pace() {
 /// Returns the lowest and the highest proportional set size of the processes, in KiB.
 fn memory_of(pids: &[i32]) -> (u64, u64) {
     let pss = |pid: &i32| {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
-        let line = text.lines().find_map(|l| l.strip_prefix("Pss:"));
-        line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).unwrap_or_default()
+        // A process that has exited since it was listed is left out.
+        let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
+        let line = text.lines().find_map(|l| l.strip_prefix("Pss:"))?;
+        Some(line.trim().trim_end_matches(" kB").parse::<u64>().expect("a size in kB"))
     };
-    let all: Vec<u64> = pids.iter().map(pss).collect();
-    (all.iter().copied().min().unwrap_or_default(), all.iter().copied().max().unwrap_or_default())
+    let all: Vec<u64> = pids.iter().filter_map(pss).collect();
+    all.iter().copied().min().zip(all.iter().copied().max()).expect("no supervisor was measured")
 }
