@@ -444,11 +444,10 @@ impl v1::control_server::Control for ControlApi {
             (view, watch::Updates::All(notifications), None)
         } else {
             let id = service::resolve(&state.view(), &request.service)?.id;
-            let updates = watch::Updates::Service(id, state.service_watches.subscribe(id));
-            // Only a view from after the subscription leaves no gap. The service may be gone in it.
-            let view = state.view();
+            let (view, updates) = state.watch_service(id);
+            // The service may have been removed meanwhile.
             service::resolve(&view, id.as_str())?;
-            (view, updates, Some(id))
+            (view, watch::Updates::Service(id, updates), Some(id))
         };
         let (shared, version) = (self.shared.clone(), view.version());
         let mut events =

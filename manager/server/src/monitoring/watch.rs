@@ -1,4 +1,4 @@
-//! Watches: the present state, then every change, without a gap.
+//! Watches: the present state, then every change, without a gap or a duplicate.
 
 mod by_service;
 

@@ -10,13 +10,14 @@ use swarm_manager_raft::StateMachine;
 use swarm_manager_raft::node::{Response, RestoreError, SnapshotSource};
 use swarm_proto::{level, snapshot, v1};
 use swarm_types::cluster::Cluster;
+use swarm_types::id::ServiceId;
 use swarm_types::time::Timestamp;
 use tokio::sync::{broadcast, mpsc};
 
 use crate::codec::{self, SnapshotReader, SnapshotWriter};
 use crate::monitoring::audit::{AuditLog, Records};
 use crate::monitoring::events::History;
-use crate::monitoring::watch::{self, Notification, ServiceWatches};
+use crate::monitoring::watch::{self, Notification, ServiceWatch, ServiceWatches};
 
 /// Result of applying a transaction: nothing, or the reason why it was rejected.
 pub type Verdict = Result<(), Rejected>;
@@ -42,7 +43,8 @@ pub struct ClusterState {
     view: ArcSwap<View>,
     notifications: broadcast::Sender<Notification>,
     /// Watches of single services.
-    pub(crate) service_watches: ServiceWatches,
+    service_watches: ServiceWatches,
+    /// Also locked while a view and its events are published, so that a new subscriber gets a change in only one of them.
     leader: Mutex<Option<mpsc::UnboundedSender<Vec<Applied>>>>,
     /// The events that users can list.
     pub(crate) history: Arc<History>,
@@ -109,10 +111,16 @@ impl ClusterState {
         }
     }
 
-    /// Returns a view, and all updates after it (the view may already contain the first of them).
+    /// Returns a view, and exactly the updates after it.
     pub fn watch(&self) -> (View, broadcast::Receiver<Notification>) {
-        let notifications = self.notifications.subscribe();
-        (self.view(), notifications)
+        let _publishing = swarm_sys::lock(&self.leader);
+        (self.view(), self.notifications.subscribe())
+    }
+
+    /// Does the same as [`ClusterState::watch`], with the updates of one service and its tasks.
+    pub(crate) fn watch_service(&self, service: ServiceId) -> (View, ServiceWatch) {
+        let _publishing = swarm_sys::lock(&self.leader);
+        (self.view(), self.service_watches.subscribe(service))
     }
 
     /// Notifies watchers of a change that is not committed.
@@ -155,14 +163,12 @@ impl ClusterState {
     fn publish(&self, view: View, applied: Vec<Applied>) {
         self.notify_settings(&view);
         self.history.add(&applied);
-        // The lock makes the updates of view and events atomic for `attach_leader`.
         let leader = self.leader.lock().expect("no code panics while it holds the leader's line");
         self.view.store(Arc::new(view));
         if let Some(leader) = leader.as_ref() {
             // A driver that has just ended needs no events.
             let _ended = leader.send(applied.clone());
         }
-        drop(leader);
         for event in applied.into_iter().flat_map(|a| a.events) {
             self.announce(Notification::Committed(event));
         }
@@ -315,7 +321,9 @@ fn read_snapshot(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
     use swarm_manager_core::store::Draft;
+    use swarm_types::task::Task;
     use swarm_types::testing;
     use swarm_types::time::Timestamp;
 
@@ -325,6 +333,34 @@ mod tests {
         let response = machine.apply(index, 1, &codec::encode(&draft.into_transaction()));
         machine.applied(index);
         *response.downcast::<Verdict>().expect("the machine answers with a verdict")
+    }
+
+    #[test]
+    fn a_watch_that_begins_during_a_change_gets_it_once() {
+        let (state, mut machine) = ClusterState::new();
+        let service = ServiceId::from("web");
+        let task =
+            |number: u32| Task { id: format!("t{number:05}").as_str().into(), service, ..Task::default() };
+        let published = || {
+            while state.view().version() == 0 {
+                std::thread::yield_now();
+            }
+            &state
+        };
+        let (all, mut one) = std::thread::scope(|scope| {
+            let all = scope.spawn(|| published().watch().1);
+            let one = scope.spawn(|| published().watch_service(service).1);
+            applied(&mut machine, 1, |draft| {
+                (0..10_000).for_each(|number| assert!(draft.put_task(task(number))))
+            })
+            .unwrap();
+            (all.join().unwrap(), one.join().unwrap())
+        });
+        assert_eq!(
+            (all.len(), one.next().now_or_never().is_some()),
+            (0, false),
+            "events that the view contains"
+        );
     }
 
     #[test]
