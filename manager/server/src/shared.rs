@@ -124,11 +124,22 @@ impl Shared {
         decide: impl Fn(&mut Draft, &mut Context<'_>) -> Result<T, Denied>,
     ) -> Result<T, Status> {
         let mut last = Status::aborted("the command was not applied: try again");
+        let mut is_current = false;
         for _ in 0..WRITE_ATTEMPTS {
             let mut draft = crate::call::user_rights::draft(&self.state, self.now());
             let mut ids = IdSource::new(self.new_seed());
             let mut context = Context { now: draft.now(), ids: &mut ids };
-            let answer = decide(&mut draft, &mut context).map_err(|e| {
+            let decided = decide(&mut draft, &mut context);
+            // The log checks a change, but not a rejection or "nothing to do": a replaced leader would base these on an
+            // outdated view.
+            if !is_current && (decided.is_err() || draft.is_empty()) {
+                self.barrier().await?;
+                is_current = true;
+                if self.state.view().version() != draft.base().version() {
+                    continue;
+                }
+            }
+            let answer = decided.map_err(|e| {
                 status::denied(&crate::level::with_demotions(draft.base(), self.state.level(), e))
             })?;
             crate::call::user_rights::check_changes(&mut draft)?;

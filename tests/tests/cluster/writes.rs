@@ -206,6 +206,23 @@ async fn without_a_quorum_the_answer_says_how_many_are_missing() {
     assert!(info.warnings.iter().any(|w| w.contains("no leader")), "{:?}", info.warnings);
 }
 
+/// It cannot know that no other leader has removed or changed the service.
+#[tokio::test]
+async fn a_leader_without_a_quorum_neither_rejects_nor_confirms_a_command() {
+    let mut cluster = Cluster::start(2, 0).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let (mut control, mut other) = (cluster.host(&leader).control(), cluster.host(&leader).control());
+    let reference = create(&mut control, "web").await.unwrap();
+    let entry = control.get_service(v1::GetServiceRequest { reference }).await.unwrap().into_inner().entry;
+    let v1::Service { id, meta, spec, .. } = entry.unwrap().service.unwrap();
+    let same =
+        v1::UpdateServiceRequest { service_id: id, version: meta.unwrap().version, spec, rollback: false };
+    cluster.host_mut(&follower).kill().await;
+    let (created, updated) = tokio::join!(create(&mut control, "web"), other.update_service(same));
+    let codes = [created.err(), updated.err()].map(|error| error.map(|status| status.code()));
+    assert_eq!(codes, [Some(Code::Unavailable); 2]);
+}
+
 #[tokio::test]
 async fn followers_answer_for_the_leader() {
     let cluster = Cluster::start(3, 1).await;
