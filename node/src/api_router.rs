@@ -28,6 +28,8 @@ const NOT_A_MANAGER: &str = "This node is not a swarm manager. Worker nodes can'
 const NOT_IN_A_SWARM: &str = "This node is not a swarm manager. Use \"swarmctl init\" or \"swarmctl join\" to connect \
      this node to swarm and try again.";
 
+const RESTARTING: &str = "the daemon is starting or shutting down";
+
 /// Time limit for calls of this machine's clients that come while the daemon starts.
 const START_LIMIT: Duration = Duration::from_secs(10);
 
@@ -98,6 +100,10 @@ impl ManagerCalls {
     pub(crate) fn set_refusal(&self, status: tonic::Status) {
         self.trouble.store(Some(Arc::new(status)));
     }
+    /// Called before the manager stops with the daemon, so that callers do not take this node for a worker.
+    pub(crate) fn set_stopping(&self) {
+        self.set_refusal(restarting());
+    }
     pub(crate) fn trouble(&self) -> Option<Arc<tonic::Status>> {
         self.trouble.load_full()
     }
@@ -118,6 +124,7 @@ impl ManagerCalls {
         let trouble = self.trouble();
         let refused = |usual: &str| match &trouble {
             Some(why) => tonic::Status::clone(why),
+            None if !*self.is_started.borrow() => restarting(),
             None => Refusal::NotAManager.mark(tonic::Status::failed_precondition(usual)),
         };
         let Some(place) = self.place.load_full() else { return refused(NOT_IN_A_SWARM) };
@@ -127,6 +134,10 @@ impl ManagerCalls {
         }
         status
     }
+}
+
+fn restarting() -> tonic::Status {
+    Refusal::NoLeader.mark(tonic::Status::unavailable(RESTARTING))
 }
 
 impl Place {
@@ -240,5 +251,20 @@ impl Service<http::Request<Body>> for ApiRouter {
                 None => Ok(manager.refusal().into_http()),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_starts_or_stops_does_not_deny_its_role() {
+        let calls = ManagerCalls::default();
+        assert_eq!(Refusal::of(&calls.refusal()), Some(Refusal::NoLeader));
+        calls.set_started(true);
+        assert_eq!(Refusal::of(&calls.refusal()), Some(Refusal::NotAManager));
+        calls.set_stopping();
+        assert_eq!(Refusal::of(&calls.refusal()), Some(Refusal::NoLeader));
     }
 }

@@ -282,6 +282,9 @@ impl Node {
                     shutdown::with_more_time(Box::pin(active.hand_over_tasks(&self.machine))).await;
                 }
                 Box::pin(active.extend_leases(&self.machine, ends_machine)).await;
+                if active.manager.is_some() {
+                    self.machine.manager_calls.set_stopping();
+                }
                 active.pause(&self.machine).await;
             }
             Phase::Locked(locked) => locked.pause().await,

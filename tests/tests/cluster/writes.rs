@@ -7,6 +7,7 @@ use futures::StreamExt;
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, Control, Host, PATIENCE, capture, eventually, patient, service};
 use swarm_types::cluster::ClusterSpec;
+use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 use v1::watch_message::Message;
 
@@ -65,6 +66,31 @@ async fn no_acknowledged_write_is_lost_when_the_leader_dies() {
             if acknowledged.is_subset(&found) { Ok(()) } else { Err(format!("{} found", found.len())) }
         })
         .await;
+    }
+}
+
+/// Until the election, the follower forwards calls to a daemon whose manager is stopping or starting.
+#[tokio::test]
+async fn a_follower_does_not_pass_on_the_errors_of_a_restarting_leader() {
+    let mut cluster = Cluster::start(3, 0).await;
+    for _ in 0..3 {
+        let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+        let (control, restarted) = (cluster.host(&follower).control(), CancellationToken::new());
+        let restart = async {
+            cluster.host_mut(&leader).stop().await;
+            cluster.host_mut(&leader).start().await;
+            restarted.cancel();
+        };
+        let reads = futures::stream::repeat(control)
+            .take_until(restarted.cancelled())
+            .map(|mut control| async move { control.get_cluster(v1::GetClusterRequest {}).await.err() });
+        let ((), errors) = tokio::join!(restart, reads.buffer_unordered(8).collect::<Vec<_>>());
+        for status in errors.into_iter().flatten() {
+            let is_about_the_leader =
+                status.code() == Code::FailedPrecondition || status.message().contains("shutting down");
+            assert!(!is_about_the_leader, "{status:?}");
+        }
+        cluster.all_ready(3).await;
     }
 }
 

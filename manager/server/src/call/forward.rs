@@ -139,7 +139,7 @@ where
 /// A call that got no answer.
 struct Lost {
     status: Status,
-    /// True if the leader may have received the call.
+    /// True if the leader may have processed the call.
     sent: bool,
 }
 
@@ -200,12 +200,21 @@ async fn pass_on(channel: &Channel, addr: &str, mut request: Request) -> Result<
     crate::call::user_rights::pass_on(&mut request).map_err(|status| Lost { status, sent: false })?;
     // The identity of this connection's client does not apply to the next connection.
     request.extensions_mut().clear();
-    channel.clone().oneshot(request).await.map_err(|e| {
+    let response = channel.clone().oneshot(request).await.map_err(|e| {
         let cause = std::error::Error::source(&e).map(|s| format!(": {s}")).unwrap_or_default();
         let (text, sent) = (format!("forward the call to the leader at {addr}: {e}{cause}"), !never_left(&e));
         let status = if sent { Status::deadline_exceeded(text) } else { Status::unavailable(text) };
         Lost { status, sent }
-    })
+    })?;
+    // The manager at `addr` is stopping or starting, or has lost its role. Its successor can process the call.
+    match Status::from_header_map(response.headers()).map(|status| (Refusal::of(&status), status)) {
+        Some((Some(Refusal::NoLeader), status)) => Err(Lost { status, sent: false }),
+        Some((Some(Refusal::NotAManager), _)) => {
+            let status = Status::unavailable(format!("the manager at {addr} is no longer the leader"));
+            Err(Lost { status, sent: false })
+        }
+        _ => Ok(response),
+    }
 }
 
 /// True if there was no connection: the call cannot have reached the leader.
