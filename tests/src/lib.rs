@@ -1,7 +1,9 @@
 //! Tests that need several crates: clusters in one process, and clusters of real hosts. The simulator is in `tests/sim`.
 //!
-//! [`harness`] runs real daemons without containers, and [`hosts`] runs complete clusters.
+//! [`harness`] runs real daemons without containers, and [`hosts`] runs complete clusters. [`history`] checks what
+//! concurrent clients have observed.
 
 pub mod acme;
 pub mod harness;
+pub mod history;
 pub mod hosts;

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
 use swarm_identity::credentials::Credentials;
 use swarm_node::MetricsSettings;
 use swarm_node::Settings;
@@ -17,12 +16,11 @@ use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_node_client::LocalNodeClient;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_worker_agent::fake::FakeExecutor;
-use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use super::clock::TestClock;
 use super::{eventually, next_ip};
@@ -170,12 +168,7 @@ impl Host {
 
     /// Connects to the local socket.
     pub fn channel(&self) -> Channel {
-        let socket = self.socket();
-        let connector = tower::service_fn(move |_| {
-            let socket = socket.clone();
-            async move { UnixStream::connect(socket).await.map(TokioIo::new) }
-        });
-        Endpoint::from_static("http://swarmd").connect_with_connector_lazy(connector)
+        super::wire::local_channel(self.socket())
     }
 
     /// Returns a client of this machine's API.

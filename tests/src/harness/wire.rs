@@ -1,5 +1,6 @@
 //! Connections of foreign clients: with any certificate or none, and with any bytes.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -10,13 +11,22 @@ use swarm_identity::pin::PinnedClient;
 use swarm_identity::tls::TlsIdentity;
 use swarm_identity::token::JoinToken;
 use swarm_types::time::Clock;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::PATIENCE;
+
+/// Returns a channel to a daemon's local socket, which connects when it is used.
+pub fn local_channel(socket: PathBuf) -> Channel {
+    let connector = tower::service_fn(move |_| {
+        let socket = socket.clone();
+        async move { UnixStream::connect(socket).await.map(TokioIo::new) }
+    });
+    Endpoint::from_static("http://swarmd").connect_with_connector_lazy(connector)
+}
 
 /// Connects with a certificate.
 ///

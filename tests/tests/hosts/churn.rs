@@ -1,6 +1,7 @@
 //! Random changes of services and networks. The same seed gives the same changes.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
 use swarm_tests::hosts::{Hosts, PATIENCE, until_in};
 
@@ -18,6 +19,21 @@ pub(super) const PORTS: std::ops::Range<u16> = 8101..8117;
 const HOST_PORTS: std::ops::Range<u16> = 8201..8205;
 const MOST_SERVICES: usize = 7;
 
+/// Returns the number in an environment variable.
+pub(super) fn from_env(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")))
+}
+
+/// Returns the seed in an environment variable, or a new one. It is printed, so that a failure can be repeated.
+pub(super) fn seed(name: &str) -> u64 {
+    #[allow(clippy::disallowed_methods)]
+    let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
+    let seed = from_env(name).unwrap_or(time);
+    println!("{name}={seed}");
+    seed
+}
+
 /// Pseudo-random numbers (xorshift64*).
 pub(super) struct Dice(u64);
 
@@ -34,8 +50,13 @@ impl Dice {
         usize::try_from(number).unwrap() % count
     }
 
-    fn one<'a, T: ?Sized>(&mut self, of: &[&'a T]) -> &'a T {
+    pub(super) fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         of[self.below(of.len())]
+    }
+
+    /// Returns a time in this range of milliseconds.
+    pub(super) fn millis(&mut self, range: std::ops::Range<usize>) -> Duration {
+        Duration::from_millis((range.start + self.below(range.len())) as u64)
     }
 
     fn port(&mut self, of: std::ops::Range<u16>) -> u16 {
@@ -155,7 +176,7 @@ impl<'a> Churn<'a> {
 
     /// Each constraint excludes a node; together they exclude all.
     fn condition(&mut self) -> &'static str {
-        self.dice.one(&["node.role==worker", "node.hostname!=m1", "node.hostname!=m3", "node.hostname!=w2"])
+        self.dice.pick(&["node.role==worker", "node.hostname!=m1", "node.hostname!=m3", "node.hostname!=w2"])
     }
 
     fn some_service(&mut self) -> (String, bool) {
@@ -173,7 +194,7 @@ impl<'a> Churn<'a> {
             Some(last) if self.dice.below(2) == 0 => ("network remove", format!("network rm {last}")),
             _ => {
                 self.made += 1;
-                let clear = self.dice.one(&["", " --opt encrypted=false", " --internal"]);
+                let clear = self.dice.pick(&["", " --opt encrypted=false", " --internal"]);
                 ("network create", format!("network create{clear} d{}", self.made))
             }
         }
@@ -194,7 +215,7 @@ impl<'a> Churn<'a> {
             4 => ("scale", format!("service scale -d {name}={}", self.dice.below(4))),
             5 | 6 => ("port add", update(format!("--publish-add {}:80", self.dice.port(PORTS)))),
             7 => ("port rm", update("--publish-rm 80".into())),
-            8 => ("mode", update(format!("--endpoint-mode {}", self.dice.one(&["vip", "dnsrr"])))),
+            8 => ("mode", update(format!("--endpoint-mode {}", self.dice.pick(&["vip", "dnsrr"])))),
             9 => ("constraint", update(format!("--constraint-add {}", self.condition()))),
             10 => ("constraint", update(format!("--constraint-rm {}", self.condition()))),
             _ => {

@@ -5,11 +5,11 @@
 //! `SWARM_CHURN_CHANGES` sets the number of changes, `SWARM_CHURN_SEED` the seed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use swarm_tests::hosts::{Hosts, PATIENCE, poll, until, until_in};
 
-use super::churn::{Churn, Dice, NETWORKS, PLACES, PORTS};
+use super::churn::{Churn, Dice, NETWORKS, PLACES, PORTS, from_env};
 use super::probe::{PAGE, Probe, addr, until_all_agree};
 use super::steady_load::Steady;
 use super::{churn, compare};
@@ -87,11 +87,6 @@ fn leaders_lose_their_power(hosts: &Hosts, churn: &mut Churn<'_>, seed: u64) {
     churn.report();
 }
 
-fn from_env(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")))
-}
-
 /// Service that must answer all the time, and the state of the hosts before the test.
 struct World<'a> {
     hosts: &'a Hosts,
@@ -105,11 +100,7 @@ struct World<'a> {
 
 impl<'a> World<'a> {
     fn new(hosts: &'a Hosts) -> World<'a> {
-        // The seed is new in each run and printed, so that a failure can be repeated.
-        #[allow(clippy::disallowed_methods)]
-        let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
-        let seed = from_env("SWARM_CHURN_SEED").unwrap_or(time);
-        println!("SWARM_CHURN_SEED={seed}");
+        let seed = churn::seed("SWARM_CHURN_SEED");
         first_network(hosts);
         let before = NODES.map(|host| (host, compare::ground(hosts, host))).into();
         let files = NODES.map(|host| (host, compare::open_files(hosts, host))).into();

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use swarm_tests::hosts::{Hosts, poll, until, until_in};
 
 use super::probe::{PAGE, Probe, addr, page_from, told_addrs, until_all_agree};
+use super::random_fault::Blocked;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const NODES: [&str; 4] = ["m1", "w1", "w2", "w3"];
@@ -97,33 +98,6 @@ fn its_own_traffic_goes_on(probe: &Probe, away: &[Probe]) {
         for addr in own {
             assert_eq!(probe.page(&addr.to_string()).as_deref(), Some(&task.task.id[..12]), "at {addr}");
         }
-    }
-}
-
-/// Link between a host and the switch that is blocked in one direction.
-struct Blocked<'a> {
-    hosts: &'a Hosts,
-    host: &'a str,
-}
-
-impl Blocked<'_> {
-    fn new<'a>(hosts: &'a Hosts, host: &'a str, which: &str) -> Blocked<'a> {
-        let blocked = Blocked { hosts, host };
-        blocked.nft(&format!(
-            "add table bridge {host}; add chain bridge {host} c {{ type filter hook forward priority 0; }}; \
-             add rule bridge {host} c {which} {host} drop"
-        ));
-        blocked
-    }
-
-    fn nft(&self, line: &str) {
-        let switch = format!("swarm-{}-sw", self.hosts.cluster.name());
-        let status = std::process::Command::new("ip").args(["netns", "exec", &switch, "nft", line]).status();
-        assert!(status.unwrap().success(), "nft {line}");
-    }
-
-    fn heal(self) {
-        self.nft(&format!("delete table bridge {}", self.host));
     }
 }
 
