@@ -5,6 +5,7 @@
 mod fuzz;
 mod quick_start;
 mod reader;
+mod reliability;
 mod shutdown;
 mod standby;
 mod testbed;
@@ -27,6 +28,7 @@ cargo xtask prove [NAME...] [FLAG...]
                        runs the long forms with these names, or all; `machines` stands for every `machines/…`
   --programs DIR       uses the programs in DIR instead of building them with the profile `release`
   --arm64-programs DIR the same for arm64
+  --duration TIME      runs each of `reliability/…` for this time, such as 90s, 10m or 2h
   --keep               leaves the machines of a failed run on";
 
 struct Proof {
@@ -210,6 +212,7 @@ struct Options {
     programs: Option<PathBuf>,
     arm64_programs: Option<PathBuf>,
     keeps_failed: bool,
+    seconds: Option<u64>,
 }
 
 impl Options {
@@ -243,6 +246,7 @@ pub fn run(words: &[&str]) -> Result<()> {
         match word {
             "--programs" => options.programs = Some(value()?.into()),
             "--arm64-programs" => options.arm64_programs = Some(value()?.into()),
+            "--duration" => options.seconds = Some(reliability::parse_duration(value()?)?),
             "--keep" => options.keeps_failed = true,
             "--help" | "-h" => {
                 println!("{}", help());
@@ -259,7 +263,7 @@ pub fn run(words: &[&str]) -> Result<()> {
 }
 
 fn all() -> impl Iterator<Item = &'static Proof> {
-    PROOFS.iter().chain(fuzz::PROOFS)
+    PROOFS.iter().chain(reliability::PROOFS).chain(fuzz::PROOFS)
 }
 
 fn help() -> String {

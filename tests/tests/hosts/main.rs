@@ -59,6 +59,7 @@ mod secrets;
 mod self_test;
 mod shutdown;
 mod slow_link;
+mod soak;
 mod ssh;
 mod stacks;
 mod steady_load;
