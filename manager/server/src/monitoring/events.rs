@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::stream::BoxStream;
+use prost::Message as _;
 use swarm_manager_core::monitoring;
 use swarm_manager_core::monitoring::event::ClusterEvent;
 use swarm_proto::v1;
@@ -19,7 +20,7 @@ use crate::raft::state::Applied;
 pub(crate) const SNAPSHOT_TAKEN: &str = "snapshot";
 /// Action of the event for a snapshot that a user has removed.
 pub(crate) const SNAPSHOT_REMOVED: &str = "snapshot-remove";
-/// Most events that a manager keeps in memory, about 400 bytes each.
+/// Most events that a manager keeps in memory, about 250 bytes each.
 const KEPT: usize = 20_000;
 /// Most events that are copied at a time.
 const BATCH: usize = 500;
@@ -35,7 +36,8 @@ pub(crate) struct History {
 
 #[derive(Default)]
 struct Inner {
-    events: VecDeque<v1::ClusterEvent>,
+    /// Encoded, because the message with its map of attributes takes five times the memory.
+    events: VecDeque<(Position, Box<[u8]>)>,
     /// `events` contains all events after this position.
     complete_after: Position,
 }
@@ -63,7 +65,7 @@ impl History {
                 inner.push(event);
             }
         }
-        if let Some(last) = inner.events.back().map(position) {
+        if let Some(&(last, _)) = inner.events.back() {
             drop(inner);
             self.newest.send_replace(last);
         }
@@ -77,8 +79,9 @@ impl History {
     /// Returns the next events after a position, and the position after which none is missing.
     fn after(&self, position: Position) -> (Vec<v1::ClusterEvent>, Position) {
         let inner = self.lock();
-        let first = inner.events.partition_point(|event| self::position(event) <= position);
-        let events = inner.events.range(first..).take(BATCH).cloned().collect();
+        let first = inner.events.partition_point(|(at, _)| *at <= position);
+        let decode = |encoded: &[u8]| v1::ClusterEvent::decode(encoded).expect("this process has encoded it");
+        let events = inner.events.range(first..).take(BATCH).map(|(_, encoded)| decode(encoded)).collect();
         (events, inner.complete_after)
     }
 }
@@ -86,11 +89,11 @@ impl History {
 impl Inner {
     fn push(&mut self, event: v1::ClusterEvent) {
         if self.events.len() == KEPT
-            && let Some(oldest) = self.events.pop_front()
+            && let Some((oldest, _)) = self.events.pop_front()
         {
-            self.complete_after = position(&oldest);
+            self.complete_after = oldest;
         }
-        self.events.push_back(event);
+        self.events.push_back((position(&event), event.encode_to_vec().into()));
     }
 }
 
