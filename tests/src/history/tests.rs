@@ -60,6 +60,15 @@ fn concurrent_and_lost_calls_may_take_effect_in_any_order() {
     }
 }
 
+/// Their combinations, for the three keys without a service, would be a billion.
+#[test]
+fn many_lost_creations_are_checked() {
+    let lost = (2..3002).map(|value| (2, 3, create(1 + value as usize % 3, value), Unknown));
+    let rows =
+        Vec::from_iter(lost.chain([(4, 5, update(1, 4000), Done), (6, 7, create(1, 4001), AlreadyExists)]));
+    assert_eq!(check(&rows, Vec::new()), Ok(()));
+}
+
 #[test]
 fn known_anomalies_are_not_linearizable() {
     let updated = (2, 3, update(1, 2), Done);

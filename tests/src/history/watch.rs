@@ -34,6 +34,8 @@ struct Writes {
     by_value: BTreeMap<u32, usize>,
     /// Confirmed removals.
     by_origin: BTreeMap<u32, usize>,
+    /// All confirmed writes, with the time of the call and the key.
+    by_time: BTreeSet<(Duration, usize, usize)>,
 }
 
 /// Also marks the writes without a response that a watch has reported as done: they must not disappear.
@@ -47,6 +49,9 @@ pub(super) fn check(watches: &[Watch], operations: &mut [Operation]) -> Result<(
             (Action::Remove { origin, .. }, _, Outcome::Done) => writes.by_origin.insert(origin, index),
             _ => None,
         };
+        if let (Some((key, _)), Outcome::Done) = (operation.action.change(), operation.outcome) {
+            writes.by_time.insert((operation.called, key, index));
+        }
     }
     for watch in watches {
         replay(watch, &writes, operations).map_err(|problem| {
@@ -86,12 +91,12 @@ fn replay(watch: &Watch, writes: &Writes, operations: &[Operation]) -> Result<()
         }
         horizon = horizon.max(write.called);
     }
-    let is_due = |write: &Operation| {
-        let is_watched = write.action.change().is_some_and(|(key, _)| watch.key.is_none_or(|own| own == key));
-        let is_covered = write.called > watch.synced && (watch.is_complete || write.returned < horizon);
-        write.outcome == Outcome::Done && is_covered && is_watched
-    };
-    let missing =
-        operations.iter().enumerate().find(|(index, write)| is_due(write) && !reported.contains(index));
-    missing.map_or(Ok(()), |(_, write)| Err(format!("no event for {write}")))
+    let horizon = if watch.is_complete { Duration::MAX } else { horizon };
+    let later =
+        writes.by_time.range((watch.synced, usize::MAX, 0)..).take_while(|(called, ..)| *called < horizon);
+    let mut due = later.filter(|(_, key, index)| {
+        watch.key.is_none_or(|own| own == *key) && operations[*index].returned < horizon
+    });
+    let missing = due.find(|(.., index)| !reported.contains(index));
+    missing.map_or(Ok(()), |(.., index)| Err(format!("no event for {}", operations[*index])))
 }

@@ -60,10 +60,10 @@ impl Client {
             match (kind, self.known[key].clone()) {
                 (0, _) => self.list(deadline).await,
                 (1..3, _) => {}
-                (3, _) | (_, None) => self.create(key, deadline).await,
+                (3, _) | (_, None) => Box::pin(self.create(key, deadline)).await,
                 (4, Some(known)) => self.remove(known, deadline).await,
-                (5, Some(known)) => self.update(known, None, deadline).await,
-                (_, Some(known)) => self.update(known, Some(self.new_value()), deadline).await,
+                (5, Some(known)) => Box::pin(self.update(known, None, deadline)).await,
+                (_, Some(known)) => Box::pin(self.update(known, Some(self.new_value()), deadline)).await,
             }
         }
     }
@@ -93,7 +93,8 @@ impl Client {
     async fn create(&mut self, key: usize, deadline: Duration) {
         let (called, value) = (self.recorder.now(), self.new_value());
         let spec = Some(labelled(service(&name(key), "demo:1", 0), Entry { origin: value, value }));
-        let result = within(deadline, self.control.create_service(v1::CreateServiceRequest { spec })).await;
+        let result =
+            within(deadline, Box::pin(self.control.create_service(v1::CreateServiceRequest { spec }))).await;
         self.record(called, Action::Create { key, value }, outcome(result));
     }
 
@@ -107,7 +108,7 @@ impl Client {
             spec: Some(labelled(known.spec.unwrap(), Entry { value, ..from })),
             rollback: false,
         };
-        let result = within(deadline, self.control.update_service(request)).await;
+        let result = within(deadline, Box::pin(self.control.update_service(request))).await;
         self.record(called, Action::Update { key, from, value }, outcome(result));
     }
 
