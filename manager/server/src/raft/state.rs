@@ -123,8 +123,13 @@ impl ClusterState {
         (self.view(), self.service_watches.subscribe(service))
     }
 
-    /// Notifies watchers of a change that is not committed.
+    /// Notifies watchers of a change that is not committed, after the events of the current view.
     pub fn announce(&self, notification: Notification) {
+        let _publishing = swarm_sys::lock(&self.leader);
+        self.notify_watchers(notification);
+    }
+
+    fn notify_watchers(&self, notification: Notification) {
         self.service_watches.send(&notification);
         // An error means that there are no watchers.
         let _unwatched = self.notifications.send(notification);
@@ -170,7 +175,7 @@ impl ClusterState {
             let _ended = leader.send(applied.clone());
         }
         for event in applied.into_iter().flat_map(|a| a.events) {
-            self.announce(Notification::Committed(event));
+            self.notify_watchers(Notification::Committed(event));
         }
     }
 }
@@ -336,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_begins_during_a_change_gets_it_once() {
+    fn watches_get_a_change_once_and_before_what_follows_from_it() {
         let (state, mut machine) = ClusterState::new();
         let service = ServiceId::from("web");
         let task =
@@ -347,7 +352,9 @@ mod tests {
             }
             &state
         };
-        let (all, mut one) = std::thread::scope(|scope| {
+        let mut earlier = state.watch().1;
+        let (mut all, mut one) = std::thread::scope(|scope| {
+            scope.spawn(|| published().announce(Notification::Passing(task(0).into())));
             let all = scope.spawn(|| published().watch().1);
             let one = scope.spawn(|| published().watch_service(service).1);
             applied(&mut machine, 1, |draft| {
@@ -356,11 +363,14 @@ mod tests {
             .unwrap();
             (all.join().unwrap(), one.join().unwrap())
         });
-        assert_eq!(
-            (all.len(), one.next().now_or_never().is_some()),
-            (0, false),
-            "events that the view contains"
+        let is_committed = |notification| matches!(notification, Notification::Committed(_));
+        assert!(!all.try_recv().is_ok_and(is_committed), "the view contains this event");
+        assert!(
+            !one.next().now_or_never().flatten().is_some_and(is_committed),
+            "the view contains this event"
         );
+        let passing = std::iter::from_fn(|| earlier.try_recv().ok()).position(|one| !is_committed(one));
+        assert_eq!(passing, Some(10_000));
     }
 
     #[test]
