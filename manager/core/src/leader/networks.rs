@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::{NetworkId, ServiceId};
 use swarm_types::network::endpoint::EndpointMode;
 use swarm_types::network::set::NetworkSet;
@@ -36,8 +37,15 @@ fn served_as(mode: EndpointMode) -> (Cluster, ServiceId) {
         Ok(())
     });
     let web = cluster.create(spec.build());
+    attach(&mut cluster, web);
+    (cluster, web)
+}
+
+/// Gives each task of a service an address on `back`.
+fn attach(cluster: &mut Cluster, service: ServiceId) {
+    let id = NetworkId::new(NET);
     cluster.command(|draft, _| {
-        let tasks: Vec<_> = draft.tasks_of_service(&web).cloned().collect();
+        let tasks: Vec<_> = draft.tasks_of_service(&service).cloned().collect();
         for (n, task) in tasks.into_iter().enumerate() {
             let mut task = Arc::unwrap_or_clone(task);
             let addrs = vec![std::net::Ipv4Addr::new(10, 0, 0, u8::try_from(n).unwrap() + 2).into()];
@@ -46,7 +54,6 @@ fn served_as(mode: EndpointMode) -> (Cluster, ServiceId) {
         }
         Ok(())
     });
-    (cluster, web)
 }
 
 /// Returns the addresses to which a node sends new connections.
@@ -204,6 +211,47 @@ fn another_leader_waits_anew() {
     }
     cluster.pass_time(1, &["n1", "n2", "m"]);
     assert_eq!(stopping(&cluster), 1);
+}
+
+/// Creates a service with one task on n1 that mounts a volume.
+fn create_with_volume(cluster: &mut Cluster, name: &str, source: &str, read_only: bool) -> ServiceId {
+    let kind = MountKind::Volume(VolumeMount::default());
+    let mount = Mount { kind, source: source.into(), target: "/data".into(), read_only };
+    let spec = testing::service(name).constraint("node.hostname==n1");
+    cluster.create(spec.with(|_, task| task.container.mounts = vec![mount]).build())
+}
+
+#[test]
+fn a_task_starts_only_when_its_node_knows_that_the_earlier_writer_must_stop() {
+    for (source, read_only, is_elected, expected) in [
+        ("data", false, false, TaskState::Ready),
+        ("data", false, true, TaskState::Ready),
+        ("{{.Service.Name}}", false, false, TaskState::Ready),
+        ("data", true, false, TaskState::Running),
+        ("other", false, false, TaskState::Running),
+    ] {
+        let case = format!("{source}, read-only: {read_only}, new leader: {is_elected}");
+        let mut cluster = Cluster::new(&["n1", "n2"]);
+        cluster.command(|draft, _| {
+            draft.put_network(Network { id: NetworkId::new(NET), ..Network::default() });
+            Ok(())
+        });
+        let old = create_with_volume(&mut cluster, "data", "data", false);
+        attach(&mut cluster, old);
+        (cluster.kernels, cluster.obedient) = (false, false);
+        cluster.command(|draft, _| control::service::remove(draft, &old));
+        let new = create_with_volume(&mut cluster, "data", source, read_only);
+        if is_elected {
+            cluster.elect();
+        }
+        let desired = |cluster: &Cluster| {
+            let mut tasks = cluster.agents[&"n1".into()].tasks.values();
+            tasks.find(|task| task.service == new).unwrap().desired_state
+        };
+        assert_eq!((stopping(&cluster), desired(&cluster)), (0, expected), "{case}");
+        cluster.pass_time(7, &["n1", "n2", "m"]);
+        assert_eq!((stopping(&cluster), desired(&cluster)), (1, TaskState::Running), "{case}");
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod networks;
 mod pace;
 mod sessions;
 mod status;
+mod writer_order;
 
 pub use assignments::{Assignments, Delivery, is_assigned};
 pub use networks::{Networks, NetworksDelivery};

@@ -30,6 +30,7 @@ use swarm_types::task::{Task, TaskSpec};
 use swarm_types::template::task as template;
 use swarm_types::volume;
 
+use super::writer_order::WriterOrder;
 use crate::backup::restore::VERSIONS_AHEAD;
 use crate::store::{Event, Object, View};
 
@@ -58,6 +59,7 @@ struct Stream {
     data: BTreeMap<DataId, BTreeSet<TaskId>>,
     /// Secrets and configs that the next message must add or remove.
     dirty_data: BTreeSet<DataId>,
+    writers: WriterOrder,
 }
 
 impl Stream {
@@ -137,14 +139,17 @@ impl Assignments {
         let (mut changes, mut kept) = (Vec::new(), Vec::new());
         let level = self.levels.get(&node).copied();
         let mut stream = Stream { session, sent: 1, ..Stream::default() };
-        for task in view.tasks_on_node(&node).filter(|task| is_assigned(task)) {
+        let tasks = || view.tasks_on_node(&node).filter(|task| is_assigned(task));
+        tasks().filter(|task| kept_back(&task.id)).for_each(|task| stream.writers.keep_back(task));
+        for task in tasks() {
             stream.need(task);
             if kept_back(&task.id) {
                 kept.push(task.clone());
                 let running = Task { desired_state: TaskState::Running, ..Task::clone(task) };
                 changes.push(AssignmentChange::Update(as_sent(view, level, Arc::new(running))));
             } else {
-                changes.push(AssignmentChange::Update(as_sent(view, level, task.clone())));
+                let task = stream.writers.as_sent(task.clone());
+                changes.push(AssignmentChange::Update(as_sent(view, level, task)));
             }
         }
         let (put_data, remove_data) = stream.take_data(view);
@@ -181,8 +186,13 @@ impl Assignments {
                 if needs_data(&old) && !needs_data(&new) {
                     self.release(&new);
                 }
-                if concerns_agent(&old, &new) && !keep_back(&new) {
+                if !concerns_agent(&old, &new) {
+                    return;
+                }
+                if !keep_back(&new) {
                     self.update(new);
+                } else if let Some(stream) = self.streams.get_mut(&new.node) {
+                    stream.writers.keep_back(&new);
                 }
             }
         }
@@ -213,6 +223,7 @@ impl Assignments {
 
     fn note(&mut self, node: &NodeId, task: TaskId, change: AssignmentChange) {
         if let Some(stream) = self.streams.get_mut(node) {
+            stream.writers.forget(&task);
             stream.changes.insert(task, change);
             self.touched.insert(*node);
         }
@@ -227,8 +238,13 @@ impl Assignments {
     fn flush_node(&mut self, view: &View, node: NodeId) -> Option<Delivery> {
         let stream = self.streams.get_mut(&node)?;
         let level = self.levels.get(&node).copied();
+        for task in stream.writers.take_released() {
+            stream.changes.insert(task.id, AssignmentChange::Update(task));
+        }
         let completed = |change| match change {
-            AssignmentChange::Update(task) => AssignmentChange::Update(as_sent(view, level, task)),
+            AssignmentChange::Update(task) => {
+                AssignmentChange::Update(as_sent(view, level, stream.writers.as_sent(task)))
+            }
             AssignmentChange::Remove(id) => AssignmentChange::Remove(id),
         };
         let changes: Vec<_> = std::mem::take(&mut stream.changes).into_values().map(completed).collect();
