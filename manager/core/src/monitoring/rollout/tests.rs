@@ -1,4 +1,5 @@
 use swarm_types::id::ServiceId;
+use swarm_types::node::Availability;
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::placement::Constraint;
 use swarm_types::task::policy::RestartCondition;
@@ -161,4 +162,24 @@ fn a_global_service_does_not_succeed_before_it_has_its_tasks() {
     world.now = world.now.plus(SECOND);
     assert_eq!(rollout(&world, &id), Rollout::InProgress);
     assert_eq!(wait(&mut world, &id).0, "succeeded");
+}
+
+#[test]
+fn a_global_update_with_a_paused_node_and_a_pending_task_has_a_result() {
+    let mut world = Testbed::new(&["w1", "w2", "w3"]);
+    let agent = |image| {
+        testing::service("agent").global().image(image).with(|spec, _| spec.update.parallelism = 0).build()
+    };
+    let id = world.service(agent("image:1"));
+    assert_eq!(wait(&mut world, &id).0, "succeeded");
+    world.edit_node("w1", |node| node.spec.availability = Availability::Pause);
+    let task = world.view().tasks_on_node(&"w2".into()).next().cloned().unwrap();
+    world.set_task(&task, TaskState::Failed);
+    world.edit_node("w2", |node| node.description.resources.memory_bytes = 1);
+    let mut spec = agent("image:2");
+    Arc::make_mut(&mut spec.task).resources.reservations.memory_bytes = 1 << 20;
+    world.service(spec);
+    assert_eq!(wait(&mut world, &id).0, "no_node", "{}", world.tasks(&id));
+    assert_eq!(world.update_of(&id), "updating: update in progress");
+    assert_eq!((world.running(&id, "image:1"), world.running(&id, "image:2")), (1, 1));
 }

@@ -313,9 +313,11 @@ impl Progress {
         }
     }
 
-    /// True if no further slot is updated until one of the new tasks runs.
+    /// True if no further slot is updated until one of the new tasks runs, or a paused node takes tasks again.
     pub(crate) fn is_blocked(&self, policy: &UpdatePolicy) -> bool {
-        policy.parallelism != 0 && self.busy >= policy.parallelism && self.next.is_none()
+        let is_at_limit = policy.parallelism != 0 && self.busy >= policy.parallelism;
+        let is_rest_held = self.outdated.is_empty() && self.relieved.is_empty();
+        (is_at_limit || is_rest_held) && self.next.is_none()
     }
 
     /// True if more slots failed than the policy allows.
