@@ -55,12 +55,15 @@ pub(crate) fn is_broken(service: &Service, slot: &Slot, now: Timestamp) -> bool 
 }
 
 /// True if no node can take the task, and no other task of its slot holds a place that it could get.
-pub(super) fn has_no_place(slot: &Slot, task: &Task) -> bool {
+pub(super) fn has_no_place(view: &View, slot: &Slot, task: &Task) -> bool {
+    // The scheduler runs later in a pass. If this plan has changed the slot, the error may be about a task that has ended.
+    let is_in_plan = |task: &Arc<Task>| task.meta.version > view.version();
     let status = &task.status;
     status.state == TaskState::Pending
         && !status.err.is_empty()
         && status.reason != TaskReason::WaitsForService
         && !slot.tasks.iter().any(|other| other.is_live() && other.status.state >= TaskState::Assigned)
+        && !slot.tasks.iter().any(is_in_plan)
 }
 
 /// True if the template of the service has passed the monitoring period in every slot that a node can take.
@@ -72,7 +75,7 @@ pub(crate) fn works(view: &View, service: &Service, now: Timestamp) -> bool {
         !is_broken(service, &slot, now)
             && tasks.all(|task| !is_dirty(view, task, service) && has_passed(task))
     };
-    let counts = |slot: &Slot| slot.is_active() && !slot.wanted().any(|task| has_no_place(slot, task));
+    let counts = |slot: &Slot| slot.is_active() && !slot.wanted().any(|task| has_no_place(view, slot, task));
     let mut slots = of_service(view, &service.id).filter(counts).peekable();
     slots.peek().is_some() && slots.all(passes)
 }

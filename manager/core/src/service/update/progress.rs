@@ -149,7 +149,7 @@ impl Progress {
         }
         let finished = slot.tasks.iter().filter(ours).find(|t| has_succeeded(t));
         let begun = slot.tasks.iter().filter(|t| ours(t) || Some(*t) == new).collect();
-        let has_no_place = new.is_some_and(|new| has_no_place(slot, new));
+        let has_no_place = new.is_some_and(|new| has_no_place(view, slot, new));
         let turn = Turn { begun, failure, beside_another: outdated().next().is_some(), has_no_place };
         let replaced = slot.tasks.iter().any(|t| ours(&t)) && slot.tasks.iter().any(|t| !fresh(&t));
         match (old, new) {
@@ -223,7 +223,7 @@ impl Progress {
             return;
         }
         if let Some(new) = slot.wanted().filter(fresh).last() {
-            self.busy += u64::from(!has_no_place(slot, new) && !is_away(view, new));
+            self.busy += u64::from(!has_no_place(view, slot, new) && !is_away(view, new));
             if new.status.state == TaskState::Running {
                 self.wait_until(new.status.running_since.plus(watch), now);
             }

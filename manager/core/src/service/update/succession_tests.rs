@@ -273,3 +273,24 @@ fn a_node_that_returns_during_a_stop_first_update_runs_one_task_of_the_slot() {
         assert_eq!(world.running(&id, "b"), 1, "{}", world.tasks(&id));
     }
 }
+
+#[test]
+fn a_repair_that_has_waited_for_its_host_port_uses_the_parallelism() {
+    let port = Port { published: 80, target: 80, mode: PublishMode::Host, ..Port::default() };
+    let proxy = |image| web(image).global().with(|spec, _| spec.endpoint.ports = vec![port]).build();
+    let mut world = Testbed::new(&["w1", "w2", "w3"]);
+    let ingress = crate::allocator::subnet::ingress(&world.view(), "c".into()).unwrap();
+    world.change(|draft| assert!(draft.put_network(ingress)));
+    world.crashing.extend(["b".into(), "c".into()]);
+    let id = world.service(proxy("a"));
+    world.settle(MINUTE);
+    for image in ["b", "c"] {
+        world.service(proxy(image));
+        world.settle(MINUTE);
+        assert_eq!(world.running(&id, "a"), 2, "after {image}: {}", world.tasks(&id));
+        // These tasks fail at once. One that took a second would let the update stop the task in a second slot.
+        let view = world.view();
+        let tried = view.tasks().filter(|task| task.spec.container.image == image).map(|task| task.node);
+        assert_eq!(tried.collect::<BTreeSet<_>>().len(), 1, "nodes with tasks of {image}");
+    }
+}
