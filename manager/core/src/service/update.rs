@@ -38,7 +38,7 @@ use turns::Turns;
 use crate::context::Context;
 use crate::control::{admission, stack_limit};
 use crate::control_loop::{ControlLoop, Wake};
-use crate::node::absence::is_away;
+use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::new_task::{Start, put_beside, replace, set_desired};
 use crate::plan::Plan;
@@ -197,7 +197,9 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
             // Slots in which the last update has given up stay as they are.
             let since = status.as_ref().map_or(ctx.now, |status| status.started_at);
             let progress = Progress::read(plan, &service, since, ctx.now);
-            if progress.outdated.is_empty() && progress.relieved.is_empty() {
+            // A node that was down for a moment has left a running task with a successor that no update watches.
+            let has_begun = status.is_none() && progress.beside.iter().any(|(old, _)| !is_lost(old));
+            if progress.outdated.is_empty() && progress.relieved.is_empty() && !has_begun {
                 return rest(&progress);
             }
         }

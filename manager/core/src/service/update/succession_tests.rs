@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use swarm_types::network::endpoint::{Port, PublishMode};
+use swarm_types::node::{Availability, NodeState};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
+use swarm_types::task::reason::TaskReason;
 use swarm_types::testing::{SpecBuilder, service};
 
 use super::*;
@@ -293,4 +295,22 @@ fn a_repair_that_has_waited_for_its_host_port_uses_the_parallelism() {
         let tried = view.tasks().filter(|task| task.spec.container.image == image).map(|task| task.node);
         assert_eq!(tried.collect::<BTreeSet<_>>().len(), 1, "nodes with tasks of {image}");
     }
+}
+
+#[test]
+fn an_update_takes_over_the_replacement_of_a_task_whose_node_has_returned() {
+    let mut world = Testbed::new(&["w1"]);
+    let id = world.service(web("a").replicas(1).build());
+    world.settle(MINUTE);
+    let before = running(&world, &id);
+    world.edit_node("w1", |node| node.spec.availability = Availability::Pause);
+    world.set_state("w1", NodeState::Down);
+    world.service(web("b").replicas(1).build());
+    world.settle(MINUTE);
+    assert_eq!(world.update_of(&id), "none", "{}", world.tasks(&id));
+    world.set_state("w1", NodeState::Ready);
+    world.settle(MINUTE);
+    assert_eq!(world.view().task(&before[0]).unwrap().status.reason, TaskReason::Other);
+    assert!(world.update_of(&id).starts_with("paused: update paused due to no suitable node"));
+    assert_eq!(running(&world, &id), before);
 }
