@@ -40,6 +40,8 @@ use newest_leader_obeyed::NewestLeaderObeyed;
 use no_container_twice::NoContainerTwice;
 use one_leader_per_term::OneLeaderPerTerm;
 use same_log_same_store::SameLogSameStore;
+use swarm_types::id::TaskId;
+use swarm_types::time::Timestamp;
 
 /// Invariants that keep a state.
 #[derive(Debug, Default)]
@@ -53,8 +55,17 @@ pub struct Invariants {
     /// Also counts the moves.
     pub moves: moves_are_safe::MovesAreSafe,
     acknowledged: BTreeSet<u64>,
-    /// For each plan, by term and index: the version of the store that it was made from.
-    plans: BTreeMap<(u64, u64), u64>,
+    /// Plans by term and index.
+    plans: BTreeMap<(u64, u64), Planned>,
+}
+
+/// Circumstances of a leader's decision. Its commit can be much later, even under another leader.
+#[derive(Debug, Clone, Copy)]
+struct Planned {
+    /// Version of the store that the plan was made from.
+    base: u64,
+    /// True time of the proposal.
+    at_ms: u64,
 }
 
 impl Invariants {
@@ -63,8 +74,12 @@ impl Invariants {
         self.logs.restarted(host, index);
     }
     /// Records that a leader proposed a plan made from version `base` of the store.
-    pub fn planned(&mut self, term: u64, index: u64, base: u64) {
-        self.plans.insert((term, index), base);
+    pub fn planned(&mut self, term: u64, index: u64, base: u64, at_ms: u64) {
+        self.plans.insert((term, index), Planned { base, at_ms });
+    }
+    /// Records that the leader of `term` received the end of a task at its time `now`.
+    pub fn end_reported(&mut self, task: TaskId, term: u64, now: Timestamp) {
+        self.addresses.end_reported(task, term, now);
     }
     /// Records that a caller got the confirmation for this entry.
     pub fn acknowledged(&mut self, index: u64) {

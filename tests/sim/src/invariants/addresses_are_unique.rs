@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use swarm_manager_core::store::View;
 use swarm_types::defaults;
-use swarm_types::id::{NetworkId, ServiceId};
+use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::time::Timestamp;
 
 /// Longest time from a decision to its commit. A slower leader has been replaced.
@@ -17,6 +17,8 @@ const LATE: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub struct AddressesAreUnique {
     last: BTreeMap<(NetworkId, IpAddr), (Holder, Timestamp)>,
+    /// Ends of tasks that are still live in the store: the last term in which each was reported, and the time.
+    ends: BTreeMap<TaskId, (u64, Timestamp)>,
 }
 
 /// Holder of an address: its name, and the service if it is a task.
@@ -37,6 +39,13 @@ impl Holder {
 }
 
 impl AddressesAreUnique {
+    /// Records that the leader of `term` received the end of a task at its time `now`.
+    pub fn end_reported(&mut self, task: TaskId, term: u64, now: Timestamp) {
+        if self.ends.get(&task).is_none_or(|(known, _)| *known < term) {
+            self.ends.insert(task, (term, now));
+        }
+    }
+
     /// Checks a state of the store.
     ///
     /// # Errors
@@ -53,6 +62,16 @@ impl AddressesAreUnique {
                 }
             }
         }
+        // The store never shows the end of a task that the same transaction deletes.
+        self.ends.retain(|id, (_, at)| {
+            if view.task(id).is_none() {
+                let name = format!("task {id}");
+                for (_, until) in self.last.values_mut().filter(|(holder, _)| holder.who == name) {
+                    *until = (*at).min(*until);
+                }
+            }
+            view.task(id).is_some_and(|task| task.is_live())
+        });
         // A removed task may not be in the store any more: its network has the time of the release.
         for network in view.networks() {
             for (addr, at) in &network.released {

@@ -18,11 +18,11 @@ const WHILE_MS: u64 = 10_000;
 /// Longest time until the store has the state of a silent daemon.
 const WRITTEN: Duration = Duration::from_secs(5);
 
-/// Checks a node that was just written.
+/// Checks a node that was just written, by a decision made at `decided_ms`.
 ///
 /// # Errors
 /// Fails if the node was declared down although its host answers.
-pub fn check(sim: &Sim, old: &Node, new: &Node) -> Result<(), String> {
+pub fn check(sim: &Sim, old: &Node, new: &Node, decided_ms: u64) -> Result<(), String> {
     if new.status.state != NodeState::Down
         || old.status.state == NodeState::Down
         || has_left(new)
@@ -42,7 +42,7 @@ pub fn check(sim: &Sim, old: &Node, new: &Node) -> Result<(), String> {
     };
     let lives = host.has_power && !host.asleep;
     let disturbed = host.silent_ms.max(sim.torn_ms);
-    if lives && away + WRITTEN < grace && sim.now_ms > disturbed + WHILE_MS {
+    if lives && away + WRITTEN < grace && decided_ms > disturbed + WHILE_MS {
         return Err(format!(
             "{} is down after {away:?}, and its host has lived since {disturbed} ms",
             new.id

@@ -172,11 +172,17 @@ fn after(service: &Service, command: &Command) -> Vec<Service> {
     }
 }
 
-/// If a secret of the service may have new content, a rollback leads to the same spec.
+/// If a secret of the service may have new content, a rollback leads to the same spec with the earlier version of the secret.
+/// That is another template, so the new one is rolled out like any other.
 fn with_new_secret(service: &Service) -> Option<Service> {
     let (spec, _) = service.as_ref()?;
     let uses = !spec.task.container.data.is_empty();
-    uses.then(|| Some((spec.clone(), Some(spec.clone()))))
+    let mut earlier = spec.clone();
+    for data in &mut Arc::make_mut(&mut earlier.task).container.data {
+        // Two versions are enough to tell any spec from its previous one.
+        data.id = if data.id.is_empty() { "earlier".into() } else { DataId::default() };
+    }
+    uses.then(|| Some((spec.clone(), Some(earlier))))
 }
 
 /// Returns the service after an automatic rollback of a failed update.

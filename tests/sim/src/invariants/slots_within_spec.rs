@@ -40,8 +40,9 @@ pub fn check(before: &View, view: &View, made: &Task, base: Option<u64>) -> Resu
     let name = &service.spec.annotations.name;
     let (old, new) = (slots(before, service), slots(view, service));
     if let Mode::Replicated { replicas } = service.spec.mode
-        // A replacement in a surplus slot adds no slot.
         && new.len() > old.len()
+        // A replacement in a surplus slot adds no slot, also if its predecessor has ended.
+        && !before.tasks_of_service(&service.id).any(|task| task.slot == made.slot && task.is_wanted())
         && !overtaken
         && new.len() as u64 > replicas
     {

@@ -7,10 +7,10 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::{
-    broken_slots_use_the_budget, data_is_followed, living_hosts_keep_tasks, no_acknowledged_write_lost,
-    node_not_oversubscribed, one_writer_per_volume, ports_are_unique, quorum_never_given_away,
-    slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node,
-    working_tasks_stay,
+    Planned, broken_slots_use_the_budget, data_is_followed, living_hosts_keep_tasks,
+    no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume, ports_are_unique,
+    quorum_never_given_away, slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten,
+    task_keeps_its_node, working_tasks_stay,
 };
 use crate::sim::Sim;
 
@@ -58,18 +58,19 @@ impl Sim {
         let found = self.invariants.stores.applied(host, entry.index, view);
         self.must("same_log_same_store", found);
         if first && !refused {
-            let base = self.invariants.plans.get(&(entry.term, entry.index)).copied();
+            let plan = self.invariants.plans.get(&(entry.term, entry.index)).copied();
             self.set_newest(view);
             let found = self.invariants.addresses.check(view);
             self.must("addresses_are_unique", found);
             self.must("ports_are_unique", ports_are_unique::check(view));
             for event in events {
-                self.check_event(before, view, event, base);
+                self.check_event(before, view, event, plan);
             }
         }
     }
 
-    fn check_event(&mut self, before: &View, view: &View, event: &Event, base: Option<u64>) {
+    fn check_event(&mut self, before: &View, view: &View, event: &Event, plan: Option<Planned>) {
+        let base = plan.map(|plan| plan.base);
         self.must("step_comes_first", step_comes_first::check(before, view, event));
         let found = self.invariants.moves.check(view, event, base == Some(before.version()));
         self.must("moves_are_safe", found);
@@ -88,7 +89,8 @@ impl Sim {
                 self.check_placed(view, Some(old), new);
             }
             Event::Updated { old: Object::Node(old), new: Object::Node(new) } => {
-                let found = living_hosts_keep_tasks::check(self, old, new);
+                let decided_ms = plan.map_or(self.now_ms, |plan| plan.at_ms);
+                let found = living_hosts_keep_tasks::check(self, old, new, decided_ms);
                 self.must("living_hosts_keep_tasks", found);
             }
             Event::Deleted(Object::Task(task)) => {

@@ -27,7 +27,7 @@ impl Sim {
             }
             let (unproposed, plans) = propose_batch(running);
             for (term, index, base) in plans {
-                self.invariants.planned(term, index, base);
+                self.invariants.planned(term, index, base, self.now_ms);
             }
             for waiter in unproposed {
                 if let Waiter::Write { from, .. } = waiter {

@@ -112,10 +112,16 @@ impl Sim {
         let Some(running) = self.running(host) else { return };
         let view = running.store.view();
         let Some(leading) = &mut running.leading else { return };
-        let effects = leading.core.handle(&view, input, now);
+        let statuses = if let Input::Statuses(_, _, statuses) = &input { statuses.as_slice() } else { &[] };
+        let ends = statuses.iter().filter(|(_, status)| status.state.is_terminal()).map(|(task, _)| *task);
+        let ended: Vec<_> = ends.filter(|id| view.task(id).is_some_and(|task| task.is_live())).collect();
+        let (term, effects) = (leading.term, leading.core.handle(&view, input, now));
         if let Some((name, panic)) = leading.core.parked().iter().next() {
             let text = format!("{name} on host {host}: {panic}");
             return self.broken("no_loop_panics", text);
+        }
+        for task in ended {
+            self.invariants.end_reported(task, term, now);
         }
         for effect in effects {
             self.leader_effect(host, effect, now);
