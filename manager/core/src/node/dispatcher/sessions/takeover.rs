@@ -56,6 +56,8 @@ impl Sessions {
             // other.
             return;
         }
+        // Only the daemon may have failed. Its host is first probed at `watch`, and needs time to answer.
+        let sooner = sooner.max(self.watch.plus(self.period / 2));
         if let Some(until) = self.awaited.get_mut(&former).filter(|until| **until > sooner) {
             *until = sooner;
             self.queue.insert((sooner, former));

@@ -164,6 +164,14 @@ fn the_grace_of_the_former_leader_counts_from_its_last_contact() {
 }
 
 #[test]
+fn the_host_of_the_former_leader_can_answer_a_probe_after_a_slow_election() {
+    let view = view(&[("old", NodeState::Ready)]);
+    let mut sessions = Sessions::new(&view, START);
+    sessions.succeed("old".into(), Timestamp(START.0 - 3000), START);
+    assert_eq!(gives_up_at(&mut sessions), at(1500), "half a period after the first probe");
+}
+
+#[test]
 fn a_leader_that_still_greets_nodes_gives_up_none() {
     let names: Vec<String> = (0..200).map(|n| format!("n{n}")).collect();
     let nodes: Vec<_> = names.iter().map(|name| (name.as_str(), NodeState::Ready)).collect();
