@@ -162,6 +162,12 @@ fn at_rest(sim: &mut Sim) -> Result<(), String> {
     if settles::restless(sim.view()).is_empty() && in_quarantine(sim.view(), now) {
         return Err("addresses are in quarantine".into());
     }
+    // A shutdown that began during the faults ends with a boot.
+    if let Some(host) =
+        sim.hosts.iter().find(|host| host.worker.description.is_shutting_down && !host.leaving)
+    {
+        return Err(format!("{} is rebooting", host.name));
+    }
     settles::check(sim)?;
     no_status_lost::check(sim)
 }
