@@ -22,7 +22,7 @@ const MOST_SERVICES: usize = 7;
 /// Returns the number in an environment variable.
 pub(super) fn from_env(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")))
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
 }
 
 /// Returns the seed in an environment variable, or a new one. It is printed, so that a failure can be repeated.

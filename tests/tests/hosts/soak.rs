@@ -89,7 +89,7 @@ fn planned_work(shop: &mut Shop<'_>, via: &str, dice: &mut Dice, counts: &mut Co
     counts.backups += 1;
 }
 
-/// Causes a fault, half of the time in the middle of a deploy, and waits until the cluster has recovered by itself.
+/// Causes a fault, half of the time in the middle of a deploy, and waits until the cluster has recovered.
 fn fault(h: &Hosts, shop: &mut Shop<'_>, round: usize, dice: &mut Dice) {
     let host = dice.pick(&NODES);
     let (host, fault) = match round {
