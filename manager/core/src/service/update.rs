@@ -13,6 +13,7 @@
 //! The parallelism is one budget across updates: a slot that is [broken](health::is_broken) is updated first, and uses
 //! the budget until it has a result.
 
+mod failure;
 pub(crate) mod health;
 mod progress;
 mod status;
@@ -22,21 +23,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
-use swarm_types::meta::REVISION_LABEL;
 use swarm_types::node::Node;
-use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
+use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::task::policy::{FailureAction, UpdatePolicy};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, Task};
 use swarm_types::time::Timestamp;
 
+use failure::fail;
 use progress::Outdated;
 pub use progress::Progress;
 use status::{ended, is_rollback, put_status, running};
 use turns::Turns;
 
 use crate::context::Context;
-use crate::control::{admission, stack_limit};
 use crate::control_loop::{ControlLoop, Wake};
 use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
@@ -46,8 +46,7 @@ use crate::reason::Reason;
 use crate::scheduler::feasibility::no_room_for;
 use crate::scheduler::filter;
 use crate::service::dependency::{self, Waiting};
-use crate::service::pre_deploy;
-use crate::store::{Draft, Event, Object, View};
+use crate::store::{Event, Object, View};
 use crate::task::rules::{Decision, decide};
 
 /// The control loop. Keeps the services that are being updated, so that events of others cost nothing.
@@ -319,78 +318,6 @@ fn take(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, slot: &Outdat
         Some(Decision::Never) | None => (ctx.now, Attempt::default()),
     };
     put_beside(plan, ctx, service, old, Start::After(at), attempt, Reason::SpecChanged);
-}
-
-/// Pauses the update, or begins a rollback if that is requested and possible.
-fn fail(
-    plan: &mut Plan,
-    ctx: &Context<'_>,
-    service: &Service,
-    progress: &Progress,
-    started_at: Timestamp,
-    why: &str,
-) -> Next {
-    let mut why = why.to_owned();
-    let back = service.spec.update.failure_action == FailureAction::Rollback && !is_rollback(service);
-    if let (true, Some(previous)) = (back, service.rollback_spec()) {
-        let mut spec = previous.clone();
-        // The number of replicas is not what failed, but that in the file of a stack belongs to its deploy.
-        if spec.annotations.labels.get(REVISION_LABEL) == service.spec.annotations.labels.get(REVISION_LABEL)
-        {
-            spec.mode = service.spec.mode;
-        }
-        let admitted = admission::admit(plan.draft_mut(), &service.id, &mut spec);
-        match admitted.and_then(|()| stack_limit::check_rollback(plan.draft_mut(), service, &spec)) {
-            Ok(()) => {
-                roll_back(plan, ctx, service, spec, &why);
-                return Next::More;
-            }
-            // A network was removed, or a port belongs to another service now: new tasks would wait for it forever, and
-            // the running ones would be stopped.
-            Err(denied) => why = format!("{why}; the previous spec can no longer be restored: {denied}"),
-        }
-    }
-    // If an update has created a task beside another, the old one stays, because it is known to work.
-    for (old, new) in &progress.beside {
-        if plan.is_full() {
-            return Next::More;
-        }
-        if plan.task(&old.id).is_some_and(|old| old.is_wanted()) {
-            set_desired(plan, new, TaskState::Shutdown, Reason::UpdatePaused);
-        }
-    }
-    let (state, word) = match is_rollback(service) {
-        true => (UpdateState::RollbackPaused, "rollback"),
-        false => (UpdateState::Paused, "update"),
-    };
-    let message = format!("{word} paused due to {why}");
-    put_status(plan, service, UpdateStatus { state, started_at, completed_at: Timestamp::ZERO, message });
-    Next::Nothing
-}
-
-fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: ServiceSpec, why: &str) {
-    let status = UpdateStatus {
-        state: UpdateState::RollbackStarted,
-        started_at: ctx.now,
-        completed_at: Timestamp::ZERO,
-        message: format!("update rolled back due to {why}"),
-    };
-    let mut rolled = Service {
-        spec,
-        previous_spec: None,
-        is_unproven: false,
-        spec_version: service.spec_version + 1,
-        update_status: Some(status),
-        ..service.clone()
-    };
-    pre_deploy::control::note_rollback(&mut rolled, service.spec_version, ctx.now);
-    let mut after = Draft::new(View::clone(plan), ctx.now);
-    after.put_service(rolled.clone());
-    // The sites of other services may use the middlewares in its labels.
-    pre_deploy::control::follow_labels(&mut after);
-    rolled.opened_by_rollback = crate::domain::access::warnings(after.base(), &after);
-    plan.put_service(rolled, Reason::RollbackStarted);
-    pre_deploy::control::follow_labels(plan.draft_mut());
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::node::{Availability, NodeState};
+use swarm_types::service::ServiceSpec;
 use swarm_types::task::TaskSpec;
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
 use swarm_types::task::reason::TaskReason;
@@ -247,7 +248,6 @@ fn report_one(world: &mut Testbed) -> bool {
 
 #[test]
 fn a_node_that_returns_during_a_stop_first_update_runs_one_task_of_the_slot() {
-    use swarm_types::node::NodeState;
     for is_global in [false, true] {
         let spec =
             |image| if is_global { web(image).global().build() } else { web(image).replicas(1).build() };
