@@ -54,6 +54,26 @@ fn every_added_field_and_value_has_its_row() {
     assert!(wrong.is_empty(), "these levels have not added these fields: {wrong:?}");
 }
 
+#[test]
+fn the_manual_has_the_level_and_the_date_of_every_release() {
+    let [page, changelog] =
+        ["../docs/compatibility.md", "../CHANGELOG.md"].map(|path| std::fs::read_to_string(path).unwrap());
+    let table = page.lines().skip_while(|line| !line.starts_with("| Release | Level |")).skip(2);
+    let rows = table.take_while(|line| line.starts_with('|'));
+    let rows: Vec<String> =
+        rows.map(|row| row.split('|').skip(1).take(2).collect::<Vec<_>>().join("|")).collect();
+    // The builds of 0.1.0 share a row. The next release needs one from its first setting on.
+    let mut expected = vec![" [0.1.0](older-releases.md#builds-of-010) | 0 to 2 ".to_owned()];
+    for (level, name) in (0..).zip(RELEASES).skip(3) {
+        if level < CURRENT || settings().any(|row| row.level == level) {
+            expected.push(format!(" {name} | {level} "));
+        }
+        let has_date = changelog.contains(&format!("\n## {name} (20"));
+        assert!(has_date || level == CURRENT, "CHANGELOG.md needs the heading `## {name} (YYYY-MM-DD)`");
+    }
+    assert_eq!(rows, expected, "update the table of feature levels in docs/compatibility.md");
+}
+
 fn encode(number: u32, content: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     encode_key(number, WireType::LengthDelimited, &mut out);
