@@ -14,6 +14,8 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, Task, TaskStatus};
 use swarm_types::time::Timestamp;
 
+use super::dirty::is_dirty;
+use super::slot::{Slot, key_of};
 use crate::context::Context;
 use crate::job;
 use crate::plan::Plan;
@@ -123,7 +125,7 @@ fn cause(why: Reason) -> Cause {
 
 /// Returns a new task for the slot of `old`, with the template that is to run there now.
 fn replacement(view: &View, service: &Service, old: &Task, start: Start, ctx: &mut Context<'_>) -> Task {
-    let mut task = new_task(view, service, super::slot::key_of(old), start, ctx);
+    let mut task = new_task(view, service, key_of(old), start, ctx);
     if keeps_old_spec(service) {
         task.spec = old.spec.clone();
         task.spec_version = old.spec_version;
@@ -143,6 +145,22 @@ pub fn set_desired(plan: &mut Plan, task: &Task, desired: TaskState, why: Reason
     let mut task = task.clone();
     task.desired_state = desired;
     plan.put_task(task, why);
+}
+
+/// Stops a task whose restart policy allows no replacement.
+///
+/// Removes the relievers from a reverted update that it has outlived, if they would count as the last task of the slot: the
+/// slot would seem outdated, and an update would run its template a second time.
+pub(crate) fn stop_last(plan: &mut Plan, service: &Service, task: &Task, why: Reason) {
+    set_desired(plan, task, TaskState::Shutdown, why);
+    while let Some(last) = Slot::read(plan, &service.id, key_of(task)).newest()
+        && last.relieves == task.id
+        && !last.is_wanted()
+        && is_dirty(plan, last, service)
+        && !is_dirty(plan, task, service)
+    {
+        set_desired(plan, last, TaskState::Remove, why);
+    }
 }
 
 /// True while an update is paused. A task that ends is then replaced by one with the same spec: a broken new template

@@ -28,7 +28,7 @@ use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::node::absence::{NODE_DOWN, is_lost};
 use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::new_task::{Start, keeps_old_spec, put_beside, replace, set_desired};
+use crate::orchestrator::new_task::{Start, keeps_old_spec, put_beside, replace, set_desired, stop_last};
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
@@ -347,6 +347,7 @@ pub(crate) fn leave(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, wh
             replace(plan, ctx, &service, &old, start, task.attempt, reason);
         }
         _ if handover::never_took_over(plan, task) => set_desired(plan, &old, TaskState::Remove, reason),
+        Some(service) if task.slot != 0 && never => stop_last(plan, &service, &old, reason),
         _ => set_desired(plan, &old, TaskState::Shutdown, reason),
     }
 }

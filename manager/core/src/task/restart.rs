@@ -2,7 +2,7 @@
 //!
 //! Reads:   tasks, their services and nodes.
 //! Writes:  replacements (through `orchestrator::new_task`); Task.desired_state: SHUTDOWN of ended tasks, READY ->
-//!          RUNNING of waiting ones.
+//!          RUNNING of waiting ones, REMOVE of relievers that the last task of a slot has outlived.
 //! Never:   moves tasks that did not end (the enforcer does that); counts slots.
 //! Start:   [`Restart::plan`].
 
@@ -21,7 +21,7 @@ use swarm_types::time::Timestamp;
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::new_task::{Start, keeps_old_spec, replace, set_desired};
+use crate::orchestrator::new_task::{Start, keeps_old_spec, replace, set_desired, stop_last};
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
@@ -161,9 +161,9 @@ fn answer(
         // Another task of the slot takes its place already, for example that of an update.
         _ if replaced => set_desired(plan, task, TaskState::Shutdown, Reason::SpecChanged),
         Decision::Never if task.spec.restart.max_attempts > 0 => {
-            set_desired(plan, task, TaskState::Shutdown, Reason::AttemptsUsedUp);
+            stop_last(plan, service, task, Reason::AttemptsUsedUp);
         }
-        Decision::Never => set_desired(plan, task, TaskState::Shutdown, Reason::TaskEnded),
+        Decision::Never => stop_last(plan, service, task, Reason::TaskEnded),
         // A global task cannot move: the orchestrator creates a new one, without a delay, once the node takes tasks.
         _ if task.slot == 0
             && (task.status.state == TaskState::Shutdown

@@ -154,6 +154,45 @@ fn an_automatic_rollback_is_reported_even_if_tasks_are_not_restarted() {
     assert_eq!((wait(&mut world, &id).0, world.running(&id, "image:1")), ("rolled_back", 3));
 }
 
+/// The successors from the failed update are the youngest tasks of their slots: one was rejected, the others were stopped.
+#[test]
+fn tasks_that_outlive_a_reverted_update_decide_the_result_and_do_not_run_again() {
+    let once = |image: &str| {
+        let mut spec = web(image, FailureAction::Pause);
+        spec.update.parallelism = 0;
+        Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::None;
+        spec
+    };
+    let ends = [
+        (Some(TaskState::Failed), "not_restarted"),
+        (Some(TaskState::Complete), "succeeded"),
+        (None, "not_restarted"),
+    ];
+    for (end, expected) in ends {
+        let mut world = Testbed::new(&["w1"]);
+        let id = world.service(once("image:1"));
+        assert_eq!(wait(&mut world, &id).0, "succeeded");
+        let originals: Vec<_> = world.view().tasks().cloned().collect();
+        world.service(once("typo"));
+        world.passes();
+        let successor = world.view().tasks().find(|task| !task.relieves.is_empty()).cloned().unwrap();
+        world.set_task(&successor, TaskState::Rejected);
+        assert_eq!(wait(&mut world, &id).0, "paused");
+        world.service(once("image:1"));
+        world.settle(SECOND);
+        assert_eq!((wait(&mut world, &id).0, world.view().tasks().count()), ("succeeded", 6));
+
+        match end {
+            Some(state) => originals.iter().for_each(|task| world.set_task(task, state)),
+            None => world.edit_node("w1", |node| node.spec.availability = Availability::Drain),
+        }
+        world.settle(SECOND);
+        assert_eq!(wait(&mut world, &id).0, expected, "{end:?}");
+        world.loops = crate::testbed::Loops::restore(&world.view());
+        assert!(!world.pass(), "a new leader plans after {end:?}:\n{}", world.last_plan);
+    }
+}
+
 #[test]
 fn a_global_service_does_not_succeed_before_it_has_its_tasks() {
     let mut world = Testbed::new(&["w1"]);
