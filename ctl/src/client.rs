@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use tower::util::BoxService;
+use tower::util::{BoxService, MapResponse};
 
 use crate::endpoint::{Contexts, Globals, Target};
 use crate::error::{Failure, Outcome};
@@ -125,9 +125,9 @@ impl Client {
     pub(crate) fn stale(&self) -> Client {
         Client { stale: true, ..self.clone() }
     }
-    /// Returns a client of the managers' API.
-    pub(crate) fn control(&self) -> Control {
-        client::control(self.channel.clone(), self.stale)
+    /// Returns a client of the managers' API, which prints a warning if a call raises the feature level.
+    pub(crate) fn control(&self) -> Control<WarningChannel> {
+        client::control(WarningChannel::new(self.channel.clone(), print_level_warning), self.stale)
     }
     /// Returns a client of the API of the node with this id. A manager forwards the calls.
     pub(crate) fn node_api(&self, node: &str) -> NodeApi {
@@ -173,6 +173,15 @@ impl Client {
         let id = self.own_node().await;
         id.ok_or_else(|| Failure::Refused("`self`: this node is not part of a swarm, or not local".into()))
     }
+}
+
+type Response = http::Response<tonic::body::Body>;
+type WarningChannel = MapResponse<Channel, fn(Response) -> Response>;
+
+fn print_level_warning(response: Response) -> Response {
+    let warning = response.headers().get(swarm_proto::LEVEL_WARNING_METADATA);
+    crate::output::warnings(warning.and_then(|text| text.to_str().ok()).map(str::to_owned).as_slice());
+    response
 }
 
 /// Returns an endpoint with a placeholder name, which is never resolved: [`connector`] dials the target's addresses.

@@ -1,7 +1,7 @@
 //! Clients of the daemon's services, for `swarmctl` and Docker's API.
 
 use tonic::client::GrpcService;
-use tonic::codegen::{Body, Bytes, StdError};
+use tonic::codegen::{Body, Bytes, Service, StdError, http};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -15,7 +15,7 @@ use crate::v1::{ListTasksRequest, ListTasksResponse};
 use crate::{NODE_METADATA, STALE_METADATA};
 
 /// Client of the managers' services.
-pub type Control = ControlClient<InterceptedService<Channel, Mark>>;
+pub type Control<T = Channel> = ControlClient<InterceptedService<T, Mark>>;
 /// Client of a node's services.
 pub type NodeApi = NodeApiClient<InterceptedService<Channel, ToNode>>;
 
@@ -54,7 +54,11 @@ impl Interceptor for ToNode {
 }
 
 /// Returns a client of the managers' services. `stale`: managers may answer from their own, possibly outdated state.
-pub fn control(channel: Channel, stale: bool) -> Control {
+pub fn control<T>(channel: T, stale: bool) -> Control<T>
+where
+    T: Service<http::Request<tonic::body::Body>, Response = http::Response<tonic::body::Body>>,
+    T::Error: Into<StdError> + Send + Sync,
+{
     ControlClient::with_interceptor(channel, Mark { stale }).max_decoding_message_size(MAX_ANSWER_BYTES)
 }
 

@@ -30,6 +30,14 @@ pub fn release(level: u32) -> String {
     format!("{name} (feature level {level})")
 }
 
+/// Returns the warning for a command that raises the level of its cluster to `level`.
+pub fn raise_warning(level: u32) -> String {
+    format!(
+        "this change raises the cluster's feature level, which cannot be undone: managers must run swarmd {} or later",
+        release(level)
+    )
+}
+
 /// A message that managers store.
 pub trait Stored: Message + Default {
     /// Name in the `.proto` files.

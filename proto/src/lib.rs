@@ -47,6 +47,8 @@ pub const REMOVED_METADATA: &str = "swarm-removed";
 pub const NODE_METADATA: &str = "swarm-node";
 /// Metadata key for the id of the `OpenCalls` command that a node answers with a connection.
 pub const COMMAND_METADATA: &str = "swarm-command";
+/// Metadata key for [`level::raise_warning`], in the response to a call that has raised the feature level.
+pub const LEVEL_WARNING_METADATA: &str = "swarm-level-warning";
 /// Error for the images of a node that is down.
 pub const NODE_DOWN: &str = "the node is down";
 /// Maximum size of a message in bytes. Larger data is sent as a stream of chunks.

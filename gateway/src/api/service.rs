@@ -114,9 +114,9 @@ pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     }
     let warning = super::registry::keep_login(daemon, call, &spec.task.container.image).await?;
     let request = v1::CreateServiceRequest { spec: Some((&spec).into()) };
-    let created = daemon.control().create_service(request).await?.into_inner();
+    let (metadata, created, _) = daemon.control().create_service(request).await?.into_parts();
     let warnings = created.warnings.into_iter().chain(without_effect).chain(warning);
-    let warnings: Vec<String> = warnings.collect();
+    let warnings: Vec<String> = warnings.chain(level_warning(&metadata)).collect();
     Ok(reply::created(&json!({"ID": created.service_id, "Warnings": warnings})))
 }
 
@@ -151,10 +151,14 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
         spec: Some((&spec).into()).filter(|_| !rollback),
         rollback,
     };
-    let updated = daemon.control().update_service(request).await?.into_inner();
+    let (metadata, updated, _) = daemon.control().update_service(request).await?.into_parts();
     let warnings = updated.warnings.into_iter().chain(without_effect).chain(warning);
-    let warnings: Vec<String> = warnings.collect();
+    let warnings: Vec<String> = warnings.chain(level_warning(&metadata)).collect();
     Ok(reply::json(&json!({"Warnings": warnings})))
+}
+
+fn level_warning(metadata: &tonic::metadata::MetadataMap) -> Option<String> {
+    metadata.get(swarm_proto::LEVEL_WARNING_METADATA)?.to_str().ok().map(str::to_owned)
 }
 
 pub(crate) async fn remove(daemon: &Daemon, id: &str) -> Outcome<Reply> {

@@ -1,7 +1,8 @@
 //! The path of a call to its service: connection, authorization, forwarding to the leader, and errors.
 //!
 //! Files in reading order: `serve.rs`, `peer.rs`, `gate.rs`, `authorize.rs`, `access.rs`, `user_rights.rs`,
-//! `admin_certificate.rs`, `author.rs`, `leadership.rs`, `forward.rs`, `read_barrier.rs`, `status.rs`, `streamed.rs`.
+//! `admin_certificate.rs`, `author.rs`, `leadership.rs`, `forward.rs`, `read_barrier.rs`, `level_warning.rs`,
+//! `status.rs`, `streamed.rs`.
 //! In other crates: `proto/src/callers.rs`, `proto/src/rights.rs`.
 
 pub mod access;
@@ -11,6 +12,7 @@ pub mod authorize;
 pub mod forward;
 pub(crate) mod gate;
 pub mod leadership;
+pub(crate) mod level_warning;
 pub mod peer;
 pub(crate) mod read_barrier;
 pub mod serve;

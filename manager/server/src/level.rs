@@ -44,6 +44,13 @@ pub(crate) fn check_changes(draft: &Draft, needed: u32) -> Result<(), Denied> {
     Ok(())
 }
 
+/// Returns the level that the cluster would have at least after these changes.
+pub(crate) fn after_changes(draft: &Draft) -> u32 {
+    let objects = draft.changes().iter().filter_map(|change| change.object());
+    let rows = objects.flat_map(|object| level::added(None, &encode(&object)));
+    rows.map(|row| row.level).max().unwrap_or(0).min(supported(draft))
+}
+
 /// Adds to a refusal the managers that have to be demoted before their upgrade: many refusals advise an upgrade. `needed`, the
 /// level of the cluster, is lower than that of the settings if a released leader has admitted such a manager.
 pub(crate) fn with_demotions(view: &View, needed: u32, denied: Denied) -> Denied {

@@ -259,6 +259,7 @@ impl Manager {
             .layer(GateLayer(Authorize { members: membership }))
             .layer(GateLayer(Identify(shared.clone())))
             .layer(GateLayer(Forward { leadership }))
+            .layer(GateLayer(crate::call::level_warning::WarnOfLevel))
             .layer(GateLayer(crate::call::user_rights::Confine { members: self.members() }))
             .service(routes);
         calls(layered)

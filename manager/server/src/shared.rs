@@ -146,9 +146,19 @@ impl Shared {
             if draft.is_empty() {
                 return Ok(answer);
             }
-            crate::level::check_changes(&draft, self.state.level()).map_err(|e| status::denied(&e))?;
-            match self.propose(author::entry(draft)).await {
-                Ok(Ok(())) => return Ok(answer),
+            let level = self.state.level();
+            crate::level::check_changes(&draft, level).map_err(|e| status::denied(&e))?;
+            let entry = author::entry(draft);
+            let needed = swarm_proto::level::needed::<swarm_proto::v1::Transaction>(&entry);
+            match self.propose(entry).await {
+                Ok(Ok(())) => {
+                    // A concurrent command may have raised the level instead, and an older manager may hold it back.
+                    let reached = needed.min(self.state.level());
+                    if reached > level {
+                        crate::call::level_warning::record(reached);
+                    }
+                    return Ok(answer);
+                }
                 Ok(Err(Rejected::Refused(why))) => last = refused_every_time(&why),
                 Ok(Err(e @ Rejected::Unreadable(_))) => return Err(Status::internal(e.to_string())),
                 // The leader transfers leadership, or has too many proposals under way: nothing was written.

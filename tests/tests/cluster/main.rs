@@ -9,6 +9,7 @@ mod backup;
 mod certificates;
 mod docker_api;
 mod dry_run;
+mod feature_level;
 mod intruders;
 mod layers;
 mod metrics;

@@ -39,7 +39,7 @@ fn complete(key: NodeKey, answer: &v1::IssueAdminCertificateResponse) -> Credent
     Credentials { key, chain, roots }
 }
 
-async fn user(cluster: &Cluster, rights: &str) -> Credentials {
+pub(crate) async fn user(cluster: &Cluster, rights: &str) -> Credentials {
     let key = NodeKey::generate().unwrap();
     let csr = key.request().unwrap().into();
     let request = v1::IssueAdminCertificateRequest {
@@ -381,7 +381,7 @@ async fn local(socket: &Path, line: &str, body: &str) -> String {
     exchange(UnixStream::connect(socket).await.unwrap(), line, body).await
 }
 
-async fn remote(
+pub(crate) async fn remote(
     cluster: &Cluster,
     manager: &str,
     credentials: &Credentials,

@@ -28,7 +28,7 @@ const AT_ONCE: usize = 6;
 /// Specs by the name of the service, with names in place of ids.
 type Services = BTreeMap<String, ServiceSpec>;
 
-fn swarmctl() -> PathBuf {
+pub(crate) fn swarmctl() -> PathBuf {
     let beside_tests = || std::env::current_exe().unwrap().ancestors().nth(2).map(Path::to_owned);
     let dir = std::env::var_os("SWARM_BIN_DIR").map(PathBuf::from).or_else(beside_tests);
     dir.unwrap().join("swarmctl")

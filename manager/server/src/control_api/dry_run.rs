@@ -95,7 +95,7 @@ fn simulate(
     may_continue: &dyn Fn() -> bool,
 ) -> Result<v1::DryRunResponse, Status> {
     let mut response = v1::DryRunResponse::default();
-    let mut follows_move = false;
+    let (mut follows_move, mut reached) = (false, level);
     for command in commands {
         // The call of a move returns only when the move has ended.
         if std::mem::replace(&mut follows_move, matches!(command, Command::MoveVolume(_))) {
@@ -112,10 +112,12 @@ fn simulate(
         }
         let warnings = run.write(|draft, context| {
             let warnings = write(draft, context, command)?;
+            reached = reached.max(crate::level::after_changes(draft));
             crate::level::check_changes(draft, level).map(|()| warnings)
         });
         response.warnings.extend(warnings.map_err(|e| denied(&e))?);
     }
+    response.warnings.extend((reached > level).then(|| swarm_proto::level::raise_warning(reached)));
     let forecast = run.finish(may_continue);
     response.steps = forecast.steps.into_iter().map(message).collect();
     response.is_complete = forecast.is_complete;
