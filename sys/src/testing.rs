@@ -30,3 +30,13 @@ pub fn skip(reason: &str) {
         file.and_then(|mut file| file.write_all(line.as_bytes())).expect("SWARM_TEST_SKIPPED is writable");
     }
 }
+
+/// Does the same as [`skip`] for a tool or a release, which can be installed, unlike a feature of the kernel.
+///
+/// # Panics
+/// If `SWARM_TEST_STRICT` is set, as in `.ci/full`.
+pub fn skip_missing(reason: &str) {
+    let is_strict = std::env::var_os("SWARM_TEST_STRICT").is_some_and(|value| !value.is_empty());
+    assert!(!is_strict, "{reason}, and SWARM_TEST_STRICT does not allow skipping the test");
+    skip(reason);
+}

@@ -95,7 +95,7 @@ fn old_compose(h: &Hosts) {
 /// A second `up` keeps the containers, one with a changed setting keeps their data, and `down -v` leaves nothing.
 fn compose_2(h: &Hosts) {
     let Some(program) = std::env::var(COMPOSE_2).ok().filter(|path| !path.is_empty()) else {
-        swarm_sys::testing::skip(&format!("{COMPOSE_2} does not name the binary of Compose 2"));
+        swarm_sys::testing::skip_missing(&format!("{COMPOSE_2} does not name the binary of Compose 2"));
         return;
     };
     for line in ["create --name seed demo:1", "commit --change 'VOLUME /keep' seed demo:volume", "rm seed"] {
@@ -134,7 +134,7 @@ fn compose_2(h: &Hosts) {
 /// Makes buildx a plugin of the clients. Compose asks for its version, which conda-forge's build does not have.
 fn install_buildx(h: &Hosts) {
     let Some(program) = std::env::var(BUILDX).ok().filter(|path| !path.is_empty()) else {
-        swarm_sys::testing::skip(&format!("{BUILDX} does not name the binary of buildx"));
+        swarm_sys::testing::skip_missing(&format!("{BUILDX} does not name the binary of buildx"));
         return;
     };
     let folder = h.scratch().join(".docker/cli-plugins");

@@ -34,23 +34,29 @@ fn a_release_is_upgraded_node_by_node() {
     with_each_release(upgrade_from);
 }
 
-fn with_each_release(test: fn(&Path)) {
-    let Some(releases) = std::env::var_os(RELEASES).filter(|dir| !dir.is_empty()) else {
-        swarm_sys::testing::skip(&format!("{RELEASES} names no directory with the binaries of a release"));
-        return;
-    };
+fn with_each_release(test: fn(Programs)) {
+    with_releases("release", |_| true, test);
+}
+
+/// Runs a test with each release of the kind that it is about.
+fn with_releases(kind: &str, is_of_kind: fn(&Programs) -> bool, test: fn(Programs)) {
+    let variable = std::env::var_os(RELEASES).unwrap_or_default();
+    let dirs = std::env::split_paths(&variable).filter(|dir| !dir.as_os_str().is_empty());
+    let releases = dirs.map(|dir| (dir.display().to_string(), Programs::unpack(&dir)));
+    let releases: Vec<_> = releases.filter(|(_, programs)| is_of_kind(programs)).collect();
+    if releases.is_empty() {
+        swarm_sys::testing::skip_missing(&format!("{RELEASES} names no directory with a {kind}"));
+    }
     // At the same time: the clusters mostly wait.
     std::thread::scope(|all| {
-        for release in std::env::split_paths(&releases) {
-            let name = release.display().to_string();
-            std::thread::Builder::new().name(name).spawn_scoped(all, move || test(&release)).unwrap();
+        for (name, programs) in releases {
+            std::thread::Builder::new().name(name).spawn_scoped(all, move || test(programs)).unwrap();
         }
     });
 }
 
-fn upgrade_from(release: &Path) {
+fn upgrade_from(programs: Programs) {
     let began = Instant::now();
-    let programs = Programs::unpack(release);
     let mut hosts = programs.released_hosts();
     let (web, traffic) = serve(&hosts);
     // Clusters that 0.2.0 has created apply the rules of their hosts, and have user namespaces and roles.
@@ -105,7 +111,7 @@ fn upgrade_from(release: &Path) {
         assert!(hosts.ok("m1", "info").contains("Published Ports: firewall"));
     }
     hosts.end();
-    println!("{}: upgraded within {:?}", release.display(), began.elapsed());
+    println!("{}: upgraded within {:?}", programs.version(), began.elapsed());
 }
 
 /// Programs of the release, the current ones, and those that each host uses.

@@ -80,7 +80,7 @@ impl Drop for Server {
 #[ignore = "needs root, ip"]
 fn two_clusters_use_an_s3_server() {
     let Some(program) = std::env::var(S3_SERVER).ok().filter(|path| !path.is_empty()) else {
-        swarm_sys::testing::skip(&format!("{S3_SERVER} does not name the binary of an S3 server"));
+        swarm_sys::testing::skip_missing(&format!("{S3_SERVER} does not name the binary of an S3 server"));
         return;
     };
     // Only this thread and what it starts: the server looks for newer versions of itself on the internet.

@@ -16,15 +16,14 @@ use swarm_tests::acme::AcmeServer;
 use swarm_tests::hosts::Hosts;
 use swarm_types::service::{Mode, ServiceSpec};
 
-use super::{Programs, install, with_each_release};
+use super::{install, with_each_release};
 
 const FILES: &str = "tests/hosts/upgrade/every_setting";
 const UNREADABLE: &str = "is it of another version?";
 
 #[test]
 fn no_release_undoes_a_setting() {
-    with_each_release(|release| {
-        let programs = Programs::unpack(release);
+    with_each_release(|programs| {
         install(&programs.new, &programs.of("m1"));
         install(&programs.old(), &programs.of("w1"));
         let mut hosts = programs.hosts(1, programs.new.join("swarmctl"));

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use swarm_tests::hosts::{Hosts, until};
 
-use super::{Programs, install, stop, with_each_release};
+use super::{Programs, install, stop, with_releases};
 
 const SERVICES: [&str; 5] = ["purge", "db", "site", "shop_app", "shop_db"];
 const STACK: &str = "services:
@@ -13,12 +13,7 @@ const STACK: &str = "services:
 
 #[test]
 fn a_release_cannot_undo_newer_settings() {
-    with_each_release(|release| {
-        let programs = Programs::unpack(release);
-        if !programs.has_domains() {
-            println!("left out: {} is older than ff0f340", release.display());
-            return;
-        }
+    with_releases("release from ff0f340 on", Programs::has_domains, |programs| {
         install(&programs.new, &programs.of("m1"));
         install(&programs.old(), &programs.of("w1"));
         let mut hosts = programs.hosts(1, programs.new.join("swarmctl"));
@@ -43,12 +38,7 @@ fn a_release_cannot_undo_newer_settings() {
 #[test]
 #[ignore = "only for the releases before 0.2.0: `cargo xtask prove releases`"]
 fn a_downgraded_manager_refuses_a_certificate_with_a_role() {
-    with_each_release(|release| {
-        let programs = Programs::unpack(release);
-        if !programs.is_0_1() {
-            println!("left out: {} has roles", release.display());
-            return;
-        }
+    with_releases("release before 0.2.0", Programs::is_0_1, |programs| {
         let mut hosts = programs.released_hosts();
         // ff0f340 logs the first with the prefix "connection refused: client".
         hosts.expect_log(&["certificate cannot be read", "cannot be a manager"]);

@@ -9,6 +9,15 @@ use swarm_worker_shim::enter::ExecConfig;
 
 use crate::support::{Place, bind, within};
 
+/// True if the machine has a cgroup controller. Reports the test as skipped if not.
+fn has_controller(place: &Place, name: &str) -> bool {
+    let is_there = place.containers.controllers().has(name);
+    if !is_there {
+        swarm_sys::testing::skip(&format!("this machine has no {name} controller"));
+    }
+    is_there
+}
+
 #[tokio::test]
 async fn exit_code_and_output_are_kept() {
     let place = Place::default();
@@ -89,8 +98,7 @@ async fn who_ignores_the_stop_signal_is_killed() {
 #[tokio::test]
 async fn memory_limit_kills_and_is_told() {
     let place = Place::default();
-    if !place.containers.controllers().has("memory") {
-        swarm_sys::testing::skip("this machine has no memory controller");
+    if !has_controller(&place, "memory") {
         return;
     }
     let limits = Limits { memory_bytes: 16 << 20, ..Limits::default() };
@@ -111,7 +119,7 @@ async fn limits_are_in_force() {
         .await
         .expect("create");
     place.containers.start("c").await.expect("start");
-    if place.containers.controllers().has("pids") {
+    if has_controller(&place, "pids") {
         let exit = within(place.containers.wait("c")).await.expect("wait");
         assert_ne!(exit.code, 0);
         assert!(place.output("c").await.contains("can't fork"));
@@ -121,10 +129,10 @@ async fn limits_are_in_force() {
     let show = "cat /sys/fs/cgroup/cpu.max /sys/fs/cgroup/cpu/cpu.cfs_quota_us \
                 /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null; true";
     let (_, output) = place.run("d", ContainerConfig { limits, ..place.shell(show) }).await;
-    if place.containers.controllers().has("cpu") {
+    if has_controller(&place, "cpu") {
         assert!(output.contains("50000"), "{output}");
     }
-    if place.containers.controllers().has("memory") {
+    if has_controller(&place, "memory") {
         assert!(output.contains("67108864"), "{output}");
     }
 }
@@ -133,15 +141,17 @@ async fn limits_are_in_force() {
 async fn shares_processors_and_the_domain_name_are_in_force() {
     const FIRST: &str = "Cpus_allowed_list:\t0\n";
     let place = Place::default();
-    let controllers = place.containers.controllers();
     let show = "cat /proc/sys/kernel/domainname; grep Cpus_allowed_list /proc/self/status; \
                 cat /sys/fs/cgroup/cpu.weight /sys/fs/cgroup/cpu/cpu.shares 2>/dev/null; echo .";
     let limits = Limits { cpu_shares: 512, cpus: "0".into(), ..Limits::default() };
     let config = ContainerConfig { limits, domain_name: "lab".into(), ..place.shell(show) };
     let (_, output) = place.run("c", config).await;
     assert!(output.starts_with("lab\n"), "{output}");
-    assert!(output.contains(FIRST) || !controllers.has("cpuset"), "{output}");
-    assert!(output.contains("\n50\n") || output.contains("\n512\n") || !controllers.has("cpu"), "{output}");
+    assert!(output.contains(FIRST) || !has_controller(&place, "cpuset"), "{output}");
+    assert!(
+        output.contains("\n50\n") || output.contains("\n512\n") || !has_controller(&place, "cpu"),
+        "{output}"
+    );
 
     place.begin("d", place.shell("sleep 1000 & echo up; wait")).await.expect("start");
     place.until_written("d", "up").await;
@@ -149,10 +159,10 @@ async fn shares_processors_and_the_domain_name_are_in_force() {
     place.containers.limit("d", &limits).expect("limit a running container");
     for pid in place.containers.processes("d") {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("status");
-        assert!(status.contains(FIRST) || !controllers.has("cpuset"), "{status}");
+        assert!(status.contains(FIRST) || !has_controller(&place, "cpuset"), "{status}");
     }
     let none = place.containers.check_limits(&Limits { cpus: "8000".into(), ..Limits::default() });
-    assert!(none.is_err() || !controllers.has("cpuset"), "there is no such processor");
+    assert!(none.is_err() || !has_controller(&place, "cpuset"), "there is no such processor");
     for id in ["c", "d"] {
         place.containers.remove(id).await.expect("remove");
     }
@@ -167,14 +177,17 @@ async fn stats_see_a_running_container() {
     place.begin("c", ContainerConfig { limits, ..busy }).await.expect("start");
     place.until_written("c", "up").await;
     let stats = place.containers.stats("c");
-    if place.containers.controllers().has("memory") {
+    if has_controller(&place, "memory") {
         assert_eq!(stats.memory_limit_bytes, 64 << 20);
         assert!(stats.memory_bytes > 0);
     }
-    if place.containers.controllers().has("pids") {
+    if has_controller(&place, "pids") {
         assert_eq!(stats.pids, 2);
     }
-    assert!(stats.cpu_nanos > 0 || !place.containers.controllers().has("cpuacct"));
+    // Version 2 counts CPU time without a controller.
+    if place.containers.controllers().version() == "2" || has_controller(&place, "cpuacct") {
+        assert!(stats.cpu_nanos > 0);
+    }
     place.containers.remove("c").await.expect("remove");
     place.assert_clean();
 }
@@ -388,7 +401,7 @@ async fn confinement_is_dockers() {
     assert!(output.contains("/proc/sys/kernel/panic: Read-only file system"), "{output}");
     // Version 2 has an eBPF filter instead of the controller.
     let controllers = place.containers.controllers();
-    if controllers.has("devices") || ["2", "hybrid"].contains(&controllers.version()) {
+    if ["2", "hybrid"].contains(&controllers.version()) || has_controller(&place, "devices") {
         assert!(output.contains("'/d': Operation not permitted"), "block device: {output}");
     }
 

@@ -107,7 +107,7 @@ async fn programs_of_32_bits_run() {
     fs::write(&file, narrow_program()).expect("write");
     fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("chmod");
     if std::process::Command::new(&file).status().is_err() {
-        return; // this kernel runs none at all
+        return swarm_sys::testing::skip("this kernel runs no 32-bit programs");
     }
     let (exit, _) = place.run("c", place.config(&["narrow"])).await;
     assert_eq!((exit.code, exit.signal), (42, None));

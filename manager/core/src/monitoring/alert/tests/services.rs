@@ -217,13 +217,14 @@ fn an_update_that_never_gets_a_task_to_run_is_an_alert() {
     let mut trial = Trial::new();
     let id = trial.world.service(testing::service("web").build());
     trial.pass(HOUR);
+    // While the old task runs, the update is paused instead.
+    let old = trial.world.view().tasks().next().cloned().unwrap();
+    trial.world.set_task(&old, TaskState::Failed);
+    trial.world.passes();
     let stuck = testing::service("web").image("b").constraint("node.labels.no==where").build();
     trial.world.service(stuck);
     trial.pass(Duration::from_secs(300));
-    if trial.world.running(&id, "image:1") > 0 {
-        // The old task stays until its successor can start.
-        return;
-    }
+    assert_eq!(trial.world.running(&id, "image:1"), 0, "{}", trial.world.tasks(&id));
     assert_eq!(trial.sent(), [""; 0], "updates take time");
     trial.pass(HOUR);
     let sent = trial.sent();
