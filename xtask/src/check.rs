@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::program::{self, cargo, cargo_command, show};
+use crate::rings::environment;
 use crate::{package, web, workspace};
 
 /// `--all-targets` leaves out the tests with `test = false`.
@@ -19,6 +20,8 @@ pub fn check() -> Result<()> {
     cargo(&["fmt", "--all", "--check"])?;
     let dependencies = check_dependencies()?;
     let page = web::check()?;
+    let is_complete = dependencies.is_empty() && page.is_empty();
+    ensure!(is_complete || !environment::is_strict(), "SWARM_TEST_STRICT is set{dependencies}{page}");
     for targets in TARGETS {
         show(workspace::cargo("clippy").args(targets).args(["--quiet", "--", "-D", "warnings"]))?;
     }

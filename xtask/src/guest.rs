@@ -18,7 +18,7 @@ use crate::program;
 use crate::workspace;
 
 /// Test targets of the packages `worker/runtime`, `worker/network/wireguard` and `tests`.
-const TARGETS: &[&str] = &["guest_cgroup", "guest_kernel", "guest_node"];
+pub const TARGETS: &[&str] = &["guest_cgroup", "guest_kernel", "guest_node"];
 /// Programs that the tests call. Their libraries are copied too. Busybox provides all other commands. Its `modprobe` does
 /// not wait for a module that is being loaded, so one of two nodes that need the same module would not find it.
 const PROGRAMS: &[&str] = &["ip", "mount", "nsenter", "unshare", "setsid", "ping", "modprobe"];
@@ -53,12 +53,12 @@ echo 'guest: '$(uname -r)
   for thread in /proc/[0-9]*/task/*; do echo $thread $(cat $thread/comm $thread/wchan $thread/syscall); done
   poweroff -f
 ) &
-for test in /tests/*; do $test --test-threads 1 --show-output; echo \"guest: ended with $?\"; done
+for test in /tests/*; do $test --test-threads 1 --show-output --exact $(cat /selected); echo \"guest: ended with $?\"; done
 poweroff -f
 ";
 
-/// Runs the tests in the guest, prints their output and returns its lines.
-pub fn run() -> Result<Vec<String>> {
+/// Runs the tests with these names in the guest, prints their output and returns its lines.
+pub fn run(tests: &[&str]) -> Result<Vec<String>> {
     package::install(GUEST)?;
     let work = program::built("guest")?;
     fs::create_dir_all(&work).with_context(|| format!("make {}", work.display()))?;
@@ -76,8 +76,9 @@ pub fn run() -> Result<Vec<String>> {
     }
     let parser = package::find("apparmor_parser").context("find apparmor_parser")?;
     programs.push((parser, "sbin/apparmor_parser".to_owned()));
-    programs.extend(build_tests()?);
+    programs.extend(build_tests()?.into_iter().map(|binary| (binary.path, format!("tests/{}", binary.name))));
     make_root(&root, &kernel, &programs)?;
+    fs::write(root.join("selected"), tests.join("\n")).context("write the names of the tests")?;
     let archive = pack(&work)?;
     println!("booting {} in an emulated machine", kernel.version);
     let lines = match boot(&kernel.image, &archive)? {
@@ -131,11 +132,9 @@ fn only_entry(dir: &Path) -> Result<PathBuf> {
     Ok(entries.next().with_context(|| format!("{} is empty", dir.display()))??.path())
 }
 
-/// Builds the test targets with cargo. Returns the path of each program and its place in the guest's root.
-pub fn build_tests() -> Result<Vec<(PathBuf, String)>> {
+pub fn build_tests() -> Result<Vec<workspace::TestBinary>> {
     let targets: Vec<_> = TARGETS.iter().flat_map(|target| ["--test", target]).collect();
-    let binaries = workspace::test_binaries(workspace::build(&targets))?;
-    Ok(binaries.into_iter().map(|binary| (binary.path, format!("tests/{}", binary.name))).collect())
+    workspace::test_binaries(workspace::build(&targets))
 }
 
 /// Creates the guest's root file system. `programs`: the path of each program and its place in the root.

@@ -28,6 +28,7 @@ cargo xtask WORD
 
   demo [--keep]          five hosts on this machine run, update and heal services; --keep leaves them up
   test [--all] [RING...] runs the quick tests, or all; `cargo xtask test --help` lists the rings
+  test -- FILTER...      runs the tests of any ring whose names contain a filter
   prove [NAME...]        runs the long forms of tests; `cargo xtask prove --help` lists them
   check                  format, lints, documentation, licences of dependencies; writes nothing
   fix                    formats, and applies what the lints suggest

@@ -20,12 +20,14 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::architecture::Architecture;
 use crate::machine::system::System;
+use crate::rings::environment;
 use crate::{dist, program, rings};
 use testbed::Testbed;
 
 const HELP: &str = "\
 cargo xtask prove [NAME...] [FLAG...]
-                       runs the long forms with these names, or all; `machines` stands for every `machines/…`
+                       runs the long forms with these names, or all; `machines` stands for every `machines/…`;
+                       one that is named and cannot run is a failure
   --programs DIR       uses the programs in DIR instead of building them with the profile `release`
   --arm64-programs DIR the same for arm64
   --duration TIME      runs each of `reliability/…` for this time, such as 90s, 10m or 2h
@@ -68,7 +70,7 @@ const PROOFS: &[Proof] = &[
     },
     Proof {
         name: "machines/upgrade",
-        about: "an upgrade by package from the releases in SWARM_OLD_RELEASE, under requests",
+        about: "an upgrade by package from each release from 0.2.0 on, under requests",
         run: upgrade::run,
     },
     Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
@@ -84,7 +86,7 @@ const PROOFS: &[Proof] = &[
     },
     Proof {
         name: "releases",
-        about: "upgrades from every release, none of which can undo a setting; needs them in SWARM_OLD_RELEASE",
+        about: "upgrades from every release, none of which can undo a setting; needs their binaries",
         run: |_, _| releases(),
     },
     Proof {
@@ -257,8 +259,18 @@ pub fn run(words: &[&str]) -> Result<()> {
     }
     let rows: Vec<Row> = select(&names)?.into_iter().map(|proof| Row::of(proof, &options)).collect();
     print!("\n{}", table(&rows));
-    let failed: Vec<_> = rows.iter().filter(|row| row.result.is_err()).map(|row| row.name).collect();
-    ensure!(failed.is_empty(), "failed: {}", failed.join(" "));
+    conclude(&rows, names.is_empty() && !environment::is_strict())
+}
+
+/// Fails if a long form has failed, or was skipped although it had to run.
+fn conclude(rows: &[Row], may_skip: bool) -> Result<()> {
+    let names = |is_it: fn(&&Row) -> bool| {
+        rows.iter().filter(is_it).map(|row| row.name).collect::<Vec<_>>().join(" ")
+    };
+    let failed = names(|row| row.result.is_err());
+    ensure!(failed.is_empty(), "failed: {failed}");
+    let skipped = names(|row| matches!(row.result, Ok(Verdict::Skipped(_))));
+    ensure!(may_skip || skipped.is_empty(), "could not run, for the reasons above: {skipped}");
     Ok(())
 }
 
@@ -318,15 +330,11 @@ fn long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<
 }
 
 fn releases() -> Result<Verdict> {
-    let verdict = long_form("hosts", &["upgrade::"], &[])?;
-    let recorded =
-        std::fs::read_dir("tests/releases")?.flatten().filter(|entry| entry.path().is_dir()).count();
-    let variable = std::env::var_os(upgrade::RELEASES).unwrap_or_default();
-    let given = std::env::split_paths(&variable).filter(|dir| dir.is_dir()).count();
-    if given < recorded {
-        return Ok(Verdict::Skipped(format!("{} names {given} of {recorded} releases", upgrade::RELEASES)));
-    }
-    Ok(verdict)
+    let dirs = match environment::all_releases() {
+        Ok(dirs) => std::env::join_paths(dirs)?,
+        Err(missing) => return Ok(Verdict::Skipped(missing.to_string())),
+    };
+    long_form("hosts", &["upgrade::"], &[(environment::RELEASES, &dirs.to_string_lossy())])
 }
 
 fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {
@@ -362,6 +370,14 @@ mod tests {
         for unknown in ["machine", "arm64", "machines/debian", "--fast"] {
             assert!(selected(&["machines", unknown]).is_err(), "{unknown}");
         }
+    }
+
+    #[test]
+    fn a_skipped_long_form_fails_if_it_had_to_run() {
+        let row = |name, verdict| Row { name, took: Duration::ZERO, result: Ok(verdict) };
+        let rows = [row("a/a", Verdict::Passed), row("a/b", Verdict::Skipped("no tool".into()))];
+        assert!(conclude(&rows, true).is_ok() && conclude(&rows[..1], false).is_ok());
+        assert!(conclude(&rows, false).unwrap_err().to_string().ends_with(": a/b"));
     }
 
     #[test]

@@ -3,7 +3,10 @@
 //! [`RINGS`] assigns the test binaries to the rings. The ring `kernel` is `guest.rs`, and the ring `machines` is
 //! `prove/quick_start.rs`.
 
+pub mod environment;
+mod options;
 mod outcome;
+mod prepare;
 mod progress;
 mod runner;
 mod select;
@@ -11,41 +14,27 @@ mod table;
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 
 use crate::package::{self, Need};
 use crate::test_output::{Count, counted};
-use crate::workspace::{self, TestBinary};
-use crate::{check, guest, privileges, prove, web};
+use crate::workspace::TestBinary;
+use crate::{check, guest, privileges, prove};
+use options::{HELP, Options};
 use outcome::{Outcome, summary, timed};
 use runner::Selection;
 pub use runner::run_long_form;
 
 use select::{Decision, Machine, Test};
-
-const HELP: &str = "\
-cargo xtask test [--all] [--lints] [RING...]
-
-Without arguments, runs the quick tests. Skips those that this machine cannot run, and installs at most small tools.
-
-  RING       runs every test of a ring, except those that this machine cannot run
-  --all      runs every test, of all rings unless some are named; needs root, and installs servers without starting them
-  --lints    also runs `cargo xtask check`
-
-Rings:
-  units      unit tests; as root also real containers and networks
-  sim        the simulator, and the rules for the source tree
-  cluster    managers and agents in one process
-  kernel     kernel features, in an emulated machine; needs Debian and installs qemu
-  hosts      daemons on hosts that are network namespaces; needs root
-  machines   the package on a booted Debian; needs root and installs qemu";
+use table::Tier;
 
 /// When a ring runs. Nodes have deadlines, which they miss while other work takes the cores.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
-    /// One after the other, before the lints start.
+    /// Before the lints start.
+    Alone,
     First,
-    /// Leaves a core free, for [`Turn::Background`].
+    /// Leaves a core free for [`Turn::Background`], or has no deadlines.
     Second,
     /// Takes one core, and has no deadlines in real time.
     Background,
@@ -61,7 +50,7 @@ struct Ring {
     binaries: &'static [&'static str],
     /// Installed whenever the ring runs with privileges.
     tools: &'static [&'static [Need]],
-    /// Servers and large packages, which only `--all` installs.
+    /// Servers and large packages, which only `--gate`, `--all` and filters install.
     servers: &'static [&'static [Need]],
 }
 
@@ -76,7 +65,7 @@ const RINGS: &[Ring] = &[
     },
     Ring {
         name: "sim",
-        turn: Turn::First,
+        turn: Turn::Second,
         limit_s: 900,
         binaries: &["sim", "tidy"],
         tools: &[],
@@ -92,9 +81,9 @@ const RINGS: &[Ring] = &[
     },
     Ring {
         name: "kernel",
-        turn: Turn::First,
+        turn: Turn::Alone,
         limit_s: 0,
-        binaries: &[],
+        binaries: guest::TARGETS,
         tools: &[package::GUEST],
         servers: &[],
     },
@@ -110,7 +99,7 @@ const RINGS: &[Ring] = &[
         name: "machines",
         turn: Turn::Background,
         limit_s: 0,
-        binaries: &[],
+        binaries: &["machines"],
         tools: &[package::MACHINES, package::DIST],
         servers: &[],
     },
@@ -127,6 +116,13 @@ impl Ring {
 
     fn is_emulated(&self) -> bool {
         self.limit_s == 0
+    }
+
+    fn packages(&self, with_servers: bool) -> Vec<Need> {
+        match self.unsupported() {
+            Some(_) => Vec::new(),
+            None => [self.tools, if with_servers { self.servers } else { &[] }].concat().concat(),
+        }
     }
 
     /// Returns why this kind of machine can never run the ring.
@@ -146,51 +142,12 @@ impl Ring {
     }
 }
 
-#[derive(Default)]
-struct Options<'a> {
-    is_all: bool,
-    with_lints: bool,
-    names: Vec<&'a str>,
-}
-
-impl<'a> Options<'a> {
-    fn parse(words: &[&'a str]) -> Result<Options<'a>> {
-        let mut options = Options::default();
-        for &word in words {
-            match word {
-                "--all" => options.is_all = true,
-                "--lints" => options.with_lints = true,
-                _ if RINGS.iter().any(|ring| ring.name == word) => options.names.push(word),
-                _ => bail!("unknown argument {word}\n\n{HELP}"),
-            }
-        }
-        Ok(options)
-    }
-
-    fn is_quick(&self) -> bool {
-        !self.is_all && self.names.is_empty()
-    }
-
-    fn rings(&self) -> impl Iterator<Item = &'static Ring> {
-        RINGS.iter().filter(|ring| match self.names.as_slice() {
-            [] => self.is_all || !ring.is_emulated(),
-            names => names.contains(&ring.name),
-        })
-    }
-
-    /// Returns the packages that the run may install.
-    fn packages(&self) -> Vec<Need> {
-        let of_ring =
-            |ring: &Ring| [ring.tools, if self.is_all { ring.servers } else { &[] }].concat().concat();
-        let rings = self.rings().filter(|ring| ring.unsupported().is_none());
-        rings.flat_map(of_ring).collect()
-    }
-}
-
 struct Run<'a> {
     options: Options<'a>,
     machine: Machine,
     tests: Vec<(TestBinary, Vec<Test>)>,
+    /// The only test of the ring `machines`, which is a part of this program.
+    quick_start: Test,
 }
 
 pub fn run(words: &[&str]) -> Result<()> {
@@ -199,73 +156,55 @@ pub fn run(words: &[&str]) -> Result<()> {
         return Ok(());
     }
     let options = Options::parse(words)?;
+    ensure!(options.rings().next().is_some(), "the gate has no test of this ring: leave out --gate");
     let machine = Machine::new(privileges::obstacle());
-    install(&options, &machine)?;
+    let mut run = Run { options, machine, tests: Vec::new(), quick_start: Test::new("quick_start") };
+    run.check_machine()?;
     progress::start_printing();
-    let mut run = Run { options, machine, tests: Vec::new() };
     let mut outcomes = vec![timed("compile", |_| run.compile())];
     if outcomes[0].result.is_ok() {
+        run.options.has_filters().then(|| run.prepare_matches()).transpose()?;
         outcomes.extend(run.run_rings());
+        run.print_left_out();
     }
     summary(&outcomes)
 }
 
-/// Checks privileges and installs packages before the compilation, while the user is still there to answer.
-fn install(options: &Options, machine: &Machine) -> Result<()> {
-    if let Some(obstacle) = &machine.obstacle {
-        ensure!(
-            !options.is_all,
-            "--all runs containers, but {obstacle}: run it as root on a host, or leave out --all to skip those tests"
-        );
-        println!("Tests that need privileges are skipped: {obstacle}.");
-        return package::install(package::BUILD);
-    }
-    package::install(package::BUILD)?;
-    match package::install(&options.packages()) {
-        Err(error) if options.is_all && package::has_apt() => return Err(error),
-        Err(error) => println!("Tests that need them are skipped: {error:#}"),
-        Ok(()) => {}
-    }
-    Ok(())
-}
-
 impl Run<'_> {
-    fn is_runnable(&self, name: &str) -> bool {
-        self.options.rings().any(|ring| ring.name == name && ring.lack(&self.machine).is_none())
+    /// Returns the binary and the test for each test of a ring that the arguments select, whether or not it can run here.
+    fn selected(&self, ring: &Ring) -> impl Iterator<Item = (&str, &Test)> {
+        self.tests_of(ring).filter(|(binary, test)| {
+            self.options.matches(binary, &test.name)
+                && matches!(self.decide(binary, test), Decision::Run | Decision::Skip(_))
+        })
     }
 
-    /// Compiles all that the rings run: a ring that compiled would wait for the lints, which lock the target directory.
-    /// Meanwhile installs the systems on which packages are tested, which takes longer than a test may.
-    fn compile(&mut self) -> Result<()> {
-        let has_all_hosts = !self.options.is_quick() && self.is_runnable("hosts");
-        let needs_debian = has_all_hosts && self.machine.lack(["root", "mmdebstrap"]).is_none();
-        (has_all_hosts && self.machine.lack(["root", "node", "chromium"]).is_none())
-            .then(web::install)
-            .transpose()?;
-        let [with_machines, with_kernel] = ["machines", "kernel"].map(|ring| self.is_runnable(ring));
-        let systems = std::thread::spawn(move || {
-            needs_debian.then(package::install_debian).transpose()?;
-            with_machines.then(prove::prepare_ring).transpose()
-        });
-        let binaries = workspace::build_all_tests();
-        let guests = (with_kernel && binaries.is_ok()).then(guest::build_tests);
-        let installed = systems.join().expect("the installation returns its errors");
-        for binary in binaries? {
-            let tests = select::list(&binary)?;
-            self.tests.push((binary, tests));
-        }
-        guests.transpose()?;
-        runner::record_binaries()?;
-        installed.context("install the systems on which packages are tested")?;
-        select::check_tables(&self.tests)
+    fn tests_of(&self, ring: &Ring) -> impl Iterator<Item = (&str, &Test)> {
+        let compiled = self
+            .tests
+            .iter()
+            .flat_map(|(binary, tests)| tests.iter().map(|test| (binary.name.as_str(), test)));
+        compiled.chain([("machines", &self.quick_start)]).filter(|(binary, _)| ring.has(binary))
+    }
+
+    fn decide(&self, binary: &str, test: &Test) -> Decision {
+        select::decide(binary, test, self.options.tier(), &self.machine)
+    }
+
+    /// Returns the rings that run. With filters, that is known only after the compilation.
+    fn rings(&self) -> impl Iterator<Item = &'static Ring> {
+        self.options
+            .rings()
+            .filter(|ring| !self.options.has_filters() || self.selected(ring).next().is_some())
     }
 
     /// Runs the rings in their turns. The lints have a priority that takes no time from the tests.
     fn run_rings(&self) -> Vec<Outcome> {
-        let mut outcomes = self.run_turn(Turn::First);
+        let mut outcomes = self.run_turn(Turn::Alone);
         std::thread::scope(|scope| {
             let lints =
                 self.options.with_lints.then(|| scope.spawn(|| timed("lints", |_| check::in_background())));
+            outcomes.extend(self.run_turn(Turn::First));
             let background = scope.spawn(|| self.run_turn(Turn::Background));
             outcomes.extend(self.run_turn(Turn::Second));
             outcomes.extend(background.join().expect("rings return their errors"));
@@ -283,32 +222,33 @@ impl Run<'_> {
                 false => self.run_ring(ring, count),
             })
         };
-        self.options.rings().filter(|ring| ring.turn == turn).map(run).collect()
+        self.rings().filter(|ring| ring.turn == turn).map(run).collect()
     }
 
     fn run_emulated(&self, ring: &Ring, count: &mut Count) -> Result<()> {
         if let Some(lack) = ring.lack(&self.machine) {
             count.skip_unstarted(&format!("ring {}", ring.name), 1, &lack);
-            ensure!(self.options.names.is_empty(), "it {lack}");
+            ensure!(self.options.names.is_empty() && !environment::is_strict(), "it {lack}");
             return Ok(());
         }
-        if ring.name == "kernel" { run_kernel(count) } else { run_machines(count) }
+        let tests: Vec<_> = self.selected(ring).map(|(_, test)| test.name.as_str()).collect();
+        if ring.name == "kernel" { run_kernel(&tests, count) } else { run_machines(count) }
     }
 
     fn run_ring(&self, ring: &Ring, count: &mut Count) -> Result<()> {
         let mut selections = Vec::new();
         let mut skipped: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
         for (binary, tests) in self.tests.iter().filter(|(binary, _)| ring.has(&binary.name)) {
-            let mut selection = Selection { binary, selected: 0, left_out: Vec::new() };
+            let mut selection = Selection { binary, selected: Vec::new(), left_out: Vec::new() };
             for test in tests {
-                match select::decide(&binary.name, test, self.options.is_quick(), &self.machine) {
+                match self.decide(&binary.name, test) {
+                    _ if !self.options.matches(&binary.name, &test.name) => {}
                     Decision::Run => {
-                        selection.selected += 1;
+                        selection.selected.push(&test.name);
                         continue;
                     }
                     Decision::Skip(lack) => skipped.entry((&binary.name, lack)).or_default().push(&test.name),
-                    Decision::LeftToAll => count.left_to_all += 1,
-                    Decision::NotInARing => {}
+                    Decision::LeftToAll | Decision::NotInARing => {}
                 }
                 selection.left_out.push(&test.name);
             }
@@ -322,16 +262,44 @@ impl Run<'_> {
             count.skip_unstarted(&subject, tests.len(), lack);
         }
         runner::run(ring, &selections, count)?;
-        // With apt, `--all` has installed every package, so the needs of a test or the lists of packages are wrong.
-        let must_run_all = self.options.is_all && package::has_apt();
+        ensure!(
+            skipped.is_empty() || !environment::is_strict(),
+            "tests cannot run, and SWARM_TEST_STRICT is set"
+        );
+        // With apt, every package has been installed, so the needs of a test or the lists of packages are wrong.
+        let must_run_all = self.options.is_complete() && package::has_apt();
         ensure!(skipped.is_empty() || !must_run_all, "tests lack programs: add them to xtask/src/package.rs");
-        ensure!(count.passed > 0 || self.options.names.is_empty(), "none of its tests can run here");
+        let is_named = !self.options.names.is_empty() || self.options.has_filters();
+        ensure!(count.passed > 0 || !is_named, "none of the selected tests can run completely here");
         found_tests(count)
+    }
+
+    /// Prints what the tier has left out.
+    fn print_left_out(&self) {
+        let tests = self.options.rings().flat_map(|ring| self.tests_of(ring));
+        let left = tests.filter(|(binary, test)| {
+            self.options.matches(binary, &test.name) && self.decide(binary, test) == Decision::LeftToAll
+        });
+        match self.options.tier() {
+            Tier::Quick => println!(
+                "`cargo xtask test --all` runs {} slower tests too, and those in emulated machines.",
+                left.count()
+            ),
+            Tier::Gate => {
+                println!("left to `.ci/full`:");
+                left.for_each(|(binary, test)| println!("  {binary}::{}", test.name));
+                println!(
+                    "  the ring {}, all releases but the newest, and the other toolchains",
+                    table::FULL_ONLY_RING
+                );
+            }
+            Tier::All => {}
+        }
     }
 }
 
-fn run_kernel(count: &mut Count) -> Result<()> {
-    for (passed, failed) in guest::run()?.iter().filter_map(|line| counted(line, "test result:")) {
+fn run_kernel(tests: &[&str], count: &mut Count) -> Result<()> {
+    for (passed, failed) in guest::run(tests)?.iter().filter_map(|line| counted(line, "test result:")) {
         count.passed += passed;
         count.failed += failed;
     }
@@ -370,32 +338,5 @@ mod tests {
     fn a_ring_without_tests_fails() {
         assert!(found_tests(&Count::default()).is_err());
         assert!(found_tests(&Count { failed: 1, ..Count::default() }).is_ok());
-    }
-
-    #[test]
-    fn arguments_select_rings() {
-        let rings =
-            |words: &[&str]| Options::parse(words).unwrap().rings().map(|ring| ring.name).collect::<Vec<_>>();
-        assert_eq!(rings(&[]), ["units", "sim", "cluster", "hosts"]);
-        assert_eq!(rings(&["--lints", "--all"]).len(), RINGS.len());
-        assert_eq!(rings(&["sim", "--all", "kernel"]), ["sim", "kernel"]);
-        assert!(Options::parse(&["simulator"]).is_err());
-    }
-
-    #[test]
-    fn only_all_installs_servers() {
-        let programs = |words: &[&str]| {
-            Options::parse(words).unwrap().packages().iter().map(Need::program).collect::<Vec<_>>()
-        };
-        assert!(programs(&["sim", "cluster"]).is_empty());
-        for large in
-            ["sshd", "nginx", "docker", "docker-registry", "/usr/bin/prometheus", "qemu-system-x86_64"]
-        {
-            assert!(programs(&["--all"]).contains(&large), "{large}");
-            assert!(
-                !programs(&[]).contains(&large) && !programs(&["units", "hosts"]).contains(&large),
-                "{large}"
-            );
-        }
     }
 }

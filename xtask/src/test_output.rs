@@ -13,8 +13,6 @@ pub struct Count {
     pub skipped: u64,
     /// `TEST: REASON` for each skipped test or part of a test.
     pub skip_reasons: BTreeSet<String>,
-    /// Number of tests that the quick run leaves out.
-    pub left_to_all: u64,
 }
 
 impl Count {

@@ -13,16 +13,17 @@ use super::{Options, Verdict};
 use crate::architecture::Architecture;
 use crate::machine::system::System;
 use crate::machine::{Machine, cache};
+use crate::rings::environment::{self, RELEASES};
 use crate::{dist, program};
-
-/// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
-pub const RELEASES: &str = "SWARM_OLD_RELEASE";
 
 pub fn run(options: &Options, name: &'static str) -> Result<Verdict> {
     let mut verdict = Verdict::Skipped(format!("{RELEASES} names no directory with a release from 0.2.0 on"));
-    let releases = std::env::var_os(RELEASES).unwrap_or_default();
+    let releases = match environment::releases() {
+        Ok(dirs) => dirs,
+        Err(missing) => return Ok(Verdict::Skipped(missing.to_string())),
+    };
     let unpacked = program::built("machines")?.join("release");
-    for release in std::env::split_paths(&releases).filter(|path| !path.as_os_str().is_empty()) {
+    for release in releases {
         unpack(&release, &unpacked)?;
         let mut version = Command::new(unpacked.join("swarmctl"));
         let version = program::output(version.arg("--version"), Duration::from_secs(60))?;

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Ring, Turn, progress};
+use super::{Ring, Turn, environment, progress};
 use crate::test_output::{Count, is_pass, is_routine, pass_on};
 use crate::workspace::{self, TestBinary};
 use crate::{package, program};
@@ -18,7 +18,7 @@ const HOSTS_AT_ONCE: &str = "3";
 /// The part of a test binary that runs.
 pub struct Selection<'a> {
     pub binary: &'a TestBinary,
-    pub selected: usize,
+    pub selected: Vec<&'a str>,
     pub left_out: Vec<&'a str>,
 }
 
@@ -52,7 +52,7 @@ pub fn record_binaries() -> Result<()> {
 
 /// Runs the tests of a ring.
 pub fn run(ring: &Ring, selections: &[Selection], count: &mut Count) -> Result<()> {
-    let total = selections.iter().map(|selection| selection.selected).sum();
+    let total = selections.iter().map(|selection| selection.selected.len()).sum();
     progress::set_total(ring.name, total);
     let mut commands = Vec::new();
     if has_nextest() {
@@ -62,8 +62,9 @@ pub fn run(ring: &Ring, selections: &[Selection], count: &mut Count) -> Result<(
             commands.extend(with_nextest(ring, &selections, &binaries_file(is_default)?));
         }
     } else {
-        commands
-            .extend(selections.iter().filter(|one| one.selected > 0).map(|one| without_nextest(ring, one)));
+        commands.extend(
+            selections.iter().filter(|one| !one.selected.is_empty()).map(|one| without_nextest(ring, one)),
+        );
     }
     let skipped_before = count.skipped;
     let mut result = Ok(());
@@ -78,12 +79,13 @@ pub fn run(ring: &Ring, selections: &[Selection], count: &mut Count) -> Result<(
 
 /// Returns the command for tests of the binaries that a file lists, unless no test is selected.
 fn with_nextest(ring: &Ring, selections: &[&Selection], binaries: &Path) -> Option<Command> {
-    selections.iter().find(|one| one.selected > 0)?;
+    selections.iter().find(|one| !one.selected.is_empty())?;
     // Binaries of different packages may have the same name.
-    let mut filters: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut filters: BTreeMap<&str, (Vec<&str>, Vec<&str>)> = BTreeMap::new();
     for one in selections {
-        let left_out = one.left_out.iter().map(|test| format!(" - test(={test})"));
-        filters.entry(&one.binary.name).or_default().extend(left_out);
+        let (selected, left_out) = filters.entry(&one.binary.name).or_default();
+        selected.extend(&one.selected);
+        left_out.extend(&one.left_out);
     }
     let mut run = program::cargo_command();
     run.args(["nextest", "run", "--binaries-metadata"]).arg(binaries);
@@ -91,8 +93,12 @@ fn with_nextest(ring: &Ring, selections: &[&Selection], binaries: &Path) -> Opti
     if ring.name == "hosts" {
         run.args(["--test-threads", HOSTS_AT_ONCE]);
     }
-    for (binary, left_out) in filters {
-        run.arg("-E").arg(format!("binary(={binary}){}", left_out.concat()));
+    for (binary, (selected, left_out)) in filters {
+        // The shorter list, because the length of an argument is limited.
+        let (operator, tests) =
+            if selected.len() < left_out.len() { ('&', selected) } else { ('-', left_out) };
+        let tests: String = tests.iter().map(|test| format!(" | test(={test})")).collect();
+        run.arg("-E").arg(format!("binary(={binary}) {operator} (none(){tests})"));
     }
     Some(run)
 }
@@ -125,7 +131,12 @@ pub fn run_long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) ->
     for binary in workspace::named(&binaries, binary)? {
         let mut command = binary.command();
         command.args(args).args(["--include-ignored", "--nocapture", "--test-threads", "1"]);
-        command.envs(variables.iter().copied().filter(|(name, _)| std::env::var_os(name).is_none()));
+        command.envs(
+            variables
+                .iter()
+                .copied()
+                .filter(|(name, _)| std::env::var_os(name).is_none_or(|value| value.is_empty())),
+        );
         run_command(&ring, &command, &mut count)?;
     }
     super::found_tests(&count)?;
@@ -158,6 +169,8 @@ fn run_command(ring: &Ring, tests: &Command, total: &mut Count) -> Result<()> {
         (program::line(&Command::new(tests.get_program())), "test result:")
     };
     let mut command = with_limit(tests, ring.limit_s);
+    let is_set = |name: &str| tests.get_envs().any(|(own, _)| own == name);
+    command.envs(environment::variables().into_iter().filter(|(name, _)| !is_set(name)));
     let built = program::built("debug")?;
     command.env("SWARM_TEST_SHIM", built.join("swarmd-shim")).env("PATH", package::search_path()?);
     let skip_report = built.join(format!("skipped-{}.txt", std::process::id()));

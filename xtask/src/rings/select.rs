@@ -7,14 +7,20 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 
-use super::table;
+use super::table::{self, Tier};
 use crate::workspace::TestBinary;
 use crate::{package, program};
 
 pub struct Test {
     pub name: String,
     /// Reason in its `ignore` attribute.
-    ignored: Option<String>,
+    pub ignored: Option<String>,
+}
+
+impl Test {
+    pub fn new(name: &str) -> Test {
+        Test { name: name.to_owned(), ignored: None }
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -50,12 +56,12 @@ impl Machine {
     }
 }
 
-pub fn decide(binary: &str, test: &Test, is_quick: bool, machine: &Machine) -> Decision {
+pub fn decide(binary: &str, test: &Test, tier: Tier, machine: &Machine) -> Decision {
     let own_needs = match test.ignored.as_deref().map(|reason| reason.strip_prefix("needs ")) {
         Some(None) => return Decision::NotInARing,
         reason => reason.flatten().into_iter().flat_map(|needs| needs.split(", ")),
     };
-    if is_quick && !table::is_quick(binary, &test.name) {
+    if !tier.has(binary, &test.name) {
         return Decision::LeftToAll;
     }
     let needs = table::needs(binary, &test.name).chain(own_needs);
@@ -94,7 +100,7 @@ fn parse_reasons(output: &str) -> BTreeMap<String, String> {
     output.lines().filter_map(parse).collect()
 }
 
-/// Fails if a row of the tables matches no test, which means that a test was renamed.
+/// Fails if a row of the tables matches no test, which means that a test was renamed, or if the gate lacks a quick test.
 pub fn check_tables(binaries: &[(TestBinary, Vec<Test>)]) -> Result<()> {
     for (name, prefix) in table::rows() {
         let mut tests =
@@ -104,6 +110,11 @@ pub fn check_tables(binaries: &[(TestBinary, Vec<Test>)]) -> Result<()> {
             "no test of {name} begins with `{prefix}`: update xtask/src/rings/table.rs"
         );
     }
+    for (TestBinary { name, .. }, tests) in binaries {
+        for test in tests.iter().map(|test| &test.name).filter(|test| Tier::Quick.has(name, test)) {
+            ensure!(Tier::Gate.has(name, test), "{name}::{test} is a quick test: remove it from FULL_ONLY");
+        }
+    }
     Ok(())
 }
 
@@ -111,14 +122,8 @@ pub fn check_tables(binaries: &[(TestBinary, Vec<Test>)]) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn decided(
-        binary: &str,
-        name: &str,
-        ignored: Option<&str>,
-        is_quick: bool,
-        machine: &Machine,
-    ) -> Decision {
-        decide(binary, &Test { name: name.into(), ignored: ignored.map(Into::into) }, is_quick, machine)
+    fn decided(binary: &str, name: &str, ignored: Option<&str>, tier: Tier, machine: &Machine) -> Decision {
+        decide(binary, &Test { name: name.into(), ignored: ignored.map(Into::into) }, tier, machine)
     }
 
     #[test]
@@ -126,25 +131,34 @@ mod tests {
         let root = Machine { obstacle: None, has_program: |program| program != "restic" };
         let user = Machine { obstacle: Some("you are not root".into()), ..root };
         let no_root = || Decision::Skip("needs privileges, and you are not root".into());
-        assert_eq!(decided("swarm_sys", "a", None, true, &user), Decision::Run);
-        assert_eq!(decided("swarm_sys", "a", Some("needs root"), true, &user), no_root());
-        assert_eq!(decided("swarm_sys", "a", Some("needs root, ip"), true, &root), Decision::Run);
+        assert_eq!(decided("swarm_sys", "a", None, Tier::Quick, &user), Decision::Run);
+        assert_eq!(decided("swarm_sys", "a", Some("needs root"), Tier::Quick, &user), no_root());
+        assert_eq!(decided("swarm_sys", "a", Some("needs root, ip"), Tier::Quick, &root), Decision::Run);
         assert_eq!(
-            decided("swarm_sys", "a", Some("needs root, restic"), true, &root),
+            decided("swarm_sys", "a", Some("needs root, restic"), Tier::Quick, &root),
             Decision::Skip("needs restic (Debian package restic)".into())
         );
-        assert_eq!(decided("runtime", "container::a", None, true, &user), no_root());
-        assert_eq!(decided("hosts", "a", Some("takes minutes"), false, &root), Decision::NotInARing);
+        assert_eq!(decided("runtime", "container::a", None, Tier::Quick, &user), no_root());
+        assert_eq!(decided("hosts", "a", Some("takes minutes"), Tier::All, &root), Decision::NotInARing);
     }
 
     #[test]
-    fn only_the_quick_run_leaves_tests_out() {
+    fn each_tier_adds_slower_tests() {
         let root = Machine { obstacle: None, has_program: |_| true };
-        for (binary, name) in
-            [("hosts", "network_churn::a"), ("sim", "schedule::no_due_run_is_lost_or_repeated")]
-        {
-            assert_eq!(decided(binary, name, None, true, &root), Decision::LeftToAll);
-            assert_eq!(decided(binary, name, None, false, &root), Decision::Run);
+        for (binary, name, expected) in [
+            ("hosts", "scaling::a", [true, true, true]),
+            ("sim", "schedule::no_due_run_is_lost_or_repeated", [false, true, true]),
+            ("hosts", "upgrade::a_release_is_upgraded_node_by_node", [false, true, true]),
+            ("hosts", "a_new_test", [false, true, true]),
+            ("hosts", "network_churn::a", [false, false, true]),
+        ] {
+            let found =
+                [Tier::Quick, Tier::Gate, Tier::All].map(|tier| decided(binary, name, None, tier, &root));
+            assert_eq!(
+                found,
+                expected.map(|runs| if runs { Decision::Run } else { Decision::LeftToAll }),
+                "{name}"
+            );
         }
     }
 

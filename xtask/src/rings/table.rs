@@ -1,5 +1,5 @@
-//! What the tests of the privileged binaries need, and which tests are too slow for the quick run. Each row has the name of a
-//! test binary and the beginning of the names of tests.
+//! What the tests of the privileged binaries need, and which tests are too slow for the quick run or for the gate. Each row
+//! has the name of a test binary and the beginning of the names of tests.
 
 const NETWORK: &[&str] = &["root", "ip", "nsenter", "nft", "iptables-nft", "ping", "python3"];
 
@@ -88,12 +88,64 @@ const SLOW: &[(&str, &[&str])] = &[
     ("wireguard", &["helper::one_that_does_not_answer", "tunnel::a_peer_that_returns"]),
 ];
 
+/// The ring that only `.ci/full` runs, because it needs the machine to itself for minutes. `machines` boots a Debian kernel too.
+pub const FULL_ONLY_RING: &str = "kernel";
+
+/// The other tests that only `.ci/full` runs, each with its CPU time on a 2.0 GHz Xeon and the tests of the same capability that
+/// stay in the gate. `cargo xtask test -- FILTER` prints the CPU time.
+#[rustfmt::skip]
+const FULL_ONLY: &[(&str, &str)] = &[
+    ("hosts", "network_churn::"),                                            // 122 s; network_update::, node_failure::
+    ("hosts", "deploy::packages_"),                                          // 102 s; the ring `machines`, deploy::the_install_script
+    ("hosts", "network_partition::host_is_cut_off"),                         //  27 s; network_partition::leader_with
+    ("hosts", "https::no_request_is_lost"),                                  //  22 s; https::a_service_is_reached
+    ("hosts", "network_repair::block"),                                      //  20 s; network_repair::changes_by_others
+    ("hosts", "faults::a_daemon_is_killed"),                                 //  19 s; faults::a_single_manager, runtime::container_recover::
+    ("hosts", "volume_snapshots::a_drain_and"),                              //  17 s; volume_snapshots::a_task_continues
+    ("hosts", "linearizability::"),                                          //  15 s; leader::, cluster::writes::
+    ("hosts", "network_daemons::"),                                          //  15 s; residents::, upgrade::a_release_is
+    ("hosts", "image_transfer::"),                                           //  14 s; images::images_from_other_nodes
+    ("hosts", "network_capture::"),                                          //  14 s; networks::ports_names, network_keys::
+    ("hosts", "network_names::"),                                            //  13 s; networks::
+    ("hosts", "network_mtu::hosts_with"),                                    //   7 s; network_mtu::small_mtu
+    ("hosts", "network_mtu::switch_with"),                                   //   7 s; network_mtu::small_mtu
+    ("kernel", "scale::"),                                                   //  12 s; plan::
+    ("runtime", "image_build_debian::a_program"),                            //  23 s; image_build_debian::a_web_server
+    ("runtime", "image_build_debian::a_web_application"),                    //  17 s; image_build_debian::a_web_server
+    ("runtime", "image_build_projects::"),                                   //  21 s; image_build::, hosts::docker_clients::
+    ("swarm_manager_core", "allocator::tests::three_thousand"),              //  14 s; the rest of its module
+    ("swarm_manager_core", "image::transfer::tests::a_node_on_a_slow"),      //   9 s; the rest of its module
+    ("swarm_manager_core", "image::transfer::tests::fifty_nodes"),           //   9 s; the rest of its module
+    ("swarm_worker_network_plan", "properties::laws_hold"),                  //  21 s; kernel::plan::
+    ("swarm_worker_repository", "two_clusters::two_clusters_use_a_folder"),  //  11 s; the same with S3
+    ("swarm_worker_repository", "two_clusters::two_clusters_use_an_sftp"),   //  11 s; the same with S3, hosts::guides::
+    ("swarm_worker_runtime", "volume::saved::tests::later_copies"),          //  17 s; the rest of its module
+];
+
+/// A set of tests. Each contains the one before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tier {
+    Quick,
+    Gate,
+    All,
+}
+
+impl Tier {
+    pub fn has(self, binary: &str, test: &str) -> bool {
+        match self {
+            Tier::Quick => is_quick(binary, test),
+            Tier::Gate => !FULL_ONLY.iter().any(|(name, prefix)| *name == binary && test.starts_with(prefix)),
+            Tier::All => true,
+        }
+    }
+}
+
 pub fn needs<'a>(binary: &'a str, test: &'a str) -> impl Iterator<Item = &'a str> {
     let rows = NEEDS.iter().filter(move |(name, prefix, _)| *name == binary && test.starts_with(prefix));
     rows.flat_map(|(_, _, needs)| needs.iter().copied())
 }
 
-pub fn is_quick(binary: &str, test: &str) -> bool {
+fn is_quick(binary: &str, test: &str) -> bool {
     let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| test.starts_with(prefix));
     if binary == "hosts" {
         return matches(QUICK_HOSTS);
@@ -105,5 +157,9 @@ pub fn is_quick(binary: &str, test: &str) -> bool {
 pub fn rows() -> impl Iterator<Item = (&'static str, &'static str)> {
     let lists = SLOW.iter().copied().chain([("hosts", QUICK_HOSTS)]);
     let listed = lists.flat_map(|(binary, prefixes)| prefixes.iter().map(move |prefix| (binary, *prefix)));
-    listed.chain(NEEDS.iter().map(|(binary, prefix, _)| (*binary, *prefix)))
+    let of_tools = super::environment::TOOLS.iter().map(|tool| tool.tests);
+    listed
+        .chain(FULL_ONLY.iter().copied())
+        .chain(of_tools)
+        .chain(NEEDS.iter().map(|(binary, prefix, _)| (*binary, *prefix)))
 }

@@ -1,0 +1,159 @@
+//! What tests need beyond Debian's packages: programs from conda-forge, and the binaries of releases. Tests find them through
+//! variables, and a variable that is already set takes precedence.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::{package, program};
+
+/// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
+pub const RELEASES: &str = "SWARM_OLD_RELEASE";
+/// The name and the commit of each release, oldest first.
+const COMMITS: &str = include_str!("../../../tests/releases/commits.txt");
+
+pub struct Tool {
+    /// Name of its directory in the user's cache.
+    directory: &'static str,
+    packages: &'static [&'static str],
+    /// Variables, and the programs that they name.
+    programs: &'static [(&'static str, &'static str)],
+    /// Binary and beginning of the names of the tests for which it is installed.
+    pub tests: (&'static str, &'static str),
+}
+
+pub const TOOLS: &[Tool] = &[
+    // Debian has docker 20.10 and Compose 1.
+    Tool {
+        directory: "swarmd-docker-29.5",
+        packages: &["docker-cli=29.5", "docker-buildx=0.34", "docker-compose=5.5"],
+        programs: &[
+            ("SWARM_DOCKER", "docker"),
+            ("SWARM_BUILDX", "docker-buildx"),
+            ("SWARM_COMPOSE", "docker-compose"),
+        ],
+        tests: ("hosts", "docker_"),
+    },
+    Tool {
+        directory: "swarmd-s3",
+        packages: &["minio-server"],
+        programs: &[("SWARM_S3_SERVER", "minio")],
+        tests: ("swarm_worker_repository", "two_clusters::two_clusters_use_an_s3_server"),
+    },
+];
+
+impl Tool {
+    fn prefix(&self) -> PathBuf {
+        let in_home = || Path::new(&variable("HOME").unwrap_or_default()).join(".cache");
+        variable("XDG_CACHE_HOME").map_or_else(in_home, PathBuf::from).join(self.directory)
+    }
+
+    /// Returns the variables that are not set, with the paths of their programs.
+    fn unset(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
+        let unset = self.programs.iter().filter(|(name, _)| variable(name).is_none());
+        unset.map(|(name, program)| (*name, self.prefix().join("bin").join(program)))
+    }
+
+    pub fn install(&self) -> Result<()> {
+        if self.unset().all(|(_, path)| path.exists()) {
+            return Ok(());
+        }
+        let names = self.packages.join(" ");
+        ensure!(package::find("micromamba").is_some(), "cannot install {names} without micromamba");
+        println!("installing {names} in {}", self.prefix().display());
+        let mut create = Command::new("micromamba");
+        program::show(
+            create.args(["create", "-qy", "-c", "conda-forge", "-p"]).arg(self.prefix()).args(self.packages),
+        )
+    }
+}
+
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
+}
+
+/// True if a missing tool or release is an error, and not a reason to skip a test.
+pub fn is_strict() -> bool {
+    variable("SWARM_TEST_STRICT").is_some()
+}
+
+/// Returns the variables for the installed tools and the newest release.
+pub fn variables() -> Vec<(&'static str, PathBuf)> {
+    let tools = TOOLS.iter().flat_map(Tool::unset).filter(|(_, path)| path.exists());
+    let newest = recorded().last().filter(|_| variable(RELEASES).is_none());
+    let newest = newest.and_then(|(_, commit)| find_release(&shared(), commit));
+    tools.chain(newest.map(|dir| (RELEASES, dir))).collect()
+}
+
+/// Returns the directories in the variable, or else those of the releases beside the checkout, all of which must be there.
+pub fn releases() -> Result<Vec<PathBuf>> {
+    match variable(RELEASES) {
+        Some(dirs) => Ok(std::env::split_paths(&dirs).filter(|dir| !dir.as_os_str().is_empty()).collect()),
+        None => releases_in(&shared()),
+    }
+}
+
+/// Does the same as [`releases`], but also the variable must name them all.
+pub fn all_releases() -> Result<Vec<PathBuf>> {
+    let dirs = releases()?;
+    let (given, all) = (dirs.iter().filter(|dir| dir.is_dir()).count(), recorded().count());
+    ensure!(given >= all, "{RELEASES} names {given} of {all} releases");
+    Ok(dirs)
+}
+
+fn releases_in(shared: &Path) -> Result<Vec<PathBuf>> {
+    let find = |(name, commit)| {
+        find_release(shared, commit).with_context(|| {
+            format!("release {name} is missing: put its binaries in ../shared/releases/{commit}, or set {RELEASES}")
+        })
+    };
+    recorded().map(find).collect()
+}
+
+fn recorded() -> impl Iterator<Item = (&'static str, &'static str)> {
+    COMMITS.lines().filter_map(|line| line.split_once(' '))
+}
+
+fn shared() -> PathBuf {
+    program::repository().with_file_name("shared")
+}
+
+fn find_release(shared: &Path, commit: &str) -> Option<PathBuf> {
+    ["newest-release", "releases"].iter().map(|dir| shared.join(dir).join(commit)).find(|dir| dir.is_dir())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn every_recorded_release_has_its_commit() {
+        let entries = fs::read_dir(program::repository().join("tests/releases")).unwrap().map(Result::unwrap);
+        let dirs: BTreeSet<_> =
+            entries.filter(|entry| entry.path().is_dir()).map(|entry| entry.file_name()).collect();
+        assert_eq!(
+            dirs,
+            recorded().map(|(name, _)| name.into()).collect(),
+            "update tests/releases/commits.txt"
+        );
+    }
+
+    #[test]
+    fn a_missing_release_is_an_error_with_its_name() {
+        let shared = std::env::temp_dir().join(format!("xtask-releases-{}", std::process::id()));
+        for (_, commit) in recorded().filter(|(name, _)| *name != "0.3.0") {
+            fs::create_dir_all(shared.join("releases").join(commit)).unwrap();
+        }
+        let without = releases_in(&shared);
+        fs::create_dir_all(shared.join("newest-release/2b4efd1")).unwrap();
+        let with = releases_in(&shared);
+        fs::remove_dir_all(shared).unwrap();
+        assert!(without.unwrap_err().to_string().starts_with("release 0.3.0 is missing"));
+        assert_eq!(with.unwrap().len(), recorded().count());
+    }
+}
