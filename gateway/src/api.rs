@@ -15,6 +15,7 @@ pub(crate) mod node;
 pub(crate) mod registry;
 pub(crate) mod search;
 pub(crate) mod service;
+mod service_image;
 pub(crate) mod standalone;
 pub(crate) mod swarm;
 pub(crate) mod system;

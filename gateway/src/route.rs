@@ -129,7 +129,7 @@ async fn cluster(method: &str, path: &[&str], call: &mut Call, daemon: &Daemon) 
         ("POST", ["services", "create"]) => service::create(daemon, call).await,
         ("GET", ["services", id]) => service::inspect(daemon, call, id).await,
         ("DELETE", ["services", id]) => service::remove(daemon, id).await,
-        ("POST", ["services", id, "update"]) => service::update(daemon, call, id).await,
+        ("POST", ["services", id, "update"]) => Box::pin(service::update(daemon, call, id)).await,
         ("GET", ["services", id, "logs"]) => log::of_service(daemon, call, id).await,
         ("GET", ["tasks"]) => task::list(daemon, call).await,
         ("GET", ["tasks", id]) => task::inspect(daemon, id).await,

@@ -40,6 +40,17 @@ pub fn is_same(one: &str, other: &str) -> bool {
     (a.domain, a.path) == (b.domain, b.path) && is_version
 }
 
+/// Returns the digest in `pinned`, if the rest of it is `tag` in any spelling.
+pub fn digest_of_tag<'a>(pinned: &'a str, tag: &str) -> Option<&'a str> {
+    let (name, digest) = pinned.split_once('@')?;
+    (!tag.contains('@') && is_same(name, tag)).then_some(digest)
+}
+
+/// Returns the digest that an image has in the repository of `name`.
+pub fn digest_in<'a>(image: &'a v1::ImageInfo, name: &str) -> Option<&'a str> {
+    image.digests.iter().find_map(|known| digest_of_tag(known, repository(name)))
+}
+
 /// True if the reference is the image's id, a prefix of it, or one of its names.
 pub fn is_named(image: &v1::ImageInfo, reference: &str) -> bool {
     let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);

@@ -9,6 +9,7 @@ pub mod data;
 pub mod network;
 pub mod node;
 pub mod service;
+pub mod service_image;
 pub mod standalone;
 
 use std::time::Duration;

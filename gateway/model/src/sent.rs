@@ -3,8 +3,12 @@
 
 use serde_json::{Map, Value, json};
 
+/// The image, which is stored with its digest also if the client has sent a tag.
+pub(crate) const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
+
 /// Fields that can have such values, as JSON pointers.
-const FIELDS: [&str; 17] = [
+const FIELDS: [&str; 18] = [
+    IMAGE,
     "/UpdateConfig/Delay",
     "/UpdateConfig/Monitor",
     "/UpdateConfig/MaxFailureRatio",
@@ -38,6 +42,13 @@ pub(crate) fn differences(sent: &Value, effective: &Value) -> String {
         }
     }
     if all.is_empty() { String::new() } else { Value::from(all).to_string() }
+}
+
+/// Adds an entry to the result of [`differences`].
+pub(crate) fn insert(differences: &mut String, key: &str, value: Value) {
+    let mut all: Map<String, Value> = serde_json::from_str(differences).unwrap_or_default();
+    all.insert(key.to_owned(), value);
+    *differences = Value::from(all).to_string();
 }
 
 /// Puts the values back that a client has sent, unless the service has others by now.

@@ -3,13 +3,14 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_gateway_model::filter::service::ServiceFilter;
+use swarm_gateway_model::request::service_image::{Change, change};
 use swarm_gateway_model::{inspect as shown, name, request};
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::network::Network;
 use swarm_types::service::{Service, ServiceSpec};
 
-use super::{all, sent};
+use super::{all, sent, service_image};
 use crate::call::Call;
 use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
@@ -106,16 +107,17 @@ async fn networks_for(daemon: &Daemon, spec: &Value) -> Outcome<Vec<Network>> {
 pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     let body = call.json().await?;
     let networks = networks_for(daemon, &body).await?;
-    let mut without_effect = request::service::warnings(&body);
+    let mut own_warnings = request::service::warnings(&body);
     let mut spec = request::service::read(body, &networks)?;
-    without_effect.extend(request::service::bridge_warning(&spec, &networks));
+    own_warnings.extend(request::service::bridge_warning(&spec, &networks));
     if spec.annotations.name.is_empty() {
         spec.annotations.name = name::name(daemon.ids().next_u64());
     }
-    let warning = super::registry::keep_login(daemon, call, &spec.task.container.image).await?;
+    own_warnings.extend(super::registry::keep_login(daemon, call, &spec.task.container.image).await?);
+    own_warnings.extend(Box::pin(service_image::resolve(daemon, &mut spec, "", Change::Release)).await);
     let request = v1::CreateServiceRequest { spec: Some((&spec).into()) };
     let (metadata, created, _) = daemon.control().create_service(request).await?.into_parts();
-    let warnings = created.warnings.into_iter().chain(without_effect).chain(warning);
+    let warnings = created.warnings.into_iter().chain(own_warnings);
     let warnings: Vec<String> = warnings.chain(level_warning(&metadata)).collect();
     Ok(reply::created(&json!({"ID": created.service_id, "Warnings": warnings})))
 }
@@ -124,7 +126,7 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
     let version = call.object_version()?;
     let rollback = call.text("rollback") == "previous";
     let body = call.json().await?;
-    let mut without_effect = request::service::warnings(&body);
+    let mut own_warnings = request::service::warnings(&body);
     // Together they need one round of messages between the managers.
     let (entry, networks) = tokio::join!(get(daemon, id), networks_for(daemon, &body));
     let stored = Service::try_from(sent(entry?.service)?)?;
@@ -136,14 +138,14 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
                 networks = super::network::stored(daemon).await?;
             }
             let mut spec = request::service::read_change(body, &stored.spec, &networks)?;
-            without_effect.extend(request::service::bridge_warning(&spec, &networks));
+            own_warnings.extend(request::service::bridge_warning(&spec, &networks));
+            own_warnings.extend(super::registry::keep_login(daemon, call, &spec.task.container.image).await?);
+            let (before, change) =
+                (&stored.spec.task.container.image, change(&spec, &stored.spec, &networks)?);
+            own_warnings.extend(Box::pin(service_image::resolve(daemon, &mut spec, before, change)).await);
             request::service::number(&mut spec, version);
             spec
         }
-    };
-    let warning = match rollback {
-        true => None,
-        false => super::registry::keep_login(daemon, call, &spec.task.container.image).await?,
     };
     let request = v1::UpdateServiceRequest {
         service_id: stored.id.to_string(),
@@ -152,7 +154,7 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
         rollback,
     };
     let (metadata, updated, _) = daemon.control().update_service(request).await?.into_parts();
-    let warnings = updated.warnings.into_iter().chain(without_effect).chain(warning);
+    let warnings = updated.warnings.into_iter().chain(own_warnings);
     let warnings: Vec<String> = warnings.chain(level_warning(&metadata)).collect();
     Ok(reply::json(&json!({"Warnings": warnings})))
 }

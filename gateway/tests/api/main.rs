@@ -89,7 +89,10 @@ async fn info_lists_devices_that_vendors_describe() {
 #[tokio::test]
 async fn a_service_is_created_as_it_was_asked_for() {
     let created = v1::CreateServiceResponse { service_id: "s1".into(), warnings: vec!["slow".into()] };
-    let world = World::new(manager().answer("Control/CreateService", created));
+    let found = v1::ImageProgress { done: true, images: vec!["sha256:0a".into()], ..Default::default() };
+    let world = World::new(
+        manager().answer("Control/CreateService", created).stream("Control/PullImage", vec![found]),
+    );
     let body = json!({
         "Name": "web", "Labels": {},
         "TaskTemplate": {
@@ -102,6 +105,7 @@ async fn a_service_is_created_as_it_was_asked_for() {
     assert_eq!((reply.status, reply.json()), (201, json!({"ID": "s1", "Warnings": ["slow"]})));
     let asked: v1::CreateServiceRequest = world.services.asked("CreateService");
     let spec = ServiceSpec::try_from(asked.spec.unwrap()).unwrap();
+    assert_eq!(spec.task.container.image, "busybox:1@sha256:0a");
     assert_eq!(spec.task.networks[0].network.as_str(), "net1");
     assert_eq!(spec.mode, swarm_types::service::Mode::Replicated { replicas: 2 });
 }

@@ -3376,6 +3376,12 @@ pub struct ImageInfo {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// The image was built on this node, and has not been pushed.
+    #[prost(bool, tag = "1040")]
+    pub built: bool,
+    /// The image was loaded from an archive, and has not been pulled or pushed since.
+    #[prost(bool, tag = "1041")]
+    pub loaded: bool,
 }
 /// Something that a node could not make so, or found wrong.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

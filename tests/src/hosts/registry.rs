@@ -31,7 +31,7 @@ type Reply = Response<Full<Bytes>>;
 /// The registry, on the loopback device of a host. It ends when dropped.
 pub struct WanRegistry {
     state: Arc<Mutex<State>>,
-    _runtime: Runtime,
+    runtime: Runtime,
 }
 
 /// Settings, contents and observations of the registry.
@@ -66,12 +66,18 @@ impl WanRegistry {
         let state = Arc::new(Mutex::new(State::default()));
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let registry = WanRegistry { state, runtime };
+        registry.listen(inside);
+        registry
+    }
+
+    /// Serves the same contents in another namespace.
+    pub fn listen(&self, inside: &Inside) {
         for addr in [Self::HOST, BLOB_HOST] {
             let listener = inside.run(|| std::net::TcpListener::bind(addr).unwrap());
             listener.set_nonblocking(true).unwrap();
-            runtime.spawn(serve(listener, Arc::clone(&state)));
+            self.runtime.spawn(serve(listener, Arc::clone(&self.state)));
         }
-        WanRegistry { state, _runtime: runtime }
     }
 
     /// Returns its state, to read or change it.

@@ -1,5 +1,7 @@
 //! Login, push, pull and deploys with a registry like those on the internet.
 
+mod tags;
+
 use std::fs;
 use std::time::Duration;
 

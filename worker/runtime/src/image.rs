@@ -22,6 +22,7 @@ mod export;
 mod flight;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod implied_tag;
 mod index;
 mod ingest;
 mod lease;

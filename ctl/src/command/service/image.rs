@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_gateway_model::image_reference::is_same;
+use swarm_gateway_model::image_reference::{digest_of_tag, is_same};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{ImageInfo, ImageProgress, ListImagesRequest, NodeImages, PullImageRequest};
 use swarm_types::image::name::ImageName;
@@ -50,7 +50,7 @@ impl Looked {
 
     /// Returns a warning if [`pin`] keeps the digest of `before` only because the lookup failed.
     pub(crate) fn kept(&self, image: &str, before: &str) -> Option<String> {
-        let digest = before.strip_prefix(image)?.strip_prefix('@').filter(|_| !self.error.is_empty())?;
+        let digest = digest_of_tag(before, image).filter(|_| !self.error.is_empty())?;
         Some(format!(
             "image {image} may be outdated: it stays at {digest}, because its tag could not be resolved ({})",
             self.error
@@ -198,7 +198,7 @@ fn pinned(image: &str, looked: &Looked, before: &str) -> String {
         _ if image.contains('@') => image.to_owned(),
         Some(digest) => format!("{image}@{digest}"),
         None if looked.is_local => image.to_owned(),
-        None if before.strip_prefix(image).is_some_and(|rest| rest.starts_with('@')) => before.to_owned(),
+        None if digest_of_tag(before, image).is_some() => before.to_owned(),
         None => image.to_owned(),
     }
 }
@@ -216,6 +216,7 @@ mod tests {
         assert_eq!(pinned("web:1", Some("sha256:b"), "web:1@sha256:a"), "web:1@sha256:b");
         assert_eq!(pinned("web:1", None, "web:1@sha256:a"), "web:1@sha256:a", "nobody knows better");
         assert_eq!(pinned("web:1", None, "web:10@sha256:a"), "web:1");
+        assert_eq!(pinned("web", None, "web:latest@sha256:a"), "web:latest@sha256:a");
         assert_eq!(pinned("web:1", None, ""), "web:1");
         assert_eq!(
             pinned("web@sha256:c", Some("sha256:b"), "web@sha256:a"),

@@ -310,6 +310,7 @@ pub(super) fn keep_unchanged(sent: &mut ContainerSpec, shown: &ContainerSpec, st
     );
     keep(&mut sent.network, &shown.network, &stored.network);
     keep(&mut sent.log, &shown.log, &stored.log);
+    sent.no_pull = stored.no_pull;
     crate::container_setting::keep(sent, stored);
     let Privileges { privileged, devices, host_pid, host_ipc, .. } = stored.privileges.clone();
     sent.privileges =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::container::user_namespace::{Userns, has_host_label};
@@ -235,9 +235,7 @@ pub fn bridge_warning(spec: &ServiceSpec, networks: &[Network]) -> Option<String
 /// Makes the spec differ from that of the version on which the update is based. Docker's clients expect another version of the
 /// service after each update, also after one that changes nothing.
 pub fn number(spec: &mut ServiceSpec, based_on: u64) {
-    let mut sent: Map<String, Value> = serde_json::from_str(&spec.sent).unwrap_or_default();
-    sent.insert("version".into(), based_on.into());
-    spec.sent = Value::from(sent).to_string();
+    crate::sent::insert(&mut spec.sent, "version", based_on.into());
 }
 
 /// Returns a warning for each preference of placement that has no effect. Docker accepts any text, but spreads tasks only

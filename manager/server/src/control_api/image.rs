@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use futures::stream::{self, StreamExt};
 use swarm_manager_core::control::registry_login::{self, Login};
 use swarm_manager_core::image::outdated_tag::is_same;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
+use swarm_types::id::NodeId;
+use swarm_types::node::Role;
 use tonic::{Status, Streaming};
 use v1::load_image_request::Message;
 
@@ -43,6 +46,16 @@ pub(super) fn pull(
         // One node can answer for all; this one is available.
         nodes.retain(|(id, _)| *id == shared.node);
     }
+    // Workers get a login only for their own tasks.
+    let is_manager = |id: &NodeId| view.node(id).is_some_and(|node| node.role == Role::Manager);
+    if only_look
+        && auth.is_none()
+        && !image.contains('@')
+        && matches!(&nodes[..], [(id, _)] if is_manager(id))
+        && let Some(login) = registry_login::find(view, &image)
+    {
+        return Ok(look_with_stored_login(shared, nodes, image, login));
+    }
     let tag = (request_names_none && !only_look && !image.contains('@')).then(|| image.clone());
     let call = match only_look {
         true => ImageCall::Find(v1::FindImageRequest { image, auth, only_tags: false }),
@@ -50,6 +63,25 @@ pub(super) fn pull(
     };
     let progress = image::everywhere(shared, view, nodes, &call, ());
     Ok(if tag.is_some() { outdated::mark_after(shared, progress, tag) } else { progress })
+}
+
+/// Resolves a tag as nodes pull it: with the cluster's login, and without it if that is refused, because the image may be public.
+fn look_with_stored_login(
+    shared: &Arc<Shared>,
+    nodes: Vec<(NodeId, String)>,
+    image: String,
+    Login { username, password }: Login,
+) -> ProgressStream {
+    let shared = Arc::clone(shared);
+    let look = move |auth| {
+        let call = ImageCall::Find(v1::FindImageRequest { image: image.clone(), auth, only_tags: false });
+        image::everywhere(&shared, &shared.state.view(), nodes.clone(), &call, ())
+    };
+    let first = look(Some(v1::RegistryAuth { username, password }));
+    Box::pin(first.flat_map(move |progress| match progress {
+        Ok(refused) if !refused.error.is_empty() && !refused.is_unknown => look(None),
+        progress => stream::iter([progress]).boxed(),
+    }))
 }
 
 pub(super) fn remove(

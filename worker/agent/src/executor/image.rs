@@ -157,6 +157,10 @@ pub struct ImageInfo {
     pub platform: Platform,
     /// Image labels.
     pub labels: Labels,
+    /// True if it was built on this node, and has not been pushed.
+    pub is_built: bool,
+    /// True if it was loaded from an archive, and has not been pulled or pushed since.
+    pub is_loaded: bool,
 }
 
 /// Request to create an image from a container.

@@ -211,6 +211,8 @@ impl From<&ImageInfo> for v1::ImageInfo {
             created_at_ms: image.created.as_millis(),
             platform: Some((&image.platform).into()),
             labels: image.labels.clone(),
+            built: image.is_built,
+            loaded: image.is_loaded,
         }
     }
 }

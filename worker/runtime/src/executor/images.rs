@@ -88,10 +88,12 @@ impl NodeImages {
 
     /// Returns an image, which is fetched if this node lacks it; with `no_pull`, only from other nodes.
     pub(super) async fn get(&self, reference: &str, no_pull: bool) -> Result<Image, ExecError> {
-        match self.store.resolve(reference) {
-            Some(image) => Ok(image),
-            None => self.fetcher.get(reference, no_pull).await,
-        }
+        let image = match self.store.resolve(reference) {
+            Some(image) => image,
+            None => self.fetcher.get(reference, no_pull).await?,
+        };
+        self.store.update_implied_tag(reference, &image.id).await;
+        Ok(image)
     }
 }
 
@@ -104,6 +106,8 @@ fn info(image: &Image) -> ImageInfo {
         created: image.created.as_deref().map(created).unwrap_or_default(),
         platform: Platform { os: image.config.os.clone(), architecture: image.config.architecture.clone() },
         labels: image.config.labels.clone(),
+        is_built: image.is_built,
+        is_loaded: image.is_loaded,
     }
 }
 

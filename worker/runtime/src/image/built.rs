@@ -66,7 +66,7 @@ impl Ingest {
         let names = tags.into_iter().chain(by_digest).collect();
         let documents = BTreeSet::from([digest]);
         let arrival = Arrival { id: id.clone(), config, documents, names };
-        self.commit_with(vec![arrival], |index| {
+        self.commit(vec![arrival], |index| {
             index.built.insert(id.clone());
             let known = &index.images;
             index.built.retain(|id| known.contains_key(id));

@@ -22,6 +22,12 @@ pub(crate) struct Index {
     /// Images that were built here and are in no registry: only this node can resolve their names.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) built: BTreeSet<Digest>,
+    /// Images that were loaded from an archive, and have not been pulled or pushed since.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) loaded: BTreeSet<Digest>,
+    /// Tags that only a fetch by digest has set: see `implied_tag.rs`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) implied: BTreeSet<String>,
 }
 
 /// Parts of an image, without its configuration.
@@ -40,6 +46,8 @@ impl Default for Index {
             references: BTreeMap::new(),
             images: BTreeMap::new(),
             built: BTreeSet::new(),
+            loaded: BTreeSet::new(),
+            implied: BTreeSet::new(),
         }
     }
 }
@@ -62,6 +70,18 @@ impl Index {
     /// Returns the names of an image, in order.
     pub(crate) fn names_of<'a>(&'a self, id: &'a Digest) -> impl Iterator<Item = &'a str> + 'a {
         self.references.iter().filter(move |(_, to)| *to == id).map(|(name, _)| name.as_str())
+    }
+
+    /// Gives a name to an image, as a user has requested.
+    pub(crate) fn set_name(&mut self, name: String, id: Digest) {
+        self.implied.remove(&name);
+        self.references.insert(name, id);
+    }
+
+    /// Records that images came from an archive.
+    pub(crate) fn mark_loaded(&mut self, ids: impl Iterator<Item = Digest>) {
+        self.loaded.retain(|id| self.images.contains_key(id));
+        self.loaded.extend(ids);
     }
 
     /// Adds an image. If it exists, only its new documents are added.

@@ -129,13 +129,9 @@ impl Ingest {
         Ok(())
     }
 
-    /// Adds all images to the index at once, after their content has been synced to the disk. Blocks.
-    pub(crate) fn commit(&self, arrivals: Vec<Arrival>) -> Result<(), StoreError> {
-        self.commit_with(arrivals, |_| {})
-    }
-
-    /// Same as [`commit`](Self::commit), with one more change of the index in the same write.
-    pub(super) fn commit_with(
+    /// Adds all images to the index at once, after their content has been synced to the disk, with one more `change` in
+    /// the same write. Blocks.
+    pub(super) fn commit(
         &self,
         arrivals: Vec<Arrival>,
         change: impl FnOnce(&mut Index),
@@ -153,7 +149,7 @@ impl Ingest {
                 Record { layers: arrival.config.diff_ids.clone(), documents: arrival.documents.clone() };
             index.add(&arrival.id, record);
             for name in &arrival.names {
-                index.references.insert(name.canonical().to_string(), arrival.id.clone());
+                index.set_name(name.canonical().to_string(), arrival.id.clone());
             }
         }
         change(&mut index);

@@ -148,11 +148,7 @@ fn load(
     let mut arrivals = merge(arrivals);
     if let Some(wanted) = wanted {
         arrivals.retain(|arrival| arrival.names.contains(&wanted.canonical()));
-        // A tag next to the digest is only for users: if it refers to another image here, it stays there.
-        let is_free =
-            |tag: &Reference| wanted.digest().is_some() && store.resolve(&tag.to_string()).is_none();
-        let tag = wanted.tagged().filter(is_free);
-        arrivals.iter_mut().for_each(|a| a.names = tag.iter().cloned().chain([wanted.canonical()]).collect());
+        arrivals.iter_mut().for_each(|a| a.names = vec![wanted.canonical()]);
         if arrivals.is_empty() {
             return Err(LoadError::Missing { path: wanted.familiar() });
         }
@@ -161,8 +157,11 @@ fn load(
         id: a.id.clone(),
         names: a.names.iter().filter(|n| n.digest().is_none()).map(Reference::familiar).collect(),
     });
-    let loaded = loaded.collect();
-    ingest.commit(arrivals)?;
+    let loaded: Vec<LoadedImage> = loaded.collect();
+    ingest.commit(arrivals, |index| match wanted {
+        Some(wanted) => index.imply_tag(wanted),
+        None => index.mark_loaded(loaded.iter().map(|image| image.id.clone())),
+    })?;
     Ok(loaded)
 }
 

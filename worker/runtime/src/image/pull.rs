@@ -176,10 +176,7 @@ impl ImageStore {
         let fetches = stream::iter(fetches).buffer_unordered(settings.parallel_layers.max(1));
         fetches.try_collect::<Vec<()>>().await?;
         let repo_digest = reference.with_digest(top);
-        // Users search for the tag even if the name has a digest. A tag of another image stays there.
-        let is_free =
-            |tag: &Reference| reference.digest().is_none() || self.resolve(&tag.to_string()).is_none();
-        let tag = reference.tagged().filter(is_free);
+        let tag = reference.tagged().filter(|_| reference.digest().is_none());
         let arrival = Arrival {
             id: id.clone(),
             config,
@@ -187,14 +184,17 @@ impl ImageStore {
             names: Vec::from([repo_digest.clone()]).into_iter().chain(tag).collect(),
         };
         let manifest = found.path[0].0.clone();
-        let keep = (found.path, id.clone(), config_bytes);
+        let keep = (found.path, id.clone(), config_bytes, reference.clone());
         let done = tokio::task::spawn_blocking(move || {
-            let (documents, id, config_bytes) = keep;
+            let (documents, id, config_bytes, reference) = keep;
             for (digest, bytes) in &documents {
                 ingest.put_bytes(digest, bytes)?;
             }
             ingest.put_bytes(&id, &config_bytes)?;
-            ingest.commit(vec![arrival])
+            ingest.commit(vec![arrival], |index| {
+                index.loaded.remove(&id);
+                index.imply_tag(&reference);
+            })
         });
         done.await.map_err(|_| PullError::Interrupted)??;
         info!(image.reference = %reference, image.id = %id, "image pulled");

@@ -132,6 +132,7 @@ impl ImageStore {
         let Some(record) = index.images.get_mut(id) else { return Ok(()) };
         record.documents.insert(digest.clone());
         index.built.remove(id);
+        index.loaded.remove(id);
         index.references.insert(reference.with_digest(digest.clone()).to_string(), id.clone());
         self.inner.save(&mut state, index)
     }

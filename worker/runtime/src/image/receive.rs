@@ -258,11 +258,9 @@ fn commit(ingest: &Ingest, name: &Reference, verified: Verified) -> Result<(), S
         ingest.put_bytes(digest, bytes)?;
     }
     let (id, store) = (manifest.config.digest, &ingest.store);
-    // A tag next to the digest is only for users: if it refers to another image here, it stays there.
-    let is_free = |tag: &Reference| name.digest().is_some() && store.resolve(&tag.to_string()).is_none();
-    let names = name.tagged().filter(is_free).into_iter().chain([name.canonical()]).collect();
     let documents = documents.into_keys().filter(|digest| *digest != id).collect();
-    ingest.commit(vec![Arrival { id: id.clone(), config, documents, names }])?;
+    let arrival = Arrival { id: id.clone(), config, documents, names: vec![name.canonical()] };
+    ingest.commit(vec![arrival], |index| index.imply_tag(name))?;
     drop(store.inner.events.send(Event { action: "pull", image: id, name: name.familiar() }));
     Ok(())
 }

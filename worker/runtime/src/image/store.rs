@@ -113,6 +113,10 @@ pub struct Image {
     pub size: u64,
     /// Creation time as in RFC 3339, as written by the builder.
     pub created: Option<String>,
+    /// True if it was built on this node, and has not been pushed.
+    pub is_built: bool,
+    /// True if it was loaded from an archive, and has not been pulled or pushed since.
+    pub is_loaded: bool,
 }
 
 impl ImageStore {
@@ -172,11 +176,11 @@ impl ImageStore {
         let mut state = self.inner.state();
         let Some(id) = state.find(image) else { return Ok(false) };
         let name = name.canonical().to_string();
-        if state.index.references.get(&name) == Some(&id) {
+        if state.index.references.get(&name) == Some(&id) && !state.index.implied.contains(&name) {
             return Ok(true); // writing the index takes a sync of the disk
         }
         let mut index = state.index.clone();
-        index.references.insert(name, id);
+        index.set_name(name, id);
         self.inner.save(&mut state, index)?;
         Ok(true)
     }
@@ -197,6 +201,8 @@ impl ImageStore {
             layers: layers.chain(self.inner.parents_layer(id)).collect(),
             size: record.layers.iter().filter_map(|l| state.layers.get(l)).map(|l| l.bytes).sum(),
             created: config.created.clone(),
+            is_built: state.index.built.contains(id),
+            is_loaded: state.index.loaded.contains(id),
             config,
         }
     }

@@ -1,0 +1,153 @@
+//! Resolves the tag that a client sends for a service, as `swarmctl` does before it calls the managers.
+//!
+//! Docker's nodes pull a tag for every task, so SDKs and recent versions of its client send no digest. Our nodes use the
+//! image that they have, so the tag is resolved once for each release.
+
+use std::time::Duration;
+
+use swarm_gateway_model::image_reference::{digest_in, digest_of_tag, is_same};
+use swarm_gateway_model::request::service_image::{Change, pin};
+use swarm_proto::v1;
+use swarm_types::image::name::ImageName;
+use swarm_types::node::{Node, NodeState, Role};
+use swarm_types::service::ServiceSpec;
+use tokio::time::timeout;
+use tonic::Status;
+
+use crate::daemon::Daemon;
+
+/// Time limit for the registry, a little above that of nodes.
+const LOOKUP: Duration = Duration::from_secs(35);
+/// Time limit for a registry that the request does not depend on.
+const OPTIONAL_LOOKUP: Duration = Duration::from_secs(2);
+/// Time limit for the lists of the nodes' images.
+const LIST: Duration = Duration::from_secs(3);
+
+/// Meaning of a tag.
+enum Found {
+    Digest(String),
+    /// Each node uses its own copy, or that of a manager.
+    Loaded,
+}
+
+/// Adds the digest to the image of a spec, and returns a warning if the service may not run the registry's current image.
+/// `before`: image of the stored spec, if there is one.
+pub(super) async fn resolve(
+    daemon: &Daemon,
+    spec: &mut ServiceSpec,
+    before: &str,
+    change: Change,
+) -> Option<String> {
+    let tag = spec.task.container.image.clone();
+    ImageName::parse(&tag).ok().filter(|name| name.digest.is_none())?;
+    let current = digest_of_tag(before, &tag);
+    let is_pulled = !spec.task.container.no_pull;
+    if change != Change::Release {
+        pin(spec, before);
+        // `docker service update --image TAG` sends this, and its user expects a release.
+        let current = current.filter(|_| change == Change::Repeat && is_pulled)?;
+        let found = timeout(OPTIONAL_LOOKUP, find(daemon, &tag, true)).await;
+        return matches!(found, Ok(Ok(Found::Digest(digest))) if digest != current).then(|| {
+            format!("{tag} refers to another image now, but this update changes nothing: `docker service update --force` runs that image")
+        });
+    }
+    if !is_pulled {
+        return None;
+    }
+    match (find(daemon, &tag, current.is_some()).await, current) {
+        (Ok(Found::Loaded), _) => {}
+        (Ok(Found::Digest(digest)), Some(current)) if digest == current => pin(spec, before),
+        (Ok(Found::Digest(digest)), _) => pin(spec, &format!("{tag}@{digest}")),
+        (Err(why), Some(current)) => {
+            pin(spec, before);
+            return Some(format!(
+                "image {tag} may be outdated: it stays at {current}, because its tag could not be resolved ({why})"
+            ));
+        }
+        (Err(why), None) => {
+            return Some(format!(
+                "image {tag} could not be accessed on a registry to record its digest ({why}). Nodes may have \
+                 different versions of it"
+            ));
+        }
+    }
+    None
+}
+
+/// Looks for an image that was built or loaded on this node or the default node for builds, and then in the registry. `is_pinned`: the
+/// service has a digest for this tag.
+async fn find(daemon: &Daemon, tag: &str, is_pinned: bool) -> Result<Found, String> {
+    let own = daemon.own_node().get_image(v1::GetImageRequest { image: tag.to_owned() }).await;
+    if let Some(found) = own.ok().and_then(|own| as_local(&own.into_inner().image?, tag, is_pinned)) {
+        return Ok(found);
+    }
+    let copies = timeout(LIST, copies(daemon, tag, is_pinned)).await;
+    let Copies { of_builder, are_all_local } = copies.ok().and_then(Result::ok).unwrap_or_default();
+    if let Some(found) = of_builder {
+        return Ok(found);
+    }
+    // Other nodes are not trusted with a digest, but their copies show that there may be no registry.
+    let is_optional = are_all_local && !is_pinned;
+    if is_optional && ImageName::parse(tag).is_ok_and(|name| name.domain.is_none()) {
+        return Ok(Found::Loaded);
+    }
+    let limit = if is_optional { OPTIONAL_LOOKUP } else { LOOKUP };
+    match timeout(limit, look_up(daemon, tag)).await {
+        Ok(found) => found.map_err(|status| status.message().to_owned()),
+        Err(_) => Err(format!("no response within {} s", limit.as_secs())),
+    }
+}
+
+/// Returns the meaning of a tag whose image is not from a registry.
+fn as_local(image: &v1::ImageInfo, tag: &str, is_pinned: bool) -> Option<Found> {
+    match digest_in(image, tag) {
+        None => Some(Found::Loaded),
+        Some(digest) if image.built => Some(Found::Digest(digest.to_owned())),
+        // An archive with digests may be older than what the service got from the registry.
+        Some(_) => (image.loaded && !is_pinned).then_some(Found::Loaded),
+    }
+}
+
+/// Images of the nodes that have a tag.
+#[derive(Default)]
+struct Copies {
+    /// That of the default node for builds, if it was built or loaded.
+    of_builder: Option<Found>,
+    /// True if there are some, and none is from a registry.
+    are_all_local: bool,
+}
+
+async fn copies(daemon: &Daemon, tag: &str, is_pinned: bool) -> Result<Copies, Status> {
+    let lists = daemon.control().list_images(v1::ListImagesRequest::default()).await?.into_inner().nodes;
+    let copy = |list: v1::NodeImages| {
+        let image = list.images.iter().find(|image| image.tags.iter().any(|name| is_same(name, tag)))?;
+        Some((list.node_id, as_local(image, tag, is_pinned)))
+    };
+    let copies: Vec<_> = lists.into_iter().filter_map(copy).collect();
+    if copies.iter().all(|(_, local)| local.is_none()) {
+        return Ok(Copies::default());
+    }
+    let nodes = daemon.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes = nodes.into_iter().filter_map(|entry| Node::try_from(entry.node?).ok());
+    let managers = nodes.filter(|node| node.role == Role::Manager && node.status.state == NodeState::Ready);
+    let builder = managers.min_by_key(|node| node.display_name().to_owned()).map(|node| node.id.to_string());
+    let are_all_local = copies.iter().all(|(_, local)| local.is_some());
+    let of_builder =
+        copies.into_iter().find(|(id, _)| Some(id) == builder.as_ref()).and_then(|(_, local)| local);
+    Ok(Copies { of_builder, are_all_local })
+}
+
+/// Requests the digest through the leader, which has the cluster's login for the registry.
+async fn look_up(daemon: &Daemon, tag: &str) -> Result<Found, Status> {
+    let request = v1::PullImageRequest { image: tag.to_owned(), only_look: true, ..Default::default() };
+    let mut stream = daemon.control().pull_image(request).await?.into_inner();
+    while let Some(mut progress) = stream.message().await? {
+        if !progress.error.is_empty() {
+            return Err(Status::unavailable(progress.error));
+        }
+        if progress.done {
+            return Ok(progress.images.pop().map_or(Found::Loaded, Found::Digest));
+        }
+    }
+    Err(Status::unavailable("no node is ready to call the registry"))
+}
