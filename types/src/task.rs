@@ -132,7 +132,7 @@ pub struct Task {
     pub node: NodeId,
     /// Spec from which the task was created.
     pub spec: Arc<TaskSpec>,
-    /// Value of [`crate::service::Service::spec_version`] when the task was created.
+    /// Value of [`crate::service::Service::spec_version`] when the task was created, or after a later rotation if it had finished.
     pub spec_version: u64,
     /// Due time of the [run](crate::job::run::Run) that the task belongs to; zero: none.
     pub run: Timestamp,

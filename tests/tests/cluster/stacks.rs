@@ -1,6 +1,7 @@
 //! `swarmctl stack deploy` and `stack rollback` with generated pairs of files. `STACK_SEEDS=N` runs N pairs, and `STACK_SEEDS=A..B` those seeds.
 
 mod file;
+mod rotation;
 mod size;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use file::File;
 use futures::{FutureExt, StreamExt};
+use rotation::without_secret_versions;
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, PATIENCE, eventually};
 use swarm_types::id::{IdSource, Seed};
@@ -163,8 +165,15 @@ impl<'a> Stack<'a> {
 fn runs(service: &Service, tasks: &[Task]) -> bool {
     let own = || tasks.iter().filter(|task| task.service == service.id);
     let works = |task: &Task| {
-        task.spec == service.spec.task
-            && matches!(task.status.state, TaskState::Running | TaskState::Complete)
+        match task.status.state {
+            TaskState::Running => task.spec == service.spec.task,
+            // The rotation of a secret does not repeat it.
+            TaskState::Complete => {
+                without_secret_versions(task.spec.clone())
+                    == without_secret_versions(service.spec.task.clone())
+            }
+            _ => false,
+        }
     };
     service.endpoint.ports == service.spec.endpoint.ports
         && own().any(works)
@@ -230,6 +239,7 @@ async fn undo_and_compare(stack: &mut Stack<'_>, before: &Services, b: &str) {
     let alone = stack.deploy(b, "--prune").await;
     stack.expect(alone.is_ok(), "the second file runs alone");
     stack.expect_services(&after, "the second file alone gives the same").await;
+    rotation::rotate_all(stack).await;
 }
 
 #[tokio::test]

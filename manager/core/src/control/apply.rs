@@ -21,6 +21,7 @@ use super::{Denied, data, in_sequence, network, resolve, service};
 use crate::allocator::demand;
 use crate::context::Context;
 use crate::domain::label_domain;
+use crate::service::rotation::{self, Trigger};
 use crate::service::{change, pre_deploy};
 use crate::store::Draft;
 use crate::volume;
@@ -103,6 +104,10 @@ pub fn apply(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> 
         });
     }
     let applied = result?;
+    for id in draft.changed_services() {
+        let is_deployed = applied.iter().any(|one| one.id == id.as_str());
+        rotation::keep_finished(draft, &id, if is_deployed { Trigger::Deploy } else { Trigger::Data });
+    }
     label_domain::follow(draft);
     crate::job::cronjob::follow(draft);
     Ok(applied)
@@ -164,7 +169,11 @@ fn run(
             let mut labels = known.spec.annotations.labels.clone();
             labels.retain(|key, _| !remove_labels.contains(key));
             labels.extend(put_labels.clone());
-            data::update(draft, &known.id, content.clone(), labels, ctx)?.id.to_string()
+            let (newest, is_new) = data::put_version(draft, &known.id, content.clone(), labels, ctx)?;
+            if is_new {
+                rotation::follow(draft, &newest);
+            }
+            newest.id.to_string()
         }
         Command::CreateService(named) => {
             let prefix = id_prefix(&named.spec.annotations.name);
@@ -193,9 +202,12 @@ fn run(
             id.to_string()
         }
         Command::RemoveData(kind, name) => {
-            let id = resolve::data(draft, *kind, name)?.id;
-            data::remove(draft, &id)?;
-            id.to_string()
+            let known = resolve::data(draft, *kind, name)?.clone();
+            // A refusal would block the deploy that replaces those tasks. The next one removes it.
+            if !data::is_only_used_by_tasks(draft, &known) {
+                data::remove(draft, &known.id)?;
+            }
+            known.id.to_string()
         }
         Command::RemoveNetwork(name) => {
             let id = resolve::network(draft, name)?.id;

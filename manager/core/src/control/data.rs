@@ -5,19 +5,22 @@
 //! Never:   changes the content of an existing version.
 //! Start:   [`create`], [`update`].
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_types::data::{Content, DataKind, DataObject, DataReference, DataSpec};
+use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::id::DataId;
 use swarm_types::meta::Labels;
 use swarm_types::service::Service;
+use swarm_types::service::pre_deploy::Step;
+use swarm_types::task::{Task, TaskSpec};
 use swarm_types::valid;
 
 use super::Denied;
 use crate::context::Context;
 use crate::domain::certificate::user_of;
 use crate::domain::label_domain;
-use crate::service::change::replace_spec;
+use crate::service::rotation::{self, Trigger};
 use crate::store::{Draft, View};
 
 /// Creates a secret or config.
@@ -52,7 +55,8 @@ pub struct Updated {
 }
 
 /// Changes the labels, or creates a new version with another content. Services that follow the name are updated in the
-/// same transaction, each by its own update policy; the old version stays for a rollback.
+/// same transaction, each by its own update policy; the old version stays for a rollback. The newest content again reaches
+/// the services that do not run with it.
 ///
 /// # Errors
 /// Fails if there is no such secret or config, or the content is invalid.
@@ -63,51 +67,44 @@ pub fn update(
     labels: Labels,
     ctx: &mut Context<'_>,
 ) -> Result<Updated, Denied> {
+    let has_content = content.is_some();
+    let (newest, is_new) = put_version(draft, id, content, labels, ctx)?;
+    let mut affected = if has_content { rotation::affected(draft, &newest) } else { Vec::new() };
+    if is_new {
+        rotation::follow(draft, &newest);
+    } else if has_content {
+        rotation::repeat(draft, &newest);
+    }
+    affected.retain(|id| !rotation::keep_finished(draft, id, Trigger::Data));
+    let names = affected.iter().filter_map(|id| Some(draft.service(id)?.spec.annotations.name.clone()));
+    Ok(Updated { id: newest.id, revision: newest.revision, services: names.collect() })
+}
+
+/// Does the same as [`update`], without the services. Returns the newest version, and true if it was created.
+pub(super) fn put_version(
+    draft: &mut Draft,
+    id: &DataId,
+    content: Option<Content>,
+    labels: Labels,
+    ctx: &mut Context<'_>,
+) -> Result<(DataObject, bool), Denied> {
     let named = draft.data_object(id).cloned().ok_or_else(|| Denied::not_found("secret or config", id))?;
     let newest = draft.data_by_name(named.kind, &named.spec.annotations.name).cloned().unwrap_or(named);
     let mut next = DataObject::clone(&newest);
     next.spec.annotations.labels = labels;
-    let Some(content) = content.filter(|content| *content != newest.spec.content) else {
-        valid::data(next.kind, &next.spec)?;
-        draft.put_data(next.clone());
-        // A label marks the config with the settings of a removed Traefik.
-        label_domain::follow(draft);
-        return Ok(Updated { id: next.id, revision: next.revision, services: Vec::new() });
-    };
-    next.spec.content = content;
+    next.spec.content = content.unwrap_or(next.spec.content);
     valid::data(next.kind, &next.spec)?;
-    next.id = DataId::new(ctx.ids.next_id());
-    next.revision += 1;
-    // Releases the name for the new version.
-    draft.put_data(DataObject { is_superseded: true, ..DataObject::clone(&newest) });
-    draft.put_data(next.clone());
-    label_domain::follow(draft);
-    Ok(Updated { id: next.id, revision: next.revision, services: follow(draft, &next) })
-}
-
-/// Gives the new version to the services that follow its name, and returns their names.
-fn follow(draft: &mut Draft, next: &DataObject) -> Vec<String> {
-    let name = &next.spec.annotations.name;
-    let follows = |data: &DataReference| {
-        data.kind == next.kind
-            && !data.is_pinned
-            && data.id != next.id
-            && data.name.eq_ignore_ascii_case(name)
-    };
-    let of = |service: &&Arc<Service>| service.spec.task.container.data.iter().any(follows);
-    let services: Vec<Service> = draft.services().filter(of).map(|service| Service::clone(service)).collect();
-    let mut names = Vec::with_capacity(services.len());
-    for mut service in services {
-        let mut spec = service.spec.clone();
-        let data = &mut Arc::make_mut(&mut spec.task).container.data;
-        data.iter_mut().filter(|data| follows(data)).for_each(|data| data.id = next.id);
-        names.push(spec.annotations.name.clone());
-        // The result of this change is not that of an earlier release whose step has failed.
-        service.pending.take_if(|pending| !pending.is_open() && !pending.is_first);
-        replace_spec(draft, &mut service, spec, draft.now());
-        draft.put_service(service);
+    let is_new = next.spec.content != newest.spec.content;
+    if is_new {
+        next.id = DataId::new(ctx.ids.next_id());
+        next.revision += 1;
+        // Releases the name for the new version.
+        draft.put_data(DataObject { is_superseded: true, ..DataObject::clone(&newest) });
     }
-    names
+    draft.put_data(next.clone());
+    // A label marks the config with the settings of a removed Traefik.
+    label_domain::follow(draft);
+    Ok((next, is_new))
 }
 
 /// Removes a secret or config with all its versions.
@@ -117,14 +114,19 @@ fn follow(draft: &mut Draft, next: &DataObject) -> Vec<String> {
 pub fn remove(draft: &mut Draft, id: &DataId) -> Result<(), Denied> {
     let data = draft.data_object(id).cloned().ok_or_else(|| Denied::not_found("secret or config", id))?;
     let versions: Vec<DataId> = versions(draft, &data).map(|data| data.id).collect();
-    let users: Vec<String> = versions.iter().flat_map(|id| services_with(draft, id)).collect();
-    if !users.is_empty() {
-        let (kind, name) = (data.kind.as_str(), &data.spec.annotations.name);
-        let (are, them) = if users.len() == 1 { ("service", "it") } else { ("services", "them") };
+    let (kind, name) = (data.kind.as_str(), &data.spec.annotations.name);
+    let listed = |users: Vec<String>| {
+        let noun = if users.len() == 1 { "service" } else { "services" };
+        (!users.is_empty()).then(|| format!("{noun} {}", users.join(", ")))
+    };
+    if let Some(users) = listed(Users::of_specs(draft).of(&versions)) {
         return Err(Denied::InUse(format!(
-            "{kind} {name} is in use by {are} {}: remove it from {them} first (`service update --{kind}-rm \
-             {name}`)",
-            users.join(", ")
+            "{kind} {name} is in use by {users}: run `swarmctl service update --{kind}-rm {name} SERVICE` first"
+        )));
+    }
+    if let Some(users) = listed(Users::read(draft).of(&versions)) {
+        return Err(Denied::InUse(format!(
+            "{kind} {name} is in use by running tasks of {users}: try again when the update has finished"
         )));
     }
     let secret = &data.spec.annotations.name;
@@ -152,10 +154,50 @@ pub fn versions<'a>(view: &'a View, data: &DataObject) -> impl Iterator<Item = &
     all.into_iter()
 }
 
-/// Returns the names of the services whose tasks get this version.
-pub fn services_with(view: &View, id: &DataId) -> Vec<String> {
-    let uses = view.services().filter(|service| service.spec.uses_data(id));
-    uses.map(|service| service.spec.annotations.name.clone()).collect()
+/// True if no service has a secret or config in its spec, but a task still runs with it.
+pub(super) fn is_only_used_by_tasks(view: &View, data: &DataObject) -> bool {
+    let versions: Vec<DataId> = versions(view, data).map(|data| data.id).collect();
+    Users::of_specs(view).of(&versions).is_empty() && !Users::read(view).of(&versions).is_empty()
+}
+
+/// Names of the services that use each version of a secret or config.
+#[derive(Debug, Default)]
+pub struct Users<'a>(BTreeMap<DataId, BTreeSet<&'a str>>);
+
+impl<'a> Users<'a> {
+    /// Reads the specs of the services, and those of their running tasks, which differ during an update.
+    pub fn read(view: &'a View) -> Self {
+        let mut users = Users::of_specs(view);
+        for service in view.services() {
+            running_tasks(view, service).for_each(|task| users.add(service, &task.spec));
+        }
+        users
+    }
+
+    fn of_specs(view: &'a View) -> Self {
+        let mut users = Users::default();
+        view.services().for_each(|service| users.add(service, &service.spec.task));
+        users
+    }
+
+    fn add(&mut self, service: &'a Service, task: &TaskSpec) {
+        for data in &task.container.data {
+            self.0.entry(data.id).or_default().insert(&service.spec.annotations.name);
+        }
+    }
+
+    /// Returns the users of any of these versions.
+    pub fn of(&self, versions: &[DataId]) -> Vec<String> {
+        let names: BTreeSet<&str> =
+            versions.iter().filter_map(|id| self.0.get(id)).flatten().copied().collect();
+        names.into_iter().map(str::to_owned).collect()
+    }
+}
+
+/// Returns the tasks of a service and of its pre-deploy steps that run or are to run.
+fn running_tasks<'a>(view: &'a View, service: &Service) -> impl Iterator<Item = &'a Arc<Task>> {
+    let owners = Step::ALL.map(|step| step.service_id(&service.id)).into_iter().chain([service.id]);
+    owners.flat_map(|id| view.tasks_of_service(&id)).filter(|task| task.is_wanted() && task.is_live())
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use crate::context::Context;
 use crate::domain::label_domain;
 use crate::orchestrator::new_task::keeps_old_spec;
 use crate::orchestrator::slot;
+use crate::service::rotation::{self, Trigger};
 use crate::service::update::health;
 use crate::service::{change, pre_deploy};
 use crate::store::{Draft, View};
@@ -67,6 +68,7 @@ pub(super) fn create_alone(
 /// of mode, or [`create`] would deny its networks or ports.
 pub fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) -> Result<(), Denied> {
     update_alone(draft, id, version, spec)?;
+    rotation::keep_finished(draft, id, Trigger::Deploy);
     label_domain::follow(draft);
     crate::job::cronjob::follow(draft);
     Ok(())
@@ -119,6 +121,7 @@ pub(super) fn update_alone(
 /// or port of that spec is not available any more.
 pub fn rollback(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), Denied> {
     rollback_alone(draft, id, version)?;
+    rotation::keep_finished(draft, id, Trigger::Deploy);
     label_domain::follow(draft);
     crate::job::cronjob::follow(draft);
     Ok(())

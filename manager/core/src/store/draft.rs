@@ -152,6 +152,13 @@ impl Draft {
     pub fn changes(&self) -> &[Change] {
         &self.changes
     }
+    /// Returns the services that were created or updated.
+    pub(crate) fn changed_services(&self) -> std::collections::BTreeSet<ServiceId> {
+        let id = |change: &Change| {
+            if let Change::PutService(service, _) = change { Some(service.id) } else { None }
+        };
+        self.changes.iter().filter_map(id).collect()
+    }
     /// Returns the number of changes.
     pub fn len(&self) -> usize {
         self.changes.len()

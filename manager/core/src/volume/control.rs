@@ -145,9 +145,11 @@ pub fn removed(draft: &mut Draft, node: &NodeId, volumes: &BTreeMap<String, u64>
     draft.put_node(node);
 }
 
-/// Returns the names of the services that mount the volume of this name.
+/// Returns the names of the services that mount the volume of this name, also only in a task that an update has not replaced.
 pub fn services_with(view: &View, name: &str) -> Vec<String> {
-    let uses = view.services().filter(|service| service.spec.uses_volume(&service.id, name));
+    let running: BTreeSet<_> =
+        users(view, name).iter().filter(|task| task.is_wanted()).map(|task| task.service).collect();
+    let uses = view.services().filter(|one| running.contains(&one.id) || one.spec.uses_volume(&one.id, name));
     uses.map(|service| service.spec.annotations.name.clone()).collect()
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control;
+use swarm_manager_core::control::data::Users;
 use swarm_manager_core::store::View;
 use swarm_proto::convert::data_kind;
 use swarm_proto::v1;
@@ -17,9 +18,8 @@ fn resolve<'a>(view: &'a View, kind: DataKind, reference: &'a str) -> Result<&'a
     control::resolve::data(view, kind, reference).map_err(|e| denied(&e))
 }
 
-fn entry(view: &View, data: &DataObject) -> v1::DataEntry {
-    let services = control::data::services_with(view, &data.id);
-    v1::DataEntry { object: Some(v1::DataObject::public(data)), services }
+fn entry(users: &Users<'_>, data: &DataObject) -> v1::DataEntry {
+    v1::DataEntry { object: Some(v1::DataObject::public(data)), services: users.of(&[data.id]) }
 }
 
 pub(super) async fn create(
@@ -36,14 +36,16 @@ pub(super) async fn create(
 
 pub(super) fn list(view: &View, request: &v1::ListDataRequest) -> Result<v1::ListDataResponse, Status> {
     let kind = data_kind(request.kind).map_err(malformed)?;
+    let users = Users::read(view);
     let shown = view.data().filter(|data| data.kind == kind && (request.all || !data.is_superseded));
-    Ok(v1::ListDataResponse { data: shown.map(|data| entry(view, data)).collect() })
+    Ok(v1::ListDataResponse { data: shown.map(|data| entry(&users, data)).collect() })
 }
 
 pub(super) fn get(view: &View, request: &v1::GetDataRequest) -> Result<v1::GetDataResponse, Status> {
     let data = resolve(view, data_kind(request.kind).map_err(malformed)?, &request.reference)?;
-    let versions = control::data::versions(view, data).map(|version| entry(view, version)).collect();
-    Ok(v1::GetDataResponse { entry: Some(entry(view, data)), versions })
+    let users = Users::read(view);
+    let versions = control::data::versions(view, data).map(|version| entry(&users, version)).collect();
+    Ok(v1::GetDataResponse { entry: Some(entry(&users, data)), versions })
 }
 
 pub(super) async fn update(

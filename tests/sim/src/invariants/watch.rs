@@ -9,8 +9,8 @@ use swarm_types::task::state::TaskState;
 use super::{
     Planned, broken_slots_use_the_budget, data_is_followed, living_hosts_keep_tasks,
     no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume, ports_are_unique,
-    quorum_never_given_away, slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten,
-    task_keeps_its_node, working_tasks_stay,
+    quorum_never_given_away, rotation_repeats_nothing, slots_within_spec, state_only_grows, step_comes_first,
+    stopped_before_forgotten, task_keeps_its_node, working_tasks_stay,
 };
 use crate::sim::Sim;
 
@@ -98,6 +98,9 @@ impl Sim {
                 let known = host.filter(|_| view.node(&task.node).is_some());
                 let found = stopped_before_forgotten::check(self, task, known);
                 self.must("stopped_before_forgotten", found);
+            }
+            Event::Created(Object::Data(data)) => {
+                self.must("rotation_repeats_nothing", rotation_repeats_nothing::check(before, view, data));
             }
             Event::Created(_) | Event::Updated { .. } | Event::Deleted(_) => {}
         }
