@@ -5,7 +5,7 @@
 //! Never:   touches data.
 //! Start:   [`control`], [`copies`].
 //!
-//! Files in reading order: `control.rs`, `copies.rs`, `held.rs`, `shared.rs`, `left.rs`, `moving.rs`, `snapshot.rs`, `backup.rs`,
+//! Files in reading order: `control.rs`, `copies.rs`, `held.rs`, `shared.rs`, `writers.rs`, `left.rs`, `moving.rs`, `snapshot.rs`, `backup.rs`,
 //! `stack_data.rs`, `survey.rs`, `standby.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
 
 pub mod backup;
@@ -19,3 +19,4 @@ pub mod snapshot;
 pub mod stack_data;
 pub mod standby;
 pub mod survey;
+pub(crate) mod writers;

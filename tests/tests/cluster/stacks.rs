@@ -3,6 +3,7 @@
 mod file;
 mod rotation;
 mod size;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

@@ -215,6 +215,11 @@ fn gateway(spec: &ServiceSpec, networks: &[Arc<Network>]) -> bool {
     }
 }
 
+/// Returns warnings about what a command has changed. Unlike [`warnings`], the next command does not repeat them.
+pub fn change_warnings(draft: &Draft) -> Vec<String> {
+    [domain::access::all_warnings(draft), crate::volume::writers::warnings(draft)].concat()
+}
+
 /// Returns warnings about a service's networks, ports and mounts; they do not deny it.
 pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();

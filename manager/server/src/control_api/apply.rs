@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_manager_core::control::admission::change_warnings;
 use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, Safeguards, apply};
 use swarm_manager_core::control::{admission, network};
 use swarm_manager_core::domain::access;
@@ -30,7 +31,7 @@ pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1
             let access_warnings = access::exposure_warnings(draft);
             Ok(v1::ApplyResponse {
                 access_warnings,
-                ..answer(applied, draft, &commands, access::all_warnings(draft))
+                ..answer(applied, draft, &commands, change_warnings(draft))
             })
         });
     }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarm_manager_core::context::Context;
+use swarm_manager_core::control::admission::change_warnings;
 use swarm_manager_core::control::apply::{Command as Change, apply};
 use swarm_manager_core::control::{self, Denied, resolve};
-use swarm_manager_core::domain::access;
 use swarm_manager_core::dry_run::{DryRun, Step, upgrade_node};
 use swarm_manager_core::node::promotion::Member;
 use swarm_manager_core::service::rebalance;
@@ -164,7 +164,7 @@ fn write(draft: &mut Draft, context: &mut Context<'_>, command: Command) -> Resu
     match command {
         Command::Apply(changes) => {
             let applied = apply(draft, &changes, context)?;
-            warnings = super::apply::answer(applied, draft, &changes, access::all_warnings(draft)).warnings;
+            warnings = super::apply::answer(applied, draft, &changes, change_warnings(draft)).warnings;
         }
         Command::UpdateNode { id, version, spec, members } => {
             let is_drain = spec.availability == Availability::Drain

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_manager_core::allocator::demand;
-use swarm_manager_core::domain::access;
+use swarm_manager_core::control::admission::change_warnings;
 use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::store::{Draft, View};
@@ -35,7 +35,7 @@ fn spec_in(spec: Option<v1::ServiceSpec>) -> Result<ServiceSpec, Status> {
 /// Returns warnings about the consequences of a service's change for others.
 fn warnings_about(draft: &Draft, id: &ServiceId) -> Vec<String> {
     let specs = Vec::from_iter(draft.service(id).map(|service| service.newest_spec()));
-    [access::all_warnings(draft), demand::shortages(draft.base(), draft, &specs)].concat()
+    [change_warnings(draft), demand::shortages(draft.base(), draft, &specs)].concat()
 }
 
 pub(super) async fn create(
@@ -69,7 +69,7 @@ pub(super) async fn update(
         shared
             .write(|draft, _| {
                 control::service::rollback(draft, &id, version)?;
-                Ok(access::all_warnings(draft))
+                Ok(change_warnings(draft))
             })
             .await?
     } else {
@@ -115,7 +115,7 @@ pub(super) async fn remove(
     let warnings = shared
         .write(|draft, _| {
             control::service::remove(draft, &id)?;
-            Ok(access::all_warnings(draft))
+            Ok(change_warnings(draft))
         })
         .await?;
     tracing::info!(service.id = %id, "service removed");

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::Denied;
+use swarm_manager_core::control::admission::change_warnings;
 use swarm_manager_core::control::apply::{Applied, Command, apply};
 use swarm_manager_core::domain::access;
 use swarm_manager_core::store::Draft;
@@ -79,7 +80,7 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<(Out
             for (one, taken) in &all {
                 outdated.extend(stack_data::record(draft, one, taken)?);
             }
-            Ok((applied, access::all_warnings(draft), access::exposure_warnings(draft), outdated))
+            Ok((applied, change_warnings(draft), access::exposure_warnings(draft), outdated))
         })
         .await;
     let (outcome, unused) = match written {
@@ -168,7 +169,7 @@ async fn probe(shared: &Shared, node: NodeId, volumes: &[String]) -> Option<(Nod
 
 fn begin(draft: &mut Draft, request: &Request, context: &mut Context<'_>) -> Result<Outcome, Denied> {
     let (applied, mut warnings) = rollback::begin(draft, request, context)?;
-    warnings.extend(access::all_warnings(draft));
+    warnings.extend(change_warnings(draft));
     Ok((applied, warnings))
 }
 
