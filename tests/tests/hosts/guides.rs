@@ -42,7 +42,7 @@ fn copy(reader: &Reader, file: &str, from: &str, to: &str) {
 }
 
 /// Starts an SFTP server outside the cluster, with a key `id_ed25519` on m1. Returns the replacement for [`STORAGE`].
-fn start_storage(reader: &Reader) -> String {
+pub(crate) fn start_storage(reader: &Reader) -> String {
     reader.ok("m1", "ssh-keygen -q -t ed25519 -N '' -f id_ed25519");
     copy(reader, "id_ed25519.pub", "m1", "client");
     reader.ok("client", "mkdir .ssh && mv id_ed25519.pub .ssh/authorized_keys");

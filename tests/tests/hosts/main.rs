@@ -57,6 +57,7 @@ mod residents;
 mod scaling;
 mod secrets;
 mod self_test;
+mod sftp;
 mod shutdown;
 mod slow_link;
 mod soak;

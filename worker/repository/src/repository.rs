@@ -18,7 +18,7 @@ use crate::error::RepositoryError;
 use crate::lock::{self, Access as LockAccess, Lock};
 use crate::pack_list::PackList;
 use crate::reader::Reader;
-use crate::store::{self, HOST_KEYS, Login};
+use crate::store::{self, Login};
 use crate::writer::Writer;
 
 /// Size of a pack with data. Several are in memory at once.
@@ -155,17 +155,13 @@ impl Repository {
         Ok(Repository { open, backend, user: user.clone() })
     }
 
-    /// Returns the keys of an SFTP server, as lines of a file `known_hosts`, unless the login has them. Empty if only this host's
-    /// settings for `ssh` lead to the server.
-    pub fn host_keys(access: &Access) -> String {
-        let keys = store::open(&access.url, &access.login).map(|store| store.host_keys()).unwrap_or_default();
-        let mut login = access.login.clone();
-        login.insert(HOST_KEYS.to_owned(), keys.clone());
-        // They must fit the connection that `ssh` makes.
-        let fits = !keys.is_empty()
-            && store::open(&access.url, &login)
-                .is_ok_and(|store| matches!(store.size("config"), Ok(Some(_))));
-        if fits { keys } else { String::new() }
+    /// Returns the keys of an SFTP server, as lines of a file `known_hosts`, unless the login has them.
+    ///
+    /// # Errors
+    /// If the server cannot be reached.
+    pub fn host_keys(access: &Access) -> Result<String, RepositoryError> {
+        let keys = store::open(&access.url, &access.login).and_then(|store| store.host_keys());
+        keys.map_err(|e| RepositoryError::Permanent(format!("read the server's host key: {e}")))
     }
 
     /// Returns all snapshots, oldest first.

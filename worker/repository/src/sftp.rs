@@ -31,8 +31,8 @@ pub(crate) struct Sftp {
     /// Path on the server.
     root: String,
     session: Mutex<Option<Session>>,
-    /// Program and arguments that print the keys of the server; none if the login has them.
-    scan: Option<Vec<String>>,
+    /// True if the login has the keys of the server.
+    is_pinned: bool,
     /// Files in memory with the private key and the known host keys.
     _secrets: Vec<File>,
 }
@@ -87,9 +87,7 @@ impl Sftp {
             connect.extend(["-oIdentitiesOnly=yes".to_owned(), format!("-i{path}")]);
         }
         let known = value(login, HOST_KEYS);
-        let port_of_scan = port.map(|port| format!("-p{port}"));
-        let scan = ["ssh-keyscan", "-T10"].map(str::to_owned).into_iter().chain(port_of_scan);
-        let scan = known.is_none().then(|| scan.chain([host.to_owned()]).collect());
+        let is_pinned = known.is_some();
         match known {
             // A key that this node knows already counts, but none is added to its file: the cluster stores the keys.
             None => connect.extend(
@@ -111,7 +109,7 @@ impl Sftp {
         // `~` is the home folder of the user, where the server starts.
         let root = path.strip_prefix("~/").map_or_else(|| format!("/{path}"), str::to_owned);
         let place = format!("sftp://{server}/{path}");
-        Ok(Sftp { place, connect, root, session: Mutex::default(), scan, _secrets: secrets })
+        Ok(Sftp { place, connect, root, session: Mutex::default(), is_pinned, _secrets: secrets })
     }
 
     fn path(&self, path: &str) -> String {
@@ -247,16 +245,21 @@ impl Store for Sftp {
         self.run(|session| found(session.remove(&self.path(path))).map(drop))
     }
 
-    fn host_keys(&self) -> String {
-        let Some((program, args)) = self.scan.as_ref().and_then(|scan| scan.split_first()) else {
-            return String::new();
-        };
-        // Fails if only the settings of `ssh` on this host lead to the server.
-        let output =
-            Command::new(program).args(args).output().map(|output| output.stdout).unwrap_or_default();
-        let text = String::from_utf8_lossy(&output);
-        let keys = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-        keys.map(|line| format!("{line}\n")).collect()
+    fn host_keys(&self) -> io::Result<String> {
+        if self.is_pinned {
+            return Ok(String::new());
+        }
+        // `ssh` records the key of a session. `ssh-keyscan` would ignore this host's settings, and open more connections
+        // than a rate limit allows. The first value of an option counts.
+        let (_file, path) = hidden("")?;
+        let mut command = Command::new(&self.connect[0]);
+        command.arg(format!("-oUserKnownHostsFile={path}"));
+        command.args(["-oGlobalKnownHostsFile=/dev/null", "-oControlPath=none", "-oCheckHostIP=no"]);
+        command.args(&self.connect[1..]);
+        Session::open(command)?.look(&self.path("config"))?;
+        // Other nodes may know the server by another name.
+        let for_any_name = |line: &str| Some(format!("* {}\n", line.split_once(' ')?.1));
+        Ok(std::fs::read_to_string(path)?.lines().filter_map(for_any_name).collect())
     }
 }
 
@@ -271,7 +274,7 @@ impl Sftp {
             connect,
             root,
             session: Mutex::default(),
-            scan: None,
+            is_pinned: true,
             _secrets: Vec::new(),
         }
     }
@@ -338,10 +341,9 @@ mod tests {
         assert_eq!(std::fs::read_to_string(path).unwrap(), "a\nb\n");
         assert_eq!(std::fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(store.connect.ends_with(&["-p2222", "-lme", "-s", "::1", "sftp"].map(str::to_owned)));
-        assert_eq!(store.scan.unwrap(), ["ssh-keyscan", "-T10", "-p2222", "::1"]);
         let login = [(HOST_KEYS.to_owned(), "host ssh-ed25519 AAAA".to_owned())].into();
         let known = Sftp::new("me@host/copies", &login).unwrap();
-        assert!(known.scan.is_none() && known.host_keys().is_empty());
+        assert!(known.host_keys().unwrap().is_empty());
         assert!(known.connect.contains(&"-oStrictHostKeyChecking=yes".to_owned()));
     }
 }

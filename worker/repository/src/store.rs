@@ -33,8 +33,8 @@ pub(crate) trait Store: Send + Sync + 'static {
     /// Removes a file. Succeeds if there is none.
     fn remove(&self, path: &str) -> io::Result<()>;
     /// Returns the keys of an SFTP server that the login lacks, as lines of a file `known_hosts`.
-    fn host_keys(&self) -> String {
-        String::new()
+    fn host_keys(&self) -> io::Result<String> {
+        Ok(String::new())
     }
 }
 

@@ -29,6 +29,7 @@ pub const NEEDS: &[(&str, &str, &[&str])] = &[
     ("hosts", "images::images_from_a_registry", &["docker-registry"]),
     ("hosts", "images::images_from_other_nodes", &["docker-registry"]),
     ("hosts", "network_repair::blocking_rules", &["docker"]),
+    ("hosts", "sftp::", &["sshd", "ssh"]),
     ("hosts", "ssh::", &["sshd", "ssh", "dpkg-deb", "rpmbuild", "strip", "xz"]),
     ("hosts", "tutorial::", &["sshd", "ssh"]),
     ("hosts", "upgrade::", &["xz"]),

@@ -5,9 +5,9 @@ set -eu
 mount -t tmpfs tmpfs /srv
 mount -t tmpfs tmpfs /run
 mkdir /run/sshd
-ssh-keygen -q -t ed25519 -N '' -f /run/host_key
+ssh-keygen -q -t ed25519 -N '' -f "$HOME/host_key"
 cat > /run/sshd_config <<TEXT
-HostKey /run/host_key
+HostKey $HOME/host_key
 AuthorizedKeysFile $HOME/.ssh/authorized_keys
 PasswordAuthentication no
 StrictModes no

@@ -115,6 +115,7 @@ async fn copy(shared: &Arc<Shared>, path: &Path) -> Result<(), Status> {
 }
 
 async fn send(shared: &Arc<Shared>, node: NodeId, name: &str, data: &[u8]) -> Result<(), Status> {
+    Box::pin(super::target::ensure_host_keys(shared, node)).await?;
     let repository = Some(repository(&shared.state.view())?);
     let start = Message::Start(v1::SaveClusterBackupStart { repository, name: name.to_owned() });
     let mut messages = vec![start];

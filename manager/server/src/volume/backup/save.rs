@@ -149,6 +149,7 @@ impl Work<'_> {
         dump: Option<v1::VolumeDump>,
         continued: bool,
     ) -> Result<Vec<v1::SavedVolume>, Status> {
+        Box::pin(super::target::ensure_host_keys(self.shared, self.job.node)).await?;
         let view = self.shared.state.view();
         let repository = Some(repository(&view)?);
         let cluster = view.cluster().map(|cluster| cluster.spec.annotations.name.clone()).unwrap_or_default();

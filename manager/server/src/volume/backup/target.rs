@@ -44,11 +44,7 @@ pub(crate) async fn set(
     let target = BackupTarget { url, password, login, is_refused: false };
     let v1::ListSavedVolumesResponse { volumes, host_keys, .. } = open(shared, &target).await?;
     let (backups, own) = (volumes.len() as u64, own_copies(shared, &volumes));
-    let mut target = target;
-    if !host_keys.is_empty() {
-        // Otherwise each node would accept any key at its first connection.
-        target.login.insert(HOST_KEYS.to_owned(), host_keys.clone());
-    }
+    let target = with_host_keys(target, &host_keys)?;
     shared
         .write(|draft, _| {
             volume::backup::set_target(draft, &target)?;
@@ -59,6 +55,47 @@ pub(crate) async fn set(
         .await?;
     tracing::info!(url = target.url, "backup target set");
     Ok(v1::SetBackupTargetResponse { backups, host_keys })
+}
+
+fn lacks_host_keys(target: &BackupTarget) -> bool {
+    let has_key = |keys: &String| keys.contains(char::is_alphanumeric);
+    target.url.to_ascii_lowercase().starts_with("sftp:") && !target.login.get(HOST_KEYS).is_some_and(has_key)
+}
+
+/// Adds the keys that a node has found. Without any, each connection would accept any server.
+fn with_host_keys(mut target: BackupTarget, keys: &str) -> Result<BackupTarget, Status> {
+    if !keys.is_empty() {
+        target.login.insert(HOST_KEYS.to_owned(), keys.to_owned());
+    }
+    if lacks_host_keys(&target) {
+        return Err(Status::failed_precondition(format!(
+            "the host key of {} could not be read: pass it to `swarmctl backup target set` with --login \
+             \"{HOST_KEYS}=HOST ssh-ed25519 AAAA…\"",
+            target.url
+        )));
+    }
+    Ok(target)
+}
+
+/// Pins the host key of an SFTP target that an earlier release has stored without one. `node` is about to write to it.
+pub(super) async fn ensure_host_keys(shared: &Arc<Shared>, node: NodeId) -> Result<(), Status> {
+    let stored = |view: &View| view.cluster().map(|cluster| cluster.backup_target.clone());
+    let Some(target) = stored(&shared.state.view()).filter(lacks_host_keys) else { return Ok(()) };
+    // The leader goes first, because the other node may run an earlier release, which returns no key.
+    let found = match open_on(shared, &target, shared.node, false).await {
+        Ok(found) => found,
+        Err(e) if node == shared.node => return Err(e),
+        Err(_) => open_on(shared, &target, node, false).await?,
+    };
+    let pinned = with_host_keys(target.clone(), &found.host_keys)?;
+    shared
+        .write(|draft, _| match stored(draft).is_some_and(|now| now == target) {
+            true => volume::backup::set_target(draft, &pinned),
+            false => Ok(()),
+        })
+        .await?;
+    tracing::info!(url = target.url, keys = found.host_keys.trim(), "host key of the backup target pinned");
+    Ok(())
 }
 
 /// Returns the cluster's password. A new one is stored before any node uses it: a command that fails later may
@@ -123,4 +160,25 @@ async fn open_on(
     found.map_err(|e: Status| {
         Status::failed_precondition(format!("open {} from node {place}: {}", target.url, e.message()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_sftp_target_is_refused_without_a_host_key() {
+        let key = "* ssh-ed25519 AAAA";
+        for (url, given, found, is_accepted) in [
+            ("sftp://me@nas/x", "", "", false),
+            ("sftp://me@nas/x", "''", "", false),
+            ("sftp://me@nas/x", "", key, true),
+            ("sftp://me@nas/x", key, "", true),
+            ("s3://nas/bucket/x", "", "", true),
+        ] {
+            let login = [(HOST_KEYS.to_owned(), given.to_owned())].into();
+            let target = BackupTarget { url: url.into(), login, ..BackupTarget::default() };
+            assert_eq!(with_host_keys(target, found).is_ok(), is_accepted, "{url} {given} {found}");
+        }
+    }
 }

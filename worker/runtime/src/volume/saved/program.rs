@@ -164,9 +164,12 @@ impl Job {
                     // Volumes are restored without them.
                     Err(e) => self.send(Message::Unlisted(e.to_string())),
                 }
-                if *creates {
-                    let keys = Repository::host_keys(&self.request.access);
-                    self.send(Message::HostKeys(backup::with_fingerprints(&keys)));
+                match Repository::host_keys(&self.request.access) {
+                    Ok(keys) if keys.is_empty() && !*creates => {}
+                    Ok(keys) => self.send(Message::HostKeys(backup::with_fingerprints(&keys))),
+                    Err(e) if *creates => return Err(e),
+                    // A list is complete without them.
+                    Err(_) => {}
                 }
             }
             Work::Remove { snapshots, backups } => {
