@@ -11,7 +11,7 @@
 pub mod backup;
 pub mod control;
 pub mod copies;
-pub(crate) mod held;
+pub mod held;
 pub mod left;
 pub mod moving;
 pub(crate) mod shared;

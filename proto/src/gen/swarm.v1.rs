@@ -12997,6 +12997,9 @@ pub struct OwnVolume {
     /// When the node deletes it, because its data was replaced; 0: it stays, or the node runs 0.3.0 or older.
     #[prost(uint64, tag = "233")]
     pub kept_until_ms: u64,
+    /// Generation of the cluster's volume that the data belongs to; 0: none. Absent: the node runs 0.4.0 or older.
+    #[prost(uint64, optional, tag = "1040")]
+    pub generation: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeUse {

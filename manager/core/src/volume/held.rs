@@ -3,13 +3,15 @@
 //! Reads:   the report of a new node; volumes, their tasks, nodes.
 //! Writes:  Volume: creation, `nodes`, `copies`, `generation`.
 //! Never:   prefers reported data to other data that a task of this cluster has used; takes mount options from a node.
-//! Start:   [`record`].
+//! Start:   [`adopt`], and `record` for a new node.
 
-use swarm_types::id::NodeId;
+use swarm_types::id::{NodeId, VolumeId};
 use swarm_types::node::NodeDescription;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{HeldVolume, Volume, VolumeCopy, VolumeSpec};
 
+use crate::backup::restore::VERSIONS_AHEAD;
+use crate::control::Denied;
 use crate::node::absence::has_left;
 use crate::store::{Draft, View};
 use crate::volume::control::{create, users};
@@ -23,6 +25,35 @@ pub(crate) fn record(draft: &mut Draft, node: NodeId, volumes: &[HeldVolume]) {
             draft.put_volume(volume);
         }
     }
+}
+
+/// Makes the data that a user has selected on a node that of the volume. `generation`: that of the data, if the node reports it.
+///
+/// After `--force-new-cluster`, the data may be older than the volume's definition. The node would take it for that of a removed
+/// volume, and start an empty one.
+///
+/// # Errors
+/// Fails if the data does belong to a removed volume.
+pub fn adopt(draft: &mut Draft, id: &VolumeId, node: NodeId, generation: Option<u64>) -> Result<(), Denied> {
+    let Some(mut volume) = draft.volume(id).map(|volume| Volume::clone(volume)) else { return Ok(()) };
+    let name = &volume.spec.annotations.name;
+    let found = match generation {
+        // Nodes accept data without a generation, and data from before a restore of the cluster.
+        Some(own) if own > 0 && (1..VERSIONS_AHEAD / 2).contains(&volume.generation.saturating_sub(own)) => {
+            own
+        }
+        None if !volume.nodes.contains(&node) => 0,
+        Some(_) | None => return Ok(()),
+    };
+    if draft.node(&node).is_some_and(|node| node.removed_volumes.contains_key(name)) {
+        return Err(Denied::Precondition(format!(
+            "the data on node {} belongs to a volume {name} that was removed, and is being deleted",
+            draft.node_name(&node)
+        )));
+    }
+    volume.generation = found;
+    draft.put_volume(volume);
+    Ok(())
 }
 
 /// Returns the volume with the data on record; none if the data is ignored.

@@ -238,7 +238,10 @@ pub(super) async fn use_copy(
     }
     let found = Box::pin(node_with_data(shared, &volume, choice)).await?;
     let decide = |draft: &mut Draft, _: &mut Context<'_>| {
-        if let Some(node) = found {
+        if let Some((node, generation)) = found {
+            if choice != Choice::Empty {
+                volume::held::adopt(draft, &volume.id, node, generation)?;
+            }
             volume::control::found_data(draft, &volume.id, node);
         }
         volume::control::use_copy(draft, &volume.id, choice)
@@ -267,7 +270,12 @@ fn use_response(shared: &Shared, name: &str, notice: String) -> v1::UseVolumeRes
 }
 
 /// Returns a node whose data must be on record for a choice. Fails if the chosen node has none.
-async fn node_with_data(shared: &Shared, volume: &Volume, choice: Choice) -> Result<Option<NodeId>, Status> {
+/// The second value is the generation of that data.
+async fn node_with_data(
+    shared: &Shared,
+    volume: &Volume,
+    choice: Choice,
+) -> Result<Option<(NodeId, Option<u64>)>, Status> {
     let (view, name) = (shared.state.view(), &volume.spec.annotations.name);
     let node = match (choice, volume.standby.as_deref()) {
         (Choice::Of(node), _) => node,
@@ -279,7 +287,7 @@ async fn node_with_data(shared: &Shared, volume: &Volume, choice: Choice) -> Res
         return Ok(None);
     }
     match find_on(shared, node, name).await {
-        Ok(Some(_)) => Ok(Some(node)),
+        Ok(Some(own)) => Ok(Some((node, own.generation))),
         // A node stays in the volume's list after an interrupted move to it. Without this check, a task would start there
         // with an empty volume, which would then be the newest copy.
         Ok(None) if choice != Choice::Empty => Err(Status::failed_precondition(format!(
@@ -305,7 +313,9 @@ pub(super) async fn set_backup(
 async fn remove_on(shared: &Shared, node: NodeId, volume: &Volume) -> Result<(), Status> {
     let mut client = shared.node_api(node).await?;
     // With the generation, a node does not keep the data for ended tasks, which it has for their logs.
-    let (name, generation) = (volume.spec.annotations.name.clone(), volume.generation);
+    // The copy may have a higher one than the volume, which can adopt older data.
+    let generation = if volume.generation == 0 { 0 } else { volume.generation.max(volume.meta.version) };
+    let name = volume.spec.annotations.name.clone();
     let request = v1::RemoveOwnVolumeRequest { name, generation };
     client.remove_own_volume(request).await.map(drop)
 }

@@ -119,6 +119,8 @@ pub struct VolumeInfo {
     pub containers: Vec<String>,
     /// Those of `containers` that cannot write to it.
     pub read_only_containers: Vec<String>,
+    /// Generation of the cluster's volume that the data belongs to; 0: none.
+    pub generation: u64,
     /// Time at which the node deletes it, because its data was replaced; zero: it stays.
     pub kept_until: Timestamp,
     /// True if a user of this node created it, and no task has used it since.

@@ -50,6 +50,7 @@ fn info_out(volume: VolumeInfo) -> v1::OwnVolume {
         path: volume.path.to_string_lossy().into_owned(),
         containers: volume.containers,
         read_only_containers: volume.read_only_containers,
+        generation: Some(volume.generation),
         kept_until_ms: volume.kept_until.0,
         local: volume.is_local,
         reflinks: volume.has_reflinks,

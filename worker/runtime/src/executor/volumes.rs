@@ -179,6 +179,7 @@ impl NodeVolumes {
                 tasks,
                 containers,
                 read_only_containers,
+                generation: record.generation.unwrap_or(0),
                 kept_until: Timestamp(record.kept_until_ms),
                 // Files on a file server are not counted, as it may not answer.
                 size_bytes: if measures && record.options.is_empty() { size(&data) } else { 0 },

@@ -143,3 +143,30 @@ fn a_report_defines_no_volume_that_is_invalid_mounted_or_removed() {
     }
     assert_eq!(world.view().volumes().count(), 0);
 }
+
+#[test]
+fn a_volume_adopts_the_generation_of_selected_data_that_its_node_would_set_aside() {
+    let restored = VERSIONS_AHEAD + 50;
+    for (defined, reported, is_removed, expected) in [
+        (50, Some(20), false, Some(20)),
+        (50, Some(20), true, None),
+        (50, None, false, Some(0)),
+        (50, Some(0), false, Some(50)),
+        (50, Some(70), false, Some(50)),
+        (restored, Some(20), false, Some(restored)),
+    ] {
+        let mut draft = Draft::new(View::default(), Timestamp(1));
+        let mut node = swarm_types::testing::node("w1");
+        node.removed_volumes.extend(is_removed.then(|| ("data".to_owned(), 30)));
+        draft.put_node(node);
+        let mut volume = Volume { id: "v".into(), generation: defined, ..Volume::default() };
+        volume.spec.annotations.name = "data".into();
+        draft.put_volume(volume);
+        let adopted = adopt(&mut draft, &"v".into(), "w1".into(), reported).ok();
+        assert_eq!(
+            adopted.map(|()| draft.volume_by_name("data").unwrap().generation),
+            expected,
+            "{reported:?}"
+        );
+    }
+}
