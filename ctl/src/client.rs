@@ -42,6 +42,8 @@ pub(crate) struct Client {
     target: Arc<Target>,
     /// Id of the connected node, set once it turns out to be a worker.
     worker: Arc<OnceLock<String>>,
+    /// Warnings of the managers that this command has printed.
+    pub(crate) warnings: Arc<crate::output::Printed>,
 }
 
 impl Client {
@@ -92,7 +94,13 @@ impl Client {
     pub(crate) async fn open(target: &Target) -> Outcome<Client> {
         let channel = endpoint().connect_with_connector(connector(target)?).await;
         let channel = channel.map_err(|e| unreachable(&target.url, &e))?;
-        Ok(Client { channel, stale: false, target: Arc::new(target.clone()), worker: Arc::default() })
+        Ok(Client {
+            channel,
+            stale: false,
+            target: Arc::new(target.clone()),
+            worker: Arc::default(),
+            warnings: Arc::default(),
+        })
     }
 
     /// Connects over streams that `dial` opens, such as the input and output of a program. `place`: for errors.
@@ -108,7 +116,13 @@ impl Client {
         });
         let channel = Endpoint::from_static("http://swarmd").connect_with_connector(connector).await;
         let channel = channel.map_err(|e| unreachable(place, &e))?;
-        Ok(Client { channel, stale: false, target: Arc::default(), worker: Arc::default() })
+        Ok(Client {
+            channel,
+            stale: false,
+            target: Arc::default(),
+            worker: Arc::default(),
+            warnings: Arc::default(),
+        })
     }
 
     /// Returns a channel of its own to the same daemon, which connects when it is used.

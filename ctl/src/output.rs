@@ -107,6 +107,18 @@ pub(crate) fn warnings(texts: &[String]) {
     }
 }
 
+/// Warnings that a command can receive several times, as before and after a rollout.
+#[derive(Debug, Default)]
+pub(crate) struct Printed(std::sync::Mutex<std::collections::BTreeSet<String>>);
+
+impl Printed {
+    /// Prints the warnings that are new.
+    pub(crate) fn print(&self, texts: &[String]) {
+        let mut printed = swarm_sys::lock(&self.0);
+        warnings(&Vec::from_iter(texts.iter().filter(|&text| printed.insert(text.clone())).cloned()));
+    }
+}
+
 /// Shows the progress of a long step in the last line of the terminal, instead of the previous one. An empty text removes
 /// it.
 pub(crate) fn progress(text: &str) {

@@ -204,6 +204,8 @@ pub struct ContainerStatus {
     pub attachments: Vec<Attachment>,
     /// TCP ports that the image exposes.
     pub exposed: Vec<u16>,
+    /// Paths at which the image declares a volume.
+    pub image_volumes: Vec<String>,
     /// Result of the health checks; none: the container has no check.
     pub health: Option<HealthStatus>,
     /// Reason why the container has no user namespace although it asks for one, such as `it is privileged`; otherwise empty.

@@ -61,6 +61,9 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         Some(width) => output::text(&screen::render(&findings, width)),
         None => output::text(&text),
     }
+    if let Some(client) = client.as_ref().filter(|_| !cluster.has_outage()) {
+        super::volume::anonymous::print(client, |_| true).await;
+    }
     if cluster.is_limited {
         output::note("Note: your certificate is limited to stacks, so the other cluster checks are skipped.");
     } else if let Some(client) = client.filter(|_| !cluster.has_outage()) {

@@ -264,6 +264,7 @@ impl From<&TaskStatus> for v1::TaskStatus {
                 health: c.health.as_ref().map(Into::into),
                 exposed: c.exposed.iter().copied().map(u32::from).collect(),
                 without_userns: c.without_userns.clone(),
+                image_volumes: c.image_volumes.clone(),
             }),
             reason: Reason::from(s.reason).into(),
         }
@@ -319,6 +320,7 @@ fn container_status(c: v1::ContainerStatus) -> Result<ContainerStatus, Malformed
         health: c.health.map(HealthStatus::try_from).transpose()?,
         exposed: port_numbers(c.exposed)?,
         without_userns: c.without_userns,
+        image_volumes: c.image_volumes,
     })
 }
 

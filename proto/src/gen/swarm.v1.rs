@@ -1988,6 +1988,9 @@ pub struct ContainerStatus {
     /// Reason why it has no user namespace although its spec has USERNS_PRIVATE.
     #[prost(string, tag = "155")]
     pub without_userns: ::prost::alloc::string::String,
+    /// Paths at which the image declares a volume.
+    #[prost(string, repeated, tag = "1040")]
+    pub image_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealthStatus {
@@ -5015,6 +5018,9 @@ pub struct ServiceEntry {
     /// Only in the answer to GetService. Absent: the manager is older.
     #[prost(message, optional, tag = "6")]
     pub rollout: ::core::option::Option<Rollout>,
+    /// Warnings about data of its tasks that is not in the named volume above it.
+    #[prost(string, repeated, tag = "1040")]
+    pub volume_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Whether the last change of a service has succeeded.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

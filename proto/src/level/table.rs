@@ -217,6 +217,7 @@ pub static TABLE: &[Row] = &[
     harmless(5, "Service.is_unproven"),
     harmless(5, "ServiceSpec.knows_level_5"),
     harmless(5, "Task.attempt_failures"),
+    harmless(6, "ContainerStatus.image_volumes"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

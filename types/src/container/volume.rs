@@ -25,6 +25,9 @@ pub fn named(id: TaskId, mounts: &[Mount], of_image: &[String]) -> Vec<Mount> {
     all
 }
 
+/// Most volumes of an image that the status of a task lists.
+pub const IMAGE_VOLUMES: usize = 32;
+
 /// Directory of a node's volumes in the state directory of its daemon.
 pub const VOLUMES_DIR: &str = "volumes";
 /// Directory with the data of a volume in the volume's own.

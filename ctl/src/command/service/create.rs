@@ -6,6 +6,7 @@ use swarm_proto::v1::{CreateServiceRequest, cluster_change::Change};
 use super::image::{self, Looked};
 use super::registry_login;
 use crate::client::Client;
+use crate::command::volume::anonymous;
 use crate::command::{domain, dry_run, network};
 use crate::error::{Failure, Outcome};
 use crate::flags::create::CreateFlags;
@@ -83,11 +84,14 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let request = CreateServiceRequest { spec: Some((&spec).into()) };
     let answer = client.control().create_service(request).await?.into_inner();
     output::line(&answer.service_id);
-    output::warnings(&answer.warnings);
+    client.warnings.print(&answer.warnings);
     output::warnings(&Vec::from_iter(looked.warning));
     let wait = Wait { is_new: true, ..Wait::default() };
     progress::follow(client, &answer.service_id, &args.wait, wait).await?;
     if !args.wait.detach {
+        if !spec.task.container.mounts.is_empty() {
+            anonymous::print_for(client, &name).await;
+        }
         let unclear = domain::warnings(client, &name, &spec.domains).await;
         output::warnings(&unclear);
         if unclear.is_empty() {

@@ -141,6 +141,7 @@ mod tests {
         spec.mode = swarm_types::service::Mode::ReplicatedJob { completions: 5, concurrent: 1 };
         let service = Service { id: "j1".into(), spec, ..Service::default() };
         let entry = ServiceEntry {
+            volume_warnings: Vec::new(),
             service: Some((&service).into()),
             running_tasks: 0,
             desired_tasks: 1,

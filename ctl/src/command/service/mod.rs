@@ -26,7 +26,6 @@ use crate::client::{Client, UPDATE_TRIES};
 use crate::command::dry_run;
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
@@ -152,7 +151,7 @@ async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome
         };
         match client.control().update_service(request).await.map_err(Failure::from) {
             Ok(answer) => {
-                output::warnings(&answer.into_inner().warnings);
+                client.warnings.print(&answer.into_inner().warnings);
                 return Ok(before);
             }
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}

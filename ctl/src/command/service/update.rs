@@ -7,6 +7,7 @@ use super::Change;
 use super::image::{self, Looked};
 use super::registry_login;
 use crate::client::Client;
+use crate::command::volume::anonymous;
 use crate::command::{domain, dry_run, network};
 use crate::error::{Failure, Outcome};
 use crate::flags::update::UpdateFlags;
@@ -107,7 +108,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let name = before.spec.annotations.name.clone();
         domain::served::wait(client, &[name].into(), &before.spec.domains, args.wait.quiet).await;
     }
-    warn_of_ports(client, &before, &args.wait).await;
+    warn_of_tasks(client, &before, &args.wait).await;
     Ok(())
 }
 
@@ -171,7 +172,7 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
 
 pub(super) async fn wait(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait) -> Outcome {
     follow(client, before, flags, wait).await?;
-    warn_of_ports(client, before, flags).await;
+    warn_of_tasks(client, before, flags).await;
     Ok(())
 }
 
@@ -180,8 +181,9 @@ async fn follow(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait
     progress::follow(client, before.id.as_str(), flags, wait).await
 }
 
-async fn warn_of_ports(client: &Client, before: &Service, flags: &WaitFlags) {
+async fn warn_of_tasks(client: &Client, before: &Service, flags: &WaitFlags) {
     if !flags.detach {
+        anonymous::print_for(client, before.id.as_str()).await;
         output::warnings(&network::unanswered::warnings(client, &before.spec.annotations.name).await);
     }
 }

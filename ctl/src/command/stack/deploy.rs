@@ -14,6 +14,7 @@ use super::prepare::{Prepared, prepare};
 use super::{change, deferred, removal};
 use crate::client::{Client, UPDATE_TRIES};
 use crate::command::service::registry_login;
+use crate::command::volume::anonymous;
 use crate::command::{domain, dry_run, network};
 use crate::error::{Failure, Outcome};
 use crate::output;
@@ -86,6 +87,7 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
                     let (names, old) = (new_names(&prepared.plan), old_domains(&prepared.plan));
                     domain::served::wait(client, &names, &old, args.wait.quiet).await;
                     output::warnings(&network::unanswered::of_services(client, &followed).await);
+                    anonymous::print(client, |name| followed.contains(name)).await;
                 }
                 if !args.dry_run && !deferred::remove(client, &prepared, &args.wait).await? {
                     return Ok(());
@@ -136,7 +138,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         false => change::apply(client, changes(), args.dry_run).await?,
     };
     prepared.warnings.print();
-    output::warnings(&answer.warnings);
+    client.warnings.print(&answer.warnings);
     plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     if args.dry_run {
         if !args.format.is_given() {

@@ -1,5 +1,6 @@
 //! `swarmctl volume …`: manages the volumes of the cluster.
 
+pub(super) mod anonymous;
 pub(super) mod backup;
 mod create;
 mod extend_leases;

@@ -135,7 +135,8 @@ fn run_all(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Re
     Ok(applied)
 }
 
-fn spec_of(command: &Command) -> Option<&NamedNetworks> {
+/// Returns the spec of a command that creates or updates a service.
+pub fn spec_of(command: &Command) -> Option<&NamedNetworks> {
     let (Command::CreateService(named) | Command::UpdateService { spec: named, .. }) = command else {
         return None;
     };

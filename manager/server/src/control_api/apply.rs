@@ -19,24 +19,26 @@ use super::service::keep_newer_fields;
 use crate::call::status::malformed;
 use crate::domain::certificate::check_own;
 use crate::shared::Shared;
-use crate::volume::stack_data;
+use crate::volume::{anonymous, stack_data};
 
 pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1::ApplyResponse, Status> {
     shared.barrier().await?;
     let is_dry_run = request.dry_run;
     let commands = commands(shared, request)?;
+    let of_images = anonymous::of_commands(shared, &commands).await;
     if is_dry_run {
         return stack_data::try_out(shared, |draft, context| {
             let applied = apply(draft, &commands, context)?;
             let access_warnings = access::exposure_warnings(draft);
             Ok(v1::ApplyResponse {
                 access_warnings,
-                ..answer(applied, draft, &commands, change_warnings(draft))
+                ..answer(applied, draft, &commands, [change_warnings(draft), of_images.clone()].concat())
             })
         });
     }
     let ((applied, warnings), access_warnings) = Box::pin(stack_data::deploy(shared, &commands)).await?;
     tracing::info!(changes = applied.iter().filter(|applied| applied.changed).count(), "changes applied");
+    let warnings = [warnings, of_images].concat();
     Ok(v1::ApplyResponse { access_warnings, ..answer(applied, &shared.state.view(), &commands, warnings) })
 }
 

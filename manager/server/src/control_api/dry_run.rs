@@ -49,9 +49,13 @@ pub(super) async fn run(
     check_rights(&request)?;
     let request = request.into_inner();
     shared.barrier().await?;
-    let mut commands = Vec::new();
+    let (mut commands, mut of_images) = (Vec::new(), Vec::new());
     for command in request.commands {
-        commands.push(Box::pin(check(shared, command)).await?);
+        let command = Box::pin(check(shared, command)).await?;
+        if let Command::Apply(changes) = &command {
+            of_images.extend(crate::volume::anonymous::of_commands(shared, changes).await);
+        }
+        commands.push(command);
     }
     let permit = Arc::clone(&shared.dry_runs).acquire_owned().await;
     let permit = permit.map_err(|_| Status::unavailable("this manager is stopping"))?;
@@ -66,9 +70,11 @@ pub(super) async fn run(
         // The caller may have disconnected.
         let _gone = sender.send(result);
     }));
-    receiver
+    let mut response = receiver
         .await
-        .map_err(|_| Status::internal("dry run: a control loop has failed on the copy of the state"))?
+        .map_err(|_| Status::internal("dry run: a control loop has failed on the copy of the state"))??;
+    response.warnings.extend(of_images);
+    Ok(response)
 }
 
 /// Checks that the caller may make the real call of each command.

@@ -8,7 +8,7 @@ use swarm_manager_core::control::admission::change_warnings;
 use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::store::{Draft, View};
-use swarm_manager_core::{control, job};
+use swarm_manager_core::{control, job, volume};
 use swarm_proto::level::released_clients;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, ServiceId};
@@ -21,6 +21,7 @@ use tonic::Status;
 use crate::call::status::{denied, malformed};
 use crate::domain::certificate::check_own;
 use crate::shared::Shared;
+use crate::volume::anonymous;
 
 /// Returns the service with that name or id.
 pub(super) fn resolve<'a>(view: &'a View, reference: &'a str) -> Result<&'a Arc<Service>, Status> {
@@ -54,7 +55,9 @@ pub(super) async fn create(
     let view = shared.state.view();
     // The stored spec also contains what the managers have chosen, such as ports.
     let stored = view.service(&id).map_or(&spec, |service| &service.spec);
-    let warnings = [control::admission::warnings(&view, stored), changed].concat();
+    let warnings =
+        [control::admission::warnings(&view, stored), changed, anonymous::warnings(shared, stored).await]
+            .concat();
     Ok(v1::CreateServiceResponse { service_id: id.to_string(), warnings })
 }
 
@@ -90,6 +93,9 @@ pub(super) async fn update(
     let mut warnings =
         service.map(|s| control::admission::warnings(&view, s.newest_spec())).unwrap_or_default();
     warnings.extend(closed);
+    if let Some(service) = service {
+        warnings.extend(anonymous::warnings(shared, service.newest_spec()).await);
+    }
     Ok(v1::UpdateServiceResponse { service: service.map(|s| s.as_ref().into()), warnings })
 }
 
@@ -162,7 +168,8 @@ pub(crate) fn running(view: &View, service: &Arc<Service>) -> u64 {
 fn entry(view: &View, silent: &BTreeSet<NodeId>, service: &Arc<Service>) -> v1::ServiceEntry {
     let mut shown = service.as_ref().into();
     released_clients::show_ports(&mut shown);
-    v1::ServiceEntry { service: Some(shown), ..counts(view, silent, service) }
+    let volume_warnings = volume::anonymous::of_service(view, &service.id);
+    v1::ServiceEntry { service: Some(shown), volume_warnings, ..counts(view, silent, service) }
 }
 
 /// Returns the entry of a service with its numbers of tasks only.

@@ -350,6 +350,7 @@ pub(super) fn full_task() -> Task {
                 output: "no answer".into(),
             }),
             exposed: vec![80, 443],
+            image_volumes: vec!["/data".into()],
         }),
     };
     task.attachments = vec![Attachment {

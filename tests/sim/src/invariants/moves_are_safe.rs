@@ -94,5 +94,6 @@ fn may_move(service: &Service) -> bool {
     matches!(spec.mode, Mode::Replicated { replicas } if replicas >= least)
         && matches!(state, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted))
         && spec.task.container.mounts.is_empty()
+        && !crate::sim::containers::declares_volume(&spec.task.container.image)
         && spec.task.host_ports.is_empty()
 }

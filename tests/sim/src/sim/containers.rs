@@ -36,6 +36,11 @@ fn failed(temporary: bool, err: impl Into<String>) -> Outcome {
     Outcome::Failed(Failure { temporary, err: err.into(), ..Failure::default() })
 }
 
+/// True if the image has a `VOLUME`.
+pub fn declares_volume(image: &str) -> bool {
+    image == "app:3"
+}
+
 /// Returns time and result with which a container of this image ends by itself.
 pub fn life(image: &str) -> Option<(u64, Exit)> {
     let exit = |code, oom_killed| Exit { code, oom_killed, ..Exit::default() };
@@ -116,7 +121,7 @@ impl Containers {
             FoundState::Running => {}
             FoundState::Exited(exit) => return Outcome::Ended(exit.clone()),
         }
-        Outcome::Started(status(task, true))
+        Outcome::Started(status(task, image, true))
     }
 
     fn wait(&self, task: TaskId) -> Outcome {
@@ -177,7 +182,7 @@ impl Containers {
     pub fn found(&self) -> BTreeMap<TaskId, Found> {
         let found = |(id, c): (&TaskId, &Container)| {
             let running = c.state == FoundState::Running;
-            (*id, Found { container: status(*id, running), state: c.state.clone() })
+            (*id, Found { container: status(*id, &c.image, running), state: c.state.clone() })
         };
         self.all.iter().map(found).collect()
     }
@@ -188,10 +193,11 @@ impl Containers {
     }
 }
 
-fn status(task: TaskId, running: bool) -> ContainerStatus {
+fn status(task: TaskId, image: &str, running: bool) -> ContainerStatus {
     ContainerStatus {
         container_id: format!("c{}", task.short()),
         pid: if running { 100 } else { 0 },
+        image_volumes: Vec::from_iter(declares_volume(image).then(|| "/cache".to_owned())),
         ..ContainerStatus::default()
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
+use swarm_types::container::volume::IMAGE_VOLUMES;
 use swarm_types::task::placement::Platform;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_agent::executor::build::{Build, BuildEvent};
@@ -94,6 +95,12 @@ impl NodeImages {
         };
         self.store.update_implied_tag(reference, &image.id).await;
         Ok(image)
+    }
+
+    /// Returns the paths at which the image of a container declares a volume.
+    pub(super) fn volumes_of(&self, id: &str) -> Vec<String> {
+        let image = self.store.leased(id);
+        image.iter().flat_map(|image| &image.config.volumes).take(IMAGE_VOLUMES).cloned().collect()
     }
 }
 

@@ -67,6 +67,7 @@ impl RuntimeExecutor {
         found.container.security = self.security_labels(id.as_str());
         (found.container.ports, found.container.attachments) = (links.ports, links.given);
         found.container.exposed = self.exposed(id.as_str());
+        found.container.image_volumes = self.images.volumes_of(id.as_str());
         found.container.without_userns = self.without_userns(id.as_str());
         (id, found)
     }

@@ -74,7 +74,8 @@ impl RuntimeExecutor {
         };
         let (ports, attachments) = self.networks.started(task.id);
         let (exposed, without_userns) = (self.exposed(&id), self.without_userns(&id));
-        Ok(ContainerStatus { ports, attachments, exposed, without_userns, ..status(&id, pid) })
+        let image_volumes = self.images.volumes_of(&id);
+        Ok(ContainerStatus { ports, attachments, exposed, image_volumes, without_userns, ..status(&id, pid) })
     }
 
     /// Returns the PID of a container that was started before; 0 if its program has ended since.

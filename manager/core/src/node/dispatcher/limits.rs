@@ -10,6 +10,7 @@
 
 use std::net::IpAddr;
 
+use swarm_types::container::volume::IMAGE_VOLUMES;
 use swarm_types::network::set::NetworkReport;
 use swarm_types::network::{Attachment, NetworkConfig};
 use swarm_types::node::{NetworkDescription, NodeDescription};
@@ -125,7 +126,10 @@ pub fn status(mut sent: TaskStatus) -> Result<TaskStatus, TooLarge> {
             health,
             exposed,
             without_userns,
+            image_volumes,
         } = container;
+        image_volumes.truncate(IMAGE_VOLUMES);
+        image_volumes.iter_mut().for_each(cut);
         cut(without_userns);
         name("container_id", container_id)?;
         if let Some(labels) = security {
@@ -156,6 +160,7 @@ pub(super) fn size(status: &TaskStatus) -> usize {
             + output
             + labels
             + c.without_userns.len()
+            + c.image_volumes.iter().map(String::len).sum::<usize>()
     });
     ITEM + status.message.len() + status.err.len() + container.sum::<usize>()
 }

@@ -19,6 +19,7 @@ use crate::node::absence::is_lost;
 use crate::orchestrator::dirty::is_dirty;
 use crate::store::View;
 use crate::task::rules::unfit;
+use crate::volume::anonymous;
 
 /// Returns why no task of the service may be moved; none if one may.
 pub(super) fn obstacle(view: &View, service: &Service) -> Option<&'static str> {
@@ -39,7 +40,10 @@ pub(super) fn obstacle(view: &View, service: &Service) -> Option<&'static str> {
     } else if replicas == 1 && spec.update.order == UpdateOrder::StopFirst {
         Some("its only replica would stop first; `--update-order start-first` allows the move")
     } else {
-        None
+        let mut tasks = view
+            .tasks_of_service(&service.id)
+            .filter(|task| task.is_wanted() && task.status.state == TaskState::Running);
+        tasks.find_map(|task| anonymous::risk(view, task))
     }
 }
 

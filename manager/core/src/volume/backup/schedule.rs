@@ -22,6 +22,7 @@ use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
 use swarm_types::volume::backup_command::is_stopped;
 
 use crate::store::View;
+use crate::volume::anonymous;
 use crate::volume::backup::Saved;
 use crate::volume::control::users;
 
@@ -105,6 +106,12 @@ pub fn method(view: &View, volume: &Volume) -> BackupMethod {
         })
     };
     match volume.spec.backup.as_ref().map(|policy| policy.method.clone()).unwrap_or_default() {
+        // The replacement of a stopped task would lose the data that was meant for this volume.
+        BackupMethod::Labelled | BackupMethod::Stop
+            if !anonymous::of_volume(view, &volume.spec.annotations.name).is_empty() =>
+        {
+            BackupMethod::Freeze
+        }
         BackupMethod::Labelled if wants_stop() => BackupMethod::Stop,
         BackupMethod::Labelled => BackupMethod::Freeze,
         method => method,

@@ -74,6 +74,10 @@ pub(super) async fn save(shared: &Arc<Shared>, job: &Job, report: &Report) -> Re
     let names: Vec<String> = known.iter().map(|volume| volume.spec.annotations.name.clone()).collect();
     let Some(first) = known.first() else { return Err(Status::not_found("the volume was removed")) };
     let place = view.node_name(&job.node);
+    for warning in names.iter().flat_map(|name| volume::anonymous::of_volume(&view, name)) {
+        tracing::warn!(warning, "backup of a volume is incomplete");
+        report.send(Ok(v1::VolumeBackupProgress { warning, ..Default::default() })).await;
+    }
     let commands = known.iter().map(|volume| commands(volume)).collect();
     let work = Work { shared, job, names: &names, place: &place, report, commands };
     let saved = match backup::schedule::method(&view, first) {

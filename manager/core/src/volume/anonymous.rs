@@ -1,0 +1,141 @@
+//! Anonymous: volumes that a task gets for a `VOLUME` of its image. Its replacement starts with empty ones.
+//!
+//! Reads:   tasks, with the paths that their nodes report; services.
+//! Writes:  nothing.
+//! Never:   denies a service.
+//! Start:   [`warnings`].
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use swarm_types::container::{Mount, MountKind};
+use swarm_types::id::ServiceId;
+use swarm_types::service::ServiceSpec;
+use swarm_types::task::volume::Owner;
+use swarm_types::task::{Task, TaskSpec};
+use swarm_types::template;
+
+use super::control::users;
+use crate::store::View;
+
+/// Level of nodes that report the volumes of images.
+const REPORT_LEVEL: u32 = 6;
+
+fn reported(task: &Task) -> &[String] {
+    task.status.container.as_ref().map_or(&[], |container| &container.image_volumes)
+}
+
+fn absolute(path: &str) -> PathBuf {
+    Path::new("/").join(path)
+}
+
+/// Returns the paths that get an anonymous volume, each with the innermost mount above it.
+fn unmounted<'a>(
+    spec: &'a TaskSpec,
+    paths: &'a [String],
+) -> impl Iterator<Item = (&'a String, Option<&'a Mount>)> {
+    paths.iter().filter_map(|path| {
+        let above = spec.container.mounts.iter().filter(|mount| absolute(path).starts_with(&mount.target));
+        let mount = above.max_by_key(|mount| Path::new(&mount.target).components().count());
+        mount.is_none_or(|mount| absolute(path) != Path::new(&mount.target)).then_some((path, mount))
+    })
+}
+
+/// Returns why the replacement of a running task may lose data that its spec does not show.
+pub(crate) fn risk(view: &View, task: &Task) -> Option<&'static str> {
+    if unmounted(&task.spec, reported(task)).next().is_some() {
+        return Some("its image declares a volume, whose data a move would discard");
+    }
+    let is_unknown =
+        view.node(&task.node).is_some_and(|node| node.description.container_level < REPORT_LEVEL);
+    is_unknown.then_some("a task is on a node before 0.5.0, which does not report anonymous volumes")
+}
+
+/// Returns the paths that hide a part of a named volume, each with that volume's mount.
+fn hiding<'a>(spec: &'a TaskSpec, paths: &'a [String]) -> impl Iterator<Item = (&'a String, &'a Mount)> {
+    let is_for_data = |mount: &&Mount| {
+        matches!(mount.kind, MountKind::Volume(_)) && !mount.source.is_empty() && !mount.read_only
+    };
+    unmounted(spec, paths).filter_map(move |(path, mount)| Some((path, mount.filter(is_for_data)?)))
+}
+
+fn text(service: &str, path: &str, Mount { source, target, .. }: &Mount) -> String {
+    format!(
+        "service {service} keeps {path} in an anonymous volume that its image declares, not in volume {source}. That data \
+         is not backed up, and is lost when the task is replaced: copy it out, and mount {source} at {path} instead of \
+         {target}"
+    )
+}
+
+/// Returns a warning for each of the image's volumes, `paths`, that is below a named volume of the service.
+pub fn warnings(spec: &ServiceSpec, paths: &[String]) -> Vec<String> {
+    hiding(&spec.task, paths).map(|(path, mount)| text(&spec.annotations.name, path, mount)).collect()
+}
+
+/// Returns the volumes of the image in a spec, if a task of the service runs it.
+pub fn known_paths<'a>(view: &'a View, spec: &ServiceSpec) -> Option<&'a [String]> {
+    let service = view.service_by_name(&spec.annotations.name)?;
+    let same = view
+        .tasks_of_service(&service.id)
+        .filter(|task| task.is_wanted() && task.spec.container.image == spec.task.container.image);
+    same.map(|task| reported(task)).find(|paths| !paths.is_empty())
+}
+
+/// Returns the [`warnings`] for the running tasks of a service.
+pub fn of_service(view: &View, id: &ServiceId) -> Vec<String> {
+    let mut all = BTreeSet::new();
+    for task in view.tasks_of_service(id).filter(|task| task.is_wanted()) {
+        let found = hiding(&task.spec, reported(task));
+        all.extend(found.map(|(path, mount)| text(&task.service_annotations.name, path, mount)));
+    }
+    all.into_iter().collect()
+}
+
+/// Returns the [`warnings`] for a volume, by its running tasks.
+pub fn of_volume(view: &View, name: &str) -> Vec<String> {
+    let mut all = BTreeSet::new();
+    for task in users(view, name) {
+        let Owner { service, annotations, slot } = Owner::of(&task);
+        let is_it = |mount: &Mount| {
+            template::task::name(&mount.source, service, annotations, slot).is_some_and(|own| own == name)
+        };
+        let found = hiding(&task.spec, reported(&task)).filter(|(_, mount)| is_it(mount));
+        all.extend(found.map(|(path, mount)| text(&annotations.name, path, mount)));
+    }
+    all.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::container::VolumeMount;
+
+    use super::*;
+
+    #[test]
+    fn the_innermost_mount_decides() {
+        // Mounts as source and target; whether `/db/data` gets an anonymous volume; the named volume that it hides.
+        for (mounts, is_anonymous, hidden) in [
+            (&[("a", "/db")][..], true, Some("a")),
+            (&[("a", "/db/")], true, Some("a")),
+            (&[("a", "/db/data/")], false, None),
+            (&[("a", "/db"), ("", "/db/data")], false, None),
+            (&[("a", "/db/dat")], true, None),
+            (&[("a", "/db/data/sub")], true, None),
+            (&[("", "/db")], true, None),
+            (&[], true, None),
+        ] {
+            let mut spec = TaskSpec::default();
+            spec.container.mounts.extend(mounts.iter().map(|&(source, target)| {
+                let kind = MountKind::Volume(VolumeMount::default());
+                Mount { kind, source: source.into(), target: target.into(), read_only: false }
+            }));
+            let paths = ["/db/data".to_owned()];
+            assert_eq!(unmounted(&spec, &paths).count(), usize::from(is_anonymous), "{mounts:?}");
+            assert_eq!(
+                hiding(&spec, &paths).next().map(|(_, mount)| mount.source.as_str()),
+                hidden,
+                "{mounts:?}"
+            );
+        }
+    }
+}
