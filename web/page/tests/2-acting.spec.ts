@@ -143,7 +143,7 @@ test("removing a node needs its name, and other arguments are refused", async ({
   expect(swarmctl("service inspect blog")).not.toContain("HOME=");
   await sheet(page).getByLabel("to confirm").fill("w1");
   await apply(page);
-  expect(swarmctl("node ls")).not.toContain("w1");
+  expect(swarmctl("node ls")).not.toMatch(/\bw1\b/);
 });
 
 test("a viewer has no buttons and is refused, and an operator acts under their own name", async ({
