@@ -69,7 +69,7 @@ pub(crate) fn repeat(draft: &mut Draft, newest: &DataObject) {
         if !is_updating && is_incomplete(draft, &service, newest) {
             service.update_status = None;
         }
-        // A release gets by itself only the versions that are newer than its admission.
+        // A pending release is updated automatically only to versions that are newer than its admission.
         if let Some(pending) = service.pending.as_mut().filter(|pending| pending.is_open()) {
             refresh(&mut pending.spec.task, newest);
         }
