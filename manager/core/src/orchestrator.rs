@@ -245,7 +245,7 @@ fn same_for_us(old: &Task, new: &Task) -> bool {
         && old.node == new.node
 }
 
-/// Removes a slot: its tasks stop, and their history is deleted (a later slot of the same number starts anew).
+/// Removes a slot: its tasks stop, and do not count for a later slot of the same number.
 fn remove_slot(plan: &mut Plan, service: &ServiceId, key: SlotKey) {
     for task in Slot::read(plan, service, key).tasks {
         set_desired(plan, &task, TaskState::Remove, Reason::ScaledDown);

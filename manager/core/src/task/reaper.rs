@@ -6,8 +6,8 @@
 //! Never:   deletes a task whose processes may still run.
 //! Start:   [`Reaper::plan`], [`forgettable`].
 //!
-//! Slots removed by scaling down keep no history: their tasks have the desired state REMOVE and are deleted once they
-//! have stopped.
+//! The tasks of a slot that is removed have the desired state REMOVE, and are deleted once they have stopped. Those that
+//! have failed stay in the history of their service, with their logs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +36,8 @@ pub struct Reaper {
     timers: BTreeSet<(Timestamp, ServiceId, SlotKey)>,
     /// Removed nodes: no task of theirs can still run.
     gone: BTreeSet<NodeId>,
+    /// Removed services: their failed tasks are no longer kept.
+    removed: BTreeSet<ServiceId>,
     /// True if all slots must be checked, because the history limit changed.
     everything: bool,
     /// Older versions of secrets and configs; `let_go` is true if one of them may have become unused.
@@ -72,6 +74,9 @@ impl ControlLoop for Reaper {
             Event::Deleted(Object::Node(node)) => {
                 self.gone.insert(node.id);
             }
+            Event::Deleted(Object::Service(service)) => {
+                self.removed.insert(service.id);
+            }
             Event::Created(Object::Data(data)) | Event::Updated { new: Object::Data(data), .. }
                 if data.is_superseded =>
             {
@@ -93,6 +98,9 @@ impl ControlLoop for Reaper {
         for node in std::mem::take(&mut self.gone) {
             let left: Vec<Arc<Task>> = plan.tasks_on_node(&node).cloned().collect();
             left.iter().for_each(|t| self.notice(t));
+        }
+        for service in std::mem::take(&mut self.removed) {
+            plan.tasks_of_service(&service).for_each(|task| self.notice(task));
         }
         while let Some((at, service, key)) = self.timers.first().copied().filter(|(at, ..)| *at <= ctx.now) {
             self.timers.remove(&(at, service, key));
@@ -198,12 +206,19 @@ pub fn forgettable(view: &View, slot: &Slot, limit: i64, now: Timestamp) -> Verd
         if task.is_wanted() || may_still_run(view, task) {
             continue;
         }
-        if task.desired_state == TaskState::Remove || task.status.state < TaskState::Assigned {
+        let is_removed = task.desired_state == TaskState::Remove && !shows_failure(view, task);
+        if is_removed || task.status.state < TaskState::Assigned {
             verdict.now.push(task.clone());
             continue;
         }
         let Ok(limit) = usize::try_from(limit) else { continue };
-        if age < keep(task, limit) || crate::job::run::is_in_history(view, slot, task) {
+        // The first task of a later slot with this number pushes no failure out.
+        let is_refilled =
+            task.desired_state == TaskState::Remove && slot.tasks.last().is_some_and(|last| last.is_wanted());
+        let age = age - usize::from(is_refilled);
+        // The last task marks the slot as filled, also if a removed one is younger.
+        let is_last = slot.spent().is_some_and(|last| last.id == task.id);
+        if age < keep(task, limit) || is_last || crate::job::run::is_in_history(view, slot, task) {
             continue;
         }
         match remembered_until(task, age).filter(|at| *at > now) {
@@ -212,6 +227,14 @@ pub fn forgettable(view: &View, slot: &Slot, limit: i64, now: Timestamp) -> Verd
         }
     }
     verdict
+}
+
+/// True if the task has failed, and its service and its node still exist. Scheduled runs have their own history.
+fn shows_failure(view: &View, task: &Task) -> bool {
+    matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+        && view.service(&task.service).is_some()
+        && task.run.is_zero()
+        && view.node(&task.node).is_some()
 }
 
 /// Returns how many of a slot's youngest tasks stay: at least one, because the last task of a slot that is not
@@ -256,6 +279,22 @@ mod tests {
     fn history() -> Vec<Arc<Task>> {
         let end = |id: &str, age| task(id, age, TaskState::Shutdown, TaskState::Shutdown);
         vec![task("a", 0, TaskState::Running, TaskState::Running), end("b", 1), end("c", 2), end("d", 3)]
+    }
+
+    #[test]
+    fn failed_tasks_outlive_their_slot_but_not_their_service() {
+        let mut world = crate::testbed::Testbed::new(&["n"]);
+        let spec = |replicas| swarm_types::testing::service("web").image("bad").replicas(replicas).build();
+        world.crashing.push("bad".into());
+        let web = world.service(spec(1));
+        world.settle(std::time::Duration::from_secs(6));
+        world.service(spec(0));
+        world.settle(2 * defaults::FAILURE_WINDOW);
+        let states: Vec<_> = world.view().tasks().map(|task| task.status.state).collect();
+        assert_eq!(states, [TaskState::Failed; 2]);
+        world.change(|draft| crate::control::service::remove(draft, &web).unwrap());
+        world.settle_now();
+        assert_eq!(world.view().tasks().count(), 0);
     }
 
     #[test]
