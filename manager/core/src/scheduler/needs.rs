@@ -23,6 +23,7 @@ use super::filter::FilterReason;
 use super::node_info::NodeInfo;
 use super::volume::{Company, Home, home};
 use crate::control::encryption::encrypts;
+use crate::service::rebalance::is_move;
 use crate::store::View;
 use crate::volume::standby::{failover, switchover};
 
@@ -43,6 +44,8 @@ pub struct Needs {
     folders: BTreeMap<u64, NodeId>,
     /// Services that will have to run on the same node as the task; none if it determines no other placement.
     company: Option<Company>,
+    /// Time up to which failures do not count against a node.
+    pub(super) forgiven_until: Timestamp,
 }
 
 /// A volume that is stored on nodes, and the location of its data.
@@ -80,6 +83,7 @@ pub static NONE: Needs = Needs {
     volumes: Vec::new(),
     folders: BTreeMap::new(),
     company: None,
+    forgiven_until: Timestamp::ZERO,
 };
 
 impl Needs {
@@ -92,7 +96,15 @@ impl Needs {
                 *is_free = !nodes.iter().any(|node| cache::takes(view, node, task, &volume.name, &needs));
             }
         }
-        Needs { folders: folders(view, task), volumes: own_volumes, ..needs }
+        let needs = Needs { folders: folders(view, task), volumes: own_volumes, ..needs };
+        if is_move(task) { needs.for_move(view) } else { needs }
+    }
+
+    /// Returns the requirements for a move. A user who requests rebalancing may have repaired a node, so it is tried again.
+    pub(super) fn for_move(self, view: &View) -> Needs {
+        let forgiven_until =
+            view.cluster().map_or(Timestamp::ZERO, |cluster| cluster.rebalancing.requested_at);
+        Needs { forgiven_until, ..self }
     }
 
     /// Returns the requirements of every task of a service; volumes of single slots are left out.

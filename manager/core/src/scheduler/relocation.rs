@@ -2,7 +2,7 @@
 //!
 //! Reads:   the totals of nodes, a service.
 //! Writes:  nothing.
-//! Never:   prefers a node for its id alone, or one on which the service has failed repeatedly.
+//! Never:   prefers a node for its id alone, or one on which the service has failed repeatedly since the last request.
 //! Start:   [`Relocation::better_than`].
 
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ pub(crate) struct Relocation<'a> {
 
 impl<'a> Relocation<'a> {
     pub(crate) fn new(view: &View, infos: &'a [NodeInfo], service: &'a Service, now: Timestamp) -> Self {
-        let (spec, needs) = (&service.spec.task, Needs::of_service(view, service));
+        let (spec, needs) = (&service.spec.task, Needs::of_service(view, service).for_move(view));
         let (spec_version, predecessor) = (service.spec_version, TaskId::default());
         let key = GroupKey { service: service.id, spec_version, slot: 0, predecessor };
         let fits =

@@ -31,7 +31,8 @@ pub struct Score {
 impl Score {
     /// Returns the score of a node for one more task of a group.
     pub fn of(info: &NodeInfo, index: usize, group: &GroupKey, needs: &Needs, now: Timestamp) -> Score {
-        let failures = info.failures_since(group, Timestamp(now.0.saturating_sub(window_ms())));
+        let since = Timestamp(now.0.saturating_sub(window_ms())).max(needs.forgiven_until);
+        let failures = info.failures_since(group, since);
         let (tasks_of_service, tasks_total) = info.remaining(&group.service);
         Score {
             recent_failures: if failures >= defaults::MAX_FAILURES { failures } else { 0 },
