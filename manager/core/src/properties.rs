@@ -349,7 +349,13 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
     let placed_before = view.tasks().filter(|t| t.status.state != TaskState::Pending && !t.node.is_empty());
     let mut tasks: Vec<Arc<Task>> = placed_before.cloned().collect();
     let mut placed = Vec::new();
-    for task in waiting {
+    for task in &waiting {
+        let first = waiting.iter().find(|t| GroupKey::waiting(t) == GroupKey::waiting(task)).unwrap();
+        let own = tasks[tasks.len() - placed.len()..].iter().filter(|t| t.service == task.service).count();
+        if crate::scheduler::reboot::share(view, first, now).is_some_and(|(share, _)| own >= share) {
+            continue;
+        }
+        let task = Arc::clone(task);
         let needs = Needs::of(view, &task);
         // A task that is to run at once needs a place of its own.
         let is_held = task.desired_state == TaskState::Ready;

@@ -2,7 +2,7 @@
 //!
 //! Reads:   tasks, nodes.
 //! Writes:  Task.node; Task.status PENDING -> ASSIGNED, or its message if no node fits.
-//! Never:   creates or removes tasks; looks at time except for recent failures.
+//! Never:   creates or removes tasks; looks at time except for recent failures and reboots.
 //! Start:   [`Scheduler::plan`].
 //!
 //! Tasks with the same template wait in one group, and the nodes are filtered once for the group: each decision is then
@@ -17,15 +17,16 @@ pub mod filter;
 pub mod needs;
 pub mod node_info;
 pub(crate) mod placement;
+pub(crate) mod reboot;
 pub(crate) mod relocation;
 pub mod score;
 pub mod spread;
 mod volume;
+mod volume_event;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_types::container::{Mount, MountKind};
 use swarm_types::id::{NodeId, ServiceId, TaskId};
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
@@ -125,8 +126,9 @@ pub struct Scheduler {
     waiting: BTreeMap<GroupKey, Group>,
     /// Groups to place: a task was added, or a node now fits.
     retry: BTreeSet<GroupKey>,
-    /// Groups with tasks that [may be needless](may_be_needless). Each pass checks them, because a report decides soon.
-    undecided: BTreeSet<GroupKey>,
+    /// Groups with tasks that [may be needless](may_be_needless) or wait for a [`reboot`], and the end of that wait. Each pass
+    /// checks them, because a report decides soon.
+    undecided: BTreeMap<GroupKey, Wake>,
     /// Groups whose tasks may show an outdated wait reason.
     changed: BTreeSet<GroupKey>,
     /// Tasks of global services, by the node that they wait for.
@@ -177,14 +179,14 @@ impl ControlLoop for Scheduler {
             | Event::Deleted(Object::Volume(_)) => self.look_at_volumes_again(),
             Event::Created(_) | Event::Updated { .. } | Event::Deleted(_) => {}
         }
-        if changes_use_of_volumes(event) || changes_mounts(event) || changes_reachability(event) {
+        if volume_event::concerns_volumes(event) {
             self.look_at_volumes_again();
         }
     }
 
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
         self.look_where_touched();
-        self.retry.append(&mut self.undecided);
+        self.retry.extend(std::mem::take(&mut self.undecided).into_keys());
         let mut overlapped = BTreeMap::new();
         // Placing one group changes why others wait. Reasons are written after all placements: in a plan with little
         // room, their order must not depend on which groups were checked before.
@@ -206,9 +208,13 @@ impl ControlLoop for Scheduler {
         while let Some(key) = self.changed.pop_first() {
             let Some(group) = self.waiting.get(&key) else { continue };
             // Such a group was not placed, so its reason would be that of an earlier pass.
-            let is_undecided = || next_waiting(plan, group).iter().any(|task| may_be_needless(plan, task));
-            if group.unmet.is_empty() && (self.undecided.contains(&key) || is_undecided()) {
-                self.undecided.insert(key);
+            let is_undecided = || {
+                let tasks = next_waiting(plan, group);
+                tasks.iter().any(|task| may_be_needless(plan, task))
+                    || tasks.first().is_some_and(|task| reboot::share(plan, task, ctx.now).is_some())
+            };
+            if group.unmet.is_empty() && (self.undecided.contains_key(&key) || is_undecided()) {
+                self.undecided.entry(key).or_insert(Wake::Never);
                 continue;
             }
             if plan.is_full() || !set_wait_reasons(plan, group) {
@@ -216,38 +222,8 @@ impl ControlLoop for Scheduler {
                 return Wake::Now;
             }
         }
-        Wake::Never
+        self.undecided.values().fold(Wake::Never, |first, wake| first.min(*wake))
     }
-}
-
-/// True if a task has started or ceased to use volumes on a node: a new volume may get another location now.
-fn changes_use_of_volumes(event: &Event) -> bool {
-    let uses = |object: Option<&Object>| match object {
-        Some(Object::Task(task)) => {
-            !task.node.is_empty() && task.is_wanted() && task.is_live() && has_volumes(&task.spec)
-        }
-        _ => false,
-    };
-    uses(event.before()) != uses(event.now())
-}
-
-/// True if a service has other volumes than before: one that waits for its data keeps caches from starting without it.
-fn changes_mounts(event: &Event) -> bool {
-    let volumes = |object: Option<&Object>| -> Vec<Mount> {
-        let Some(Object::Service(service)) = object else { return Vec::new() };
-        let mounts = service.spec.task.container.mounts.iter();
-        mounts.filter(|mount| matches!(mount.kind, MountKind::Volume(_))).cloned().collect()
-    };
-    volumes(event.before()) != volumes(event.now())
-}
-
-/// True if a node went down or is back, which changes the reason of tasks that wait for its data.
-fn changes_reachability(event: &Event) -> bool {
-    matches!(event, Event::Updated { old: Object::Node(old), new: Object::Node(new) } if old.status != new.status)
-}
-
-fn has_volumes(spec: &TaskSpec) -> bool {
-    spec.container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)))
 }
 
 /// Returns the tasks of a service whose successors are starting beside them.
@@ -270,7 +246,7 @@ impl Scheduler {
     /// Places tasks with volumes again: data may have moved, or a new volume may be created on another node.
     fn look_at_volumes_again(&mut self) {
         for (key, group) in &mut self.waiting {
-            if has_volumes(&group.spec) {
+            if volume_event::has_volumes(&group.spec) {
                 group.needs = None;
                 self.retry.insert(*key);
             }
@@ -391,10 +367,17 @@ impl Scheduler {
                 return true;
             }
         }
-        let tasks = next_waiting(plan, group);
+        let mut tasks = next_waiting(plan, group);
         if tasks.iter().any(|task| may_be_needless(plan, task)) {
-            self.undecided.insert(key);
+            self.undecided.insert(key, Wake::Never);
             return true;
+        }
+        if let Some((share, until)) = tasks.first().and_then(|task| reboot::share(plan, task, ctx.now)) {
+            self.undecided.insert(key, Wake::At(until));
+            tasks.truncate(share);
+            if share == 0 {
+                return true;
+            }
         }
         // Determined again: an earlier group may have been placed with the same volume.
         let Placement { needs, nodes, is_first } =
