@@ -25,7 +25,8 @@ use crate::specs::{External, NAMESPACE_LABEL, StackService, StackSpec};
 pub use fields::{Difference, differences};
 pub use prune::Needed;
 pub use refusal::refusals;
-pub use rollback::{Return, is_undone, last_deploy, revision, way_back};
+pub use rollback::{Return, is_undone, last_deploy, last_good, way_back};
+pub use swarm_types::meta::revision;
 pub use volume::standby_note;
 
 /// State of the cluster: the objects of this stack and of others.
@@ -35,7 +36,7 @@ pub struct Cluster {
     pub volumes: Vec<Volume>,
     /// Newest version of each secret and config. Secrets have no content here.
     pub data: Vec<DataObject>,
-    /// Only those of the stack that the managers have rolled back need their `versions`.
+    /// Those of the stack need their `versions` for a rollback and for removals, or if the managers have rolled them back.
     pub services: Vec<Service>,
     /// Names of the services with a task that has failed and is not restarted.
     pub given_up: BTreeSet<String>,
@@ -105,7 +106,7 @@ pub enum Step {
         /// Differences between the two.
         differences: Vec<Difference>,
     },
-    /// Send the spec of a service again, which resumes its paused update and replaces tasks that have failed permanently.
+    /// Send the spec of a service again, which resumes its paused or held update and replaces tasks that have failed permanently.
     RetryService {
         /// Existing service.
         old: Box<Service>,
@@ -297,6 +298,8 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
         .filter(changed)
         .map(|(kind, spec)| (*kind, spec.annotations.name.as_str()))
         .collect();
+    let last = last_deploy(&stack.name, cluster);
+    let is_in_effect = !is_undone(&stack.name, cluster, last.saturating_sub(1));
     for service in &stack.services {
         let name = &service.spec.annotations.name;
         let mut new = service.clone();
@@ -321,15 +324,17 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
             old: "as it was".into(),
             new: "new content".into(),
         }));
+        // The files accept the rollback of one service. That state gets a number, so that a later rollback can return to it.
+        let is_accepted = is_in_effect && old.last_deploy == last && old.spec.revision() < last;
         // The update repeats a release whose step has failed, or dismisses it.
-        if !differences.is_empty() || stored != old.spec || old.pending.is_some() {
+        if !differences.is_empty() || stored != old.spec || old.pending.is_some() || is_accepted {
             plan.is_new_deploy |= !changed.is_empty() || !repeats(&new, old, &stack.name, cluster);
             plan.steps.push(Step::UpdateService {
                 old: Box::new(old.clone()),
                 new: Box::new(new),
                 differences,
             });
-        } else if old.is_paused() || cluster.given_up.contains(name) {
+        } else if old.is_paused() || old.held_since().is_some() || cluster.given_up.contains(name) {
             new.spec.annotations.labels = stored.annotations.labels;
             plan.steps.push(Step::RetryService { old: Box::new(old.clone()), new: Box::new(new) });
         } else {
@@ -351,8 +356,15 @@ fn repeats(new: &StackService, old: &Service, stack: &str, cluster: &Cluster) ->
 fn number(plan: &mut Plan, last: u64) {
     let number = last + u64::from(plan.is_new_deploy);
     for step in &mut plan.steps {
-        if let Step::CreateService(new) | Step::UpdateService { new, .. } = step {
-            compare::set_revision(&mut new.spec, number);
+        match step {
+            Step::CreateService(new) | Step::UpdateService { new, .. } => {
+                compare::set_revision(&mut new.spec, number)
+            }
+            // If it works now, that is the result of this deploy.
+            Step::RetryService { new, .. } if plan.is_new_deploy => {
+                compare::set_revision(&mut new.spec, number)
+            }
+            _ => {}
         }
     }
 }

@@ -33,7 +33,7 @@ pub use swarm_types::meta::STACK_LABEL as NAMESPACE_LABEL;
 /// Label of a service with the image as written in the file. Same as Docker's.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// Label of a service with the number of replicas in the file at the last deploy.
-pub const REPLICAS_LABEL: &str = "swarmd.stack.replicas";
+pub const REPLICAS_LABEL: &str = swarm_types::meta::REPLICAS_LABEL;
 /// Label of a service with the number of the deploy that last changed it.
 pub const REVISION_LABEL: &str = swarm_types::meta::REVISION_LABEL;
 

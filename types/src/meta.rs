@@ -25,6 +25,14 @@ pub const REVISION_LABEL: &str = "swarmd.stack.revision";
 /// Label of the config [`removal_record`] after a rollback has restored its objects.
 pub const RESTORED_LABEL: &str = "swarmd.stack.restored";
 
+/// Label with the number of replicas in the files of the last deploy.
+pub const REPLICAS_LABEL: &str = "swarmd.stack.replicas";
+
+/// Returns the value of [`REVISION_LABEL`]; 0 without one.
+pub fn revision(labels: &Labels) -> u64 {
+    labels.get(REVISION_LABEL).and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
 /// Returns the name of the config that records what the last deploy of a stack has removed.
 pub fn removal_record(stack: &str) -> String {
     format!("{stack}.removed")

@@ -1,8 +1,9 @@
 //! Services: the tasks that the user wants to run.
 //!
-//! Files in reading order: `version.rs`, `pre_deploy.rs`, `rollout.rs`. In other crates: `manager/core/src/service.rs`.
+//! Files in reading order: `version.rs`, `release.rs`, `pre_deploy.rs`, `rollout.rs`. In other crates: `manager/core/src/service.rs`.
 
 pub mod pre_deploy;
+pub mod release;
 pub mod rollout;
 pub mod version;
 
@@ -17,6 +18,7 @@ use crate::job::schedule::JobSchedule;
 use crate::meta::{Annotations, Meta};
 use crate::network::endpoint::{Endpoint, EndpointSpec};
 use crate::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
+use crate::service::release::Release;
 use crate::service::version::ServiceVersion;
 use crate::task::policy::UpdatePolicy;
 use crate::task::{self, TaskSpec};
@@ -39,10 +41,14 @@ pub struct Service {
     pub spec_version: u64,
     /// Spec before the last change. While an update has not succeeded, it is the last spec that worked.
     pub previous_spec: Option<Box<ServiceSpec>>,
-    /// True from the beginning of an update until its template is known to work.
+    /// True from a change of the template until that is known to work.
     pub is_unproven: bool,
     /// True if the previous spec was taken back before it had worked.
     pub is_previous_unproven: bool,
+    /// State of the release of its template. None if a manager before 0.5.0 has written the service.
+    pub release: Option<Release>,
+    /// Highest number of a stack deploy that has changed it, even if that was rolled back; 0: none, or unknown.
+    pub last_deploy: u64,
     /// Last specs that commands have set, the oldest first. Only managers have them.
     pub versions: Vec<Arc<ServiceVersion>>,
     /// Runs of a job that has a schedule, or had one.
@@ -149,7 +155,8 @@ pub struct Dependency {
 /// Condition of a dependency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DependencyCondition {
-    /// A task of the other service is running (and healthy, if it has a health check), and no update is in progress.
+    /// A task of the other service is running (and healthy, if it has a health check), and its update has reached all nodes
+    /// that can take one.
     #[default]
     Running,
     /// A task of the other service has completed successfully; for a job, all of them have.

@@ -105,6 +105,11 @@ const PROOFS: &[Proof] = &[
         run: |_, _| long_form("cluster", &["stacks::any_file"], &[("STACK_SEEDS", "500")]),
     },
     Proof {
+        name: "stacks/model",
+        about: "every sequence of three deploys, rollbacks and faults in the stack model",
+        run: |_, _| long_form("sim", &["all_three_steps"], &[]),
+    },
+    Proof {
         name: "sim/seeds",
         about: "5000 seeds of the simulator",
         run: |_, _| long_form("sim", &["seeds::nothing_breaks_on_any_seed"], &[("SIM_SEEDS", "5000")]),

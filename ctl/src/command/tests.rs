@@ -432,7 +432,13 @@ async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
     assert!(texts[0].starts_with("dry run failed, and nothing was changed: "), "{texts:?}");
     assert!(texts[1].contains("available versions are 7 to 7"), "{texts:?}");
     let spec = Some((&testing::service("web").image("image:0").build()).into());
-    let update = v1::UpdateServiceRequest { service_id: "s1".into(), version: 0, spec, rollback: false };
+    let update = v1::UpdateServiceRequest {
+        service_id: "s1".into(),
+        version: 0,
+        spec,
+        rollback: false,
+        rollback_to: 0,
+    };
     let command = Some(dry_run::apply(vec![v1::cluster_change::Change::UpdateService(update)]));
     assert_eq!(*fake.tried.lock().unwrap(), [v1::DryRunCommand { command }]);
 }

@@ -38,8 +38,10 @@ impl Progress {
             err: seen.err.clone(),
             exit: seen.exit,
         });
-        let (is_new, is_job) = (self.wait.is_new, self.is_job());
-        let has_previous = self.service.as_ref().is_some_and(|service| service.rollback_spec().is_some());
+        let has_own_undo = !self.wait.is_undone_with_stack;
+        let (is_new, is_job) = (has_own_undo && self.wait.is_new, self.is_job());
+        let has_previous =
+            has_own_undo && self.service.as_ref().is_some_and(|service| service.rollback_spec().is_some());
         Verdict::Failed(Box::new(Trouble { what, service, task, is_new, has_previous, is_job }))
     }
 

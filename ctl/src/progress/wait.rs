@@ -8,6 +8,8 @@ use swarm_types::time::Timestamp;
 pub(crate) struct Wait {
     /// True if the command has created the service.
     pub(crate) is_new: bool,
+    /// True if the change belongs to a deploy, which advises `stack rollback` if it fails.
+    pub(crate) is_undone_with_stack: bool,
     /// True if the command has started a rollback.
     pub(crate) rollback: bool,
     /// Status of the previous update, which must not be mistaken for this one's.

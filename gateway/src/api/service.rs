@@ -152,6 +152,7 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
         version,
         spec: Some((&spec).into()).filter(|_| !rollback),
         rollback,
+        rollback_to: 0,
     };
     let (metadata, updated, _) = daemon.control().update_service(request).await?.into_parts();
     let warnings = updated.warnings.into_iter().chain(own_warnings);

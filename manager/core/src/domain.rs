@@ -6,12 +6,13 @@
 //! Start:   [`certificate`], [`label_domain`].
 //!
 //! Files in reading order: `control.rs`, `port.rs`, `certificate.rs`, `label_domain.rs`, `traefik.rs`, `exposure.rs`,
-//! `access.rs`. In other crates: `types/src/domain.rs`, `manager/server/src/domain.rs`.
+//! `access.rs`, `former.rs`. In other crates: `types/src/domain.rs`, `manager/server/src/domain.rs`.
 
 pub mod access;
 pub mod certificate;
 pub(crate) mod control;
 pub mod exposure;
+pub(crate) mod former;
 pub mod label_domain;
 pub(crate) mod port;
 pub(crate) mod traefik;

@@ -42,6 +42,7 @@ pub enum Reason {
     RollbackCompleted,
     PreDeploy,
     Released,
+    ReleaseRecorded,
     OnRollback,
     NameClosed,
     // Jobs with a schedule.
@@ -105,6 +106,7 @@ impl Reason {
             Reason::RollbackPaused => "rollback paused",
             Reason::RollbackCompleted => "rollback completed",
             Reason::PreDeploy => "pre-deploy step",
+            Reason::ReleaseRecorded => "its release may start, or has worked",
             Reason::Released => "its pre-deploy steps have succeeded",
             Reason::OnRollback => "post-rollback step",
             Reason::NameClosed => "Traefik did not serve a domain publicly",

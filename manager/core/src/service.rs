@@ -5,12 +5,13 @@
 //! Never:   chooses a node.
 //! Start:   [`update`].
 //!
-//! Files in reading order: `change.rs`, `update.rs`, `rotation.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates:
+//! Files in reading order: `change.rs`, `release.rs`, `update.rs`, `rotation.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates:
 //! `types/src/service.rs`.
 
 pub(crate) mod change;
 pub mod dependency;
 pub mod pre_deploy;
 pub mod rebalance;
+pub(crate) mod release;
 pub(crate) mod rotation;
 pub mod update;

@@ -30,6 +30,7 @@ use crate::scheduler::Scheduler;
 use crate::service::pre_deploy::Steps;
 use crate::service::rebalance::Rebalancer;
 use crate::service::update::Update;
+use crate::service::{change, release};
 use crate::store::{Draft, Event, Refused, Store, Transaction, View};
 use crate::task::enforcer::Enforcer;
 use crate::task::reaper::Reaper;
@@ -213,16 +214,16 @@ impl Testbed {
         let name = spec.annotations.name.clone();
         let old = self.view().service_by_name(&name).cloned();
         let service = match old {
-            None => Service { id: self.ids.next_id().into(), spec, spec_version: 1, ..Service::default() },
+            None => {
+                let mut new =
+                    Service { id: self.ids.next_id().into(), spec, spec_version: 1, ..Service::default() };
+                release::hold_from(&mut new, self.now);
+                new
+            }
             Some(old) => {
-                let changed = old.spec.task != spec.task;
-                Service {
-                    spec_version: old.spec_version + u64::from(changed),
-                    previous_spec: Some(Box::new(old.spec.clone())),
-                    update_status: None,
-                    spec,
-                    ..Service::clone(&old)
-                }
+                let mut new = Service::clone(&old);
+                change::replace_spec(&view, &mut new, spec, self.now);
+                Service { update_status: None, ..new }
             }
         };
         let id = service.id;

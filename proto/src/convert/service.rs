@@ -8,6 +8,7 @@ use swarm_types::job::run::Runs;
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::network::endpoint::{Endpoint, EndpointSpec};
 use swarm_types::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
+use swarm_types::service::release::Release;
 use swarm_types::service::{
     Dependency, DependencyCondition, LoginRoute, Mode, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
@@ -167,6 +168,10 @@ impl From<&Service> for v1::Service {
             opened_by_rollback: s.opened_by_rollback.clone(),
             is_unproven: s.is_unproven,
             is_previous_unproven: s.is_previous_unproven,
+            release: s
+                .release
+                .map(|r| v1::Release { held_since_ms: r.held_since.0, fallback_version: r.fallback_version }),
+            last_deploy: s.last_deploy,
         }
     }
 }
@@ -209,6 +214,11 @@ impl TryFrom<v1::Service> for Service {
             opened_by_rollback: s.opened_by_rollback,
             is_unproven: s.is_unproven,
             is_previous_unproven: s.is_previous_unproven,
+            release: s.release.map(|r| Release {
+                held_since: Timestamp(r.held_since_ms),
+                fallback_version: r.fallback_version,
+            }),
+            last_deploy: s.last_deploy,
         })
     }
 }

@@ -29,6 +29,7 @@ impl From<&ServiceVersion> for v1::ServiceVersion {
             author: Some((&v.author).into()),
             spec: Some((&v.spec).into()),
             is_previous_spec: false,
+            is_unproven: v.is_unproven,
         }
     }
 }
@@ -41,6 +42,7 @@ impl TryFrom<v1::ServiceVersion> for ServiceVersion {
             at: Timestamp(v.at_ms),
             author: v.author.unwrap_or_default().into(),
             spec: nested(v.spec, "spec")?,
+            is_unproven: v.is_unproven,
         })
     }
 }
@@ -60,7 +62,14 @@ fn within(service: &Service, version: &ServiceVersion) -> v1::ServiceVersion {
         return version.into();
     }
     let author = Some((&version.author).into());
-    v1::ServiceVersion { number: version.number, at_ms: version.at.0, author, spec: None, is_previous_spec }
+    v1::ServiceVersion {
+        number: version.number,
+        at_ms: version.at.0,
+        author,
+        spec: None,
+        is_previous_spec,
+        is_unproven: version.is_unproven,
+    }
 }
 
 /// Converts the versions of a service with these two specs. Those with the template of `current` share its memory.
@@ -80,7 +89,13 @@ pub(super) fn versions(
             spec.task = Arc::clone(&current.task);
         }
         let author = v.author.unwrap_or_default().into();
-        versions.push(Arc::new(ServiceVersion { number: v.number, at: Timestamp(v.at_ms), author, spec }));
+        versions.push(Arc::new(ServiceVersion {
+            number: v.number,
+            at: Timestamp(v.at_ms),
+            author,
+            spec,
+            is_unproven: v.is_unproven,
+        }));
     }
     Ok(versions)
 }
@@ -92,7 +107,13 @@ mod tests {
     #[test]
     fn versions_are_stored_and_not_sent_to_clients() {
         let author = Author { user: "alice".into(), machine: "m1".into() };
-        let version = ServiceVersion { number: 7, at: Timestamp(9), author, spec: ServiceSpec::default() };
+        let version = ServiceVersion {
+            number: 7,
+            at: Timestamp(9),
+            author,
+            spec: ServiceSpec::default(),
+            is_unproven: true,
+        };
         let service = Service { id: "s".into(), versions: vec![Arc::new(version)], ..Service::default() };
         assert_eq!(Service::try_from(v1::Service::with_versions(&service)).unwrap(), service);
         assert!(v1::Service::from(&service).versions.is_empty());
@@ -101,7 +122,12 @@ mod tests {
     #[test]
     fn a_spec_is_stored_once() {
         let spec = |number: u64| ServiceSpec { sent: number.to_string(), ..ServiceSpec::default() };
-        let version = |number| ServiceVersion { number, spec: spec(number), ..ServiceVersion::default() };
+        let version = |number| ServiceVersion {
+            number,
+            spec: spec(number),
+            is_unproven: true,
+            ..ServiceVersion::default()
+        };
         let service = Service {
             id: "s".into(),
             spec: spec(3),

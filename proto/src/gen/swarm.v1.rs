@@ -1498,6 +1498,22 @@ pub struct Service {
     /// The previous spec was taken back before it had worked: no rollback returns to it.
     #[prost(bool, tag = "454")]
     pub is_previous_unproven: bool,
+    /// Missing if a manager before 0.5.0 has written the service.
+    #[prost(message, optional, tag = "1050")]
+    pub release: ::core::option::Option<Release>,
+    /// Highest number of a stack deploy that has changed the service, even if it was rolled back; 0: none, or unknown.
+    #[prost(uint64, tag = "1051")]
+    pub last_deploy: u64,
+}
+/// State of the release of a service's current template.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Release {
+    /// Time of the change that waits for the dependencies of the service; 0: tasks may start.
+    #[prost(uint64, tag = "1")]
+    pub held_since_ms: u64,
+    /// spec_version of the previous template, which empty slots get while this one is held or has failed; 0: they do not.
+    #[prost(uint64, tag = "2")]
+    pub fallback_version: u64,
 }
 /// Domain of the cluster that answers at the URL of a login service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1524,6 +1540,9 @@ pub struct ServiceVersion {
     /// True if the missing spec is `previous_spec`.
     #[prost(bool, tag = "222")]
     pub is_previous_spec: bool,
+    /// The spec was held, had failed or was still rolling out when it was replaced. For the last version: it is so now.
+    #[prost(bool, tag = "1050")]
+    pub is_unproven: bool,
 }
 /// User and machine that made a change; both empty: the cluster itself, or unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5122,6 +5141,10 @@ pub struct UpdateServiceRequest {
     /// Return to the previous spec.
     #[prost(bool, tag = "4")]
     pub rollback: bool,
+    /// With `rollback` in an Apply call: the number of the version to return to instead. Later scaling and rotations of
+    /// secrets stay. Managers before 0.5.0 ignore it.
+    #[prost(uint64, tag = "1050")]
+    pub rollback_to: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateServiceResponse {

@@ -6,6 +6,7 @@ use std::fmt;
 use swarm_types::data::DataKind;
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
 
+use super::rollback::{last_deploy, last_good, version_at};
 use super::{Cluster, Plan, Step, is_of};
 use crate::specs::{External, StackSpec};
 
@@ -91,7 +92,11 @@ pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
         }
     }
     let specs = cluster.services_of(&stack.name).flat_map(|service| rollback_specs(service, plan));
-    let needed = specs.flatten().flat_map(|spec| needs(spec, cluster)).collect();
+    let good =
+        last_good(&stack.name, cluster, last_deploy(&stack.name, cluster) + u64::from(plan.is_new_deploy));
+    let undone = cluster.services_of(&stack.name).filter(|service| service.spec.revision() > good);
+    let versions = undone.filter_map(|service| Some(&version_at(service, good)?.spec));
+    let needed = specs.flatten().chain(versions).flat_map(|spec| needs(spec, cluster)).collect();
     spare(plan, &needed);
 }
 

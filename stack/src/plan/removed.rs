@@ -1,5 +1,5 @@
 //! Record of the services that a deploy removes, from which `stack rollback` restores them. It is stored in a config of
-//! the stack until the next deploy that changes a service.
+//! the stack as long as a rollback would undo that deploy.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use swarm_types::data::{DataKind, DataObject};
 use swarm_types::service::Service;
 
 use super::prune::{Needed, needs, spare};
-use super::{Cluster, Plan, Step, last_deploy, revision};
+use super::{Cluster, Plan, Step, last_deploy, last_good, revision};
 use crate::specs::StackService;
 
 pub use swarm_types::meta::{RESTORED_LABEL, removal_record as name};
@@ -55,11 +55,19 @@ pub fn keep(plan: &mut Plan, stack: &str, cluster: &Cluster, recorded: &BTreeSet
     }
     let removed = plan.steps.iter().filter_map(removed_service);
     let services: Vec<StackService> = removed.map(|service| as_new(service, cluster)).collect();
+    let number = last_deploy(stack, cluster) + 1;
+    // The rollback of this deploy also undoes the failed one that has written the record.
+    if services.is_empty()
+        && find(stack, cluster).and_then(to_restore) > Some(last_good(stack, cluster, number))
+    {
+        spare(plan, recorded);
+        return Record::Unchanged;
+    }
     if services.is_empty() {
         return if find(stack, cluster).is_some() { Record::Removed } else { Record::Unchanged };
     }
     spare(plan, &services.iter().flat_map(|service| needs(&service.spec, cluster)).collect());
-    Record::Written(Removed { revision: last_deploy(stack, cluster) + 1, services })
+    Record::Written(Removed { revision: number, services })
 }
 
 fn removed_service(step: &Step) -> Option<&Service> {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use swarm_stack::StackSpec;
 use swarm_stack::plan::removed::{self, RESTORED_LABEL, Record};
-use swarm_stack::plan::{Cluster, Difference, Needed, Plan, Return, Step, plan, refusals, way_back};
+use swarm_stack::plan::{
+    Cluster, Difference, Needed, Plan, Return, Step, last_deploy, plan, refusals, way_back,
+};
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::network::Network;
 use swarm_types::service::{Mode, Service};
@@ -371,9 +373,11 @@ fn a_stack_returns_to_what_it_was_before_its_last_deploy() {
     let way = |cluster: &Cluster| {
         let step = |step: Return<'_>| match step {
             Return::RollBack(service) => format!("<{}", service.spec.annotations.name),
+            Return::Restore(service, number) => format!("<{}@{number}", service.spec.annotations.name),
             Return::Remove(service) => format!("-{}", service.spec.annotations.name),
         };
-        way_back("shop", cluster).map(|way| way.into_iter().map(step).collect::<Vec<_>>().join(" "))
+        way_back("shop", cluster, last_deploy("shop", cluster).saturating_sub(1))
+            .map(|way| way.into_iter().map(step).collect::<Vec<_>>().join(" "))
     };
     assert!(way(&cluster).unwrap_err().contains("deployed only once"));
     let more = SHOP.replace("db:1}", "db:2}\n  cache: {image: c}");
@@ -417,7 +421,7 @@ fn what_a_deploy_removes_is_kept_until_the_next_change() {
     assert_eq!(then[1..], ["-shop_key", "-shop_site", "-shop_front"]);
     // Only the removals of this deploy can be undone, and only once.
     let found = removed::find("shop", &cluster).unwrap();
-    assert!(way_back("shop", &cluster).unwrap().is_empty());
+    assert!(way_back("shop", &cluster, last_deploy("shop", &cluster) - 1).unwrap().is_empty());
     let mut undone = found.clone();
     undone.spec.annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
     assert_eq!(removed::to_restore(&undone), None);

@@ -268,7 +268,13 @@ async fn old_versions_and_doubtful_names_are_refused() {
         let mut spec = read.spec.clone().unwrap();
         spec.mode = Some(v1::service_spec::Mode::Replicated(v1::ReplicatedMode { replicas }));
         let version = read.meta.as_ref().unwrap().version;
-        v1::UpdateServiceRequest { service_id: id.clone(), version, spec: Some(spec), rollback: false }
+        v1::UpdateServiceRequest {
+            service_id: id.clone(),
+            version,
+            spec: Some(spec),
+            rollback: false,
+            rollback_to: 0,
+        }
     };
     control.update_service(update(2)).await.unwrap();
     let stale = control.update_service(update(3)).await.unwrap_err();

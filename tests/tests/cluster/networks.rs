@@ -97,8 +97,13 @@ async fn a_service_loses_its_network() {
     let mut spec = service.spec.unwrap();
     spec.task.as_mut().unwrap().networks.clear();
     let version = service.meta.unwrap().version;
-    let update =
-        v1::UpdateServiceRequest { service_id: service.id, version, spec: Some(spec), rollback: false };
+    let update = v1::UpdateServiceRequest {
+        service_id: service.id,
+        version,
+        spec: Some(spec),
+        rollback: false,
+        rollback_to: 0,
+    };
     control.update_service(update).await.unwrap();
     eventually("other tasks run, without it", || async {
         let (tasks, entry) = (on_network().await, read().await);

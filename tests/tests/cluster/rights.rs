@@ -329,8 +329,13 @@ async fn a_viewer_reads_no_credential() {
         let request = v1::GetServiceRequest { reference: service_id.clone() };
         let stored = admin.get_service(request).await.unwrap().into_inner().entry.unwrap().service.unwrap();
         let (version, spec) = (stored.meta.unwrap().version, Some(with_credentials("web:2")));
-        let request =
-            v1::UpdateServiceRequest { service_id: service_id.clone(), version, spec, rollback: false };
+        let request = v1::UpdateServiceRequest {
+            service_id: service_id.clone(),
+            version,
+            spec,
+            rollback: false,
+            rollback_to: 0,
+        };
         admin.update_service(request).await.map_err(|e| e.to_string())?;
         let mut tasks = admin.list_tasks(v1::ListTasksRequest::default()).await.unwrap().into_inner().tasks;
         tasks.pop().map(|task| task.id).ok_or("no task".to_owned())

@@ -1,6 +1,7 @@
 //! `swarmctl stack deploy` and `stack rollback` with generated pairs of files. `STACK_SEEDS=N` runs N pairs, and `STACK_SEEDS=A..B` those seeds.
 
 mod file;
+mod repair;
 mod rotation;
 mod size;
 mod writers;

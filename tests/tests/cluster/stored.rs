@@ -298,7 +298,12 @@ async fn old_tokens_and_certificates_open_it(cluster: &mut Cluster, recorded: &R
     let mut spec = service.spec.unwrap();
     spec.annotations.as_mut().unwrap().labels.insert("touched".into(), "yes".into());
     let version = service.meta.unwrap().version;
-    let change =
-        v1::UpdateServiceRequest { service_id: service.id, version, spec: Some(spec), rollback: false };
+    let change = v1::UpdateServiceRequest {
+        service_id: service.id,
+        version,
+        spec: Some(spec),
+        rollback: false,
+        rollback_to: 0,
+    };
     control.update_service(change).await.unwrap();
 }

@@ -241,8 +241,13 @@ async fn a_leader_without_a_quorum_neither_rejects_nor_confirms_a_command() {
     let reference = create(&mut control, "web").await.unwrap();
     let entry = control.get_service(v1::GetServiceRequest { reference }).await.unwrap().into_inner().entry;
     let v1::Service { id, meta, spec, .. } = entry.unwrap().service.unwrap();
-    let same =
-        v1::UpdateServiceRequest { service_id: id, version: meta.unwrap().version, spec, rollback: false };
+    let same = v1::UpdateServiceRequest {
+        service_id: id,
+        version: meta.unwrap().version,
+        spec,
+        rollback: false,
+        rollback_to: 0,
+    };
     cluster.host_mut(&follower).kill().await;
     let (created, updated) = tokio::join!(create(&mut control, "web"), other.update_service(same));
     let codes = [created.err(), updated.err()].map(|error| error.map(|status| status.code()));
@@ -282,6 +287,7 @@ async fn followers_answer_for_the_leader() {
         version: read.meta.unwrap().version,
         spec: Some(spec),
         rollback: false,
+        rollback_to: 0,
     };
     control.update_service(update).await.unwrap();
     eventually("three run", || async { runs(&cluster, 3) }).await;

@@ -2,6 +2,7 @@
 //! `docs/compatibility.md`.
 
 mod every_setting;
+mod held;
 mod level;
 
 use std::collections::BTreeSet;

@@ -23,4 +23,6 @@ pub struct ServiceVersion {
     pub author: Author,
     /// The spec, with the ids of its secrets, configs and networks.
     pub spec: ServiceSpec,
+    /// True if the spec was held, had failed or was still rolling out when it was replaced.
+    pub is_unproven: bool,
 }

@@ -78,8 +78,13 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
             let known = control.get_service(v1::GetServiceRequest { reference: name.clone() }).await?;
             let known = known.into_inner().entry.and_then(|entry| entry.service).unwrap_or_default();
             let version = known.meta.unwrap_or_default().version;
-            let request =
-                v1::UpdateServiceRequest { service_id: known.id, version, spec: Some(spec), rollback: false };
+            let request = v1::UpdateServiceRequest {
+                service_id: known.id,
+                version,
+                spec: Some(spec),
+                rollback: false,
+                rollback_to: 0,
+            };
             let warnings = match with_safeguards(Change::UpdateService(request.clone()), &name, saved) {
                 Some(request) => control.apply(request).await?.into_inner().warnings,
                 None => control.update_service(request).await?.into_inner().warnings,

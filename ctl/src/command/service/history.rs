@@ -182,7 +182,13 @@ mod tests {
         });
         let author = Author { user: "alice".into(), machine: "m1".into() };
         let first = ServiceVersion { number: 6, spec: first, ..ServiceVersion::default() };
-        let second = ServiceVersion { number: 7, at: Timestamp(1000), author, spec: second.build() };
+        let second = ServiceVersion {
+            number: 7,
+            at: Timestamp(1000),
+            author,
+            spec: second.build(),
+            is_unproven: false,
+        };
         [
             Entry { version: first, missing: vec!["secret db".into()] },
             Entry { version: second, missing: vec![] },

@@ -70,7 +70,7 @@ pub(crate) async fn run(command: ServiceCommand, globals: &Globals) -> Outcome {
         ServiceCommand::Update(args) => Box::pin(update::run(*args, &client)).await,
         ServiceCommand::Restart(args) => Box::pin(restart::run(args, &client)).await,
         ServiceCommand::Rebalance(args) => Box::pin(rebalance::run(args, &client)).await,
-        ServiceCommand::Rollback(args) => update::rollback(args, &client).await,
+        ServiceCommand::Rollback(args) => Box::pin(update::rollback(args, &client)).await,
         ServiceCommand::History(args) => history::run(args, &client).await,
         ServiceCommand::Run(args) => Box::pin(run::run(args, &client)).await,
         ServiceCommand::Rm(args) => rm::run(args, &client).await,
@@ -116,6 +116,7 @@ async fn dry_command(client: &Client, reference: &str, change: Change<'_>) -> Ou
         version: service.meta.version,
         spec: Some((&service.spec).into()),
         rollback: matches!(change, Change::Rollback),
+        rollback_to: 0,
     };
     Ok(dry_run::apply(vec![cluster_change::Change::UpdateService(request)]))
 }
@@ -148,6 +149,7 @@ async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome
             version: before.meta.version,
             spec: Some((&spec).into()),
             rollback: matches!(change, Change::Rollback),
+            rollback_to: 0,
         };
         match client.control().update_service(request).await.map_err(Failure::from) {
             Ok(answer) => {

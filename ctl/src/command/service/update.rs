@@ -74,7 +74,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             return Err(Failure::Usage("other flags may not be combined with --rollback".into()));
         }
         let Args { wait, dry_run, format, service, .. } = args;
-        return rollback(RollbackArgs { wait, to: None, dry_run, format, service }, client).await;
+        return Box::pin(rollback(RollbackArgs { wait, to: None, dry_run, format, service }, client)).await;
     }
     let known = network::resolve(client, args.flags.networks()).await?;
     let looked = match &args.flags.image {

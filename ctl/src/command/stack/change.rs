@@ -50,6 +50,7 @@ pub(super) fn wire(step: &Step) -> Change {
                 version: old.meta.version,
                 spec: Some(with_names(new)),
                 rollback: false,
+                rollback_to: 0,
             })
         }
         Step::RemoveService(service) => {
@@ -103,6 +104,8 @@ pub(super) fn in_detail(step: &Step) -> String {
         Step::RetryService { old, .. } => {
             let what = if old.is_paused() {
                 "resume its paused update"
+            } else if old.held_since().is_some() {
+                "continue its release when its dependencies are ready"
             } else {
                 "run it again, because it has failed"
             };

@@ -66,6 +66,16 @@ pub(super) async fn read_with_results(
     Ok((cluster, settled))
 }
 
+/// Adds the versions of all services of a stack.
+pub(super) async fn add_versions(stack: &str, cluster: &mut Cluster, client: &Client) -> Outcome {
+    let own = cluster.services.iter_mut().filter(|service| is_of(&service.spec.annotations.labels, stack));
+    let reads = own.map(|service| async move {
+        service.versions = versions(service, client).await?;
+        Outcome::Ok(())
+    });
+    futures::future::try_join_all(reads).await.map(drop)
+}
+
 /// Returns the versions of a service; none if the managers are too old to keep them.
 async fn versions(service: &Service, client: &Client) -> Outcome<Vec<Arc<ServiceVersion>>> {
     let request = GetServiceHistoryRequest { reference: service.id.to_string() };

@@ -82,7 +82,12 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
                 if prepared.plan.steps.is_empty() {
                     services.retain(|service| !prepared.settled.contains(&service.id.as_str().into()));
                 }
-                progress::follow_all(client, services, &args.wait).await?;
+                let has_undo = services.iter().any(|service| service.wait.is_undone_with_stack);
+                let result = progress::follow_all(client, services, &args.wait).await;
+                if has_undo && matches!(result, Err(Failure::Exit(1))) {
+                    Box::pin(super::rollback::advise(&args.stack, client)).await;
+                }
+                result?;
                 if !args.wait.detach && !args.dry_run {
                     let (names, old) = (new_names(&prepared.plan), old_domains(&prepared.plan));
                     domain::served::wait(client, &names, &old, args.wait.quiet).await;
@@ -166,7 +171,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
             }
             _ => return None,
         };
-        Some(followed(id, spec, wait))
+        Some(followed(id, spec, Wait { is_undone_with_stack: spec.revision() > 1, ..wait }))
     };
     let ids = answer.changes.into_iter().map(|applied| applied.id);
     let changed = steps.iter().zip(ids).filter_map(follow);

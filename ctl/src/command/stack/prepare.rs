@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use swarm_proto::v1::{DataKind as WireKind, UpdateDataRequest, cluster_change::Change};
 use swarm_stack::StackSpec;
-use swarm_stack::plan::{Cluster, Plan, plan, refusals, removed};
+use swarm_stack::plan::removed::{self, Record};
+use swarm_stack::plan::{Cluster, Plan, Step, plan, refusals};
 use swarm_types::data::DataKind;
 use swarm_types::id::ServiceId;
 use swarm_types::service::Service;
@@ -41,9 +42,13 @@ pub(super) async fn prepare(
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();
     let warnings = images::pin(&mut stack, &cluster, resolve, client).await;
-    let mut plan = plan(&stack, &cluster, prune).map_err(|missing| Failure::Refused(missing.join("\n")))?;
-    let recorded = record::needs(&stack.name, &cluster);
-    let removed = removed::keep(&mut plan, &stack.name, &cluster, &recorded);
+    let (mut plan, mut removed) = plan_with_record(&stack, &cluster, prune)?;
+    // A rollback may still need what the plan removes. The histories cost a call for each service, so they are read only now.
+    let removes = |step: &Step| matches!(step, Step::RemoveData(..) | Step::RemoveNetwork(_));
+    if matches!(removed, Record::Removed) || plan.steps.iter().any(removes) {
+        cluster::add_versions(&stack.name, &mut cluster, client).await?;
+        (plan, removed) = plan_with_record(&stack, &cluster, prune)?;
+    }
     let refusals = refusals(&stack, &cluster, &plan);
     let record = record::change(&removed, &stack.name, &cluster).unwrap_or_else(|why| {
         plan.notes.push(why);
@@ -52,6 +57,12 @@ pub(super) async fn prepare(
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
     Ok(Prepared { plan, unchanged, settled, record, warnings, refusals })
+}
+
+fn plan_with_record(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Outcome<(Plan, Record)> {
+    let mut plan = plan(stack, cluster, prune).map_err(|missing| Failure::Refused(missing.join("\n")))?;
+    let record = removed::keep(&mut plan, &stack.name, cluster, &record::needs(&stack.name, cluster));
+    Ok((plan, record))
 }
 
 /// Returns the settings that the stack adds to its services and volumes.

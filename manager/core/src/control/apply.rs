@@ -49,6 +49,8 @@ pub enum Command {
     RollBackService {
         id: ServiceId,
         version: u64,
+        /// Number of the version in its history; none: the previous spec.
+        to: Option<u64>,
     },
     RemoveService(String),
     RemoveData(DataKind, String),
@@ -183,18 +185,16 @@ fn run(
             id.to_string()
         }
         Command::UpdateService { id, version, spec: named } => {
-            let spec = named.resolved(draft)?;
-            let current = unchanged(draft, id, *version)?;
-            service::update_alone(draft, id, current, spec)?;
-            if let Some(retried) = draft.service(id).and_then(|service| change::retry(draft, service)) {
-                draft.put_service(retried);
-            }
+            update(draft, id, *version, named.resolved(draft)?)?;
             named.safeguards.add_to(draft, id);
             id.to_string()
         }
-        Command::RollBackService { id, version } => {
+        Command::RollBackService { id, version, to } => {
             let current = unchanged(draft, id, *version)?;
-            service::rollback_alone(draft, id, current)?;
+            match to {
+                Some(number) => service::rollback_to(draft, id, *number)?,
+                None => service::rollback_alone(draft, id, current)?,
+            }
             id.to_string()
         }
         Command::RemoveService(name) => {
@@ -216,6 +216,20 @@ fn run(
             id.to_string()
         }
     })
+}
+
+/// Updates a service, and repeats its release if that has failed.
+fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) -> Result<(), Denied> {
+    let current = unchanged(draft, id, version)?;
+    let before = service::get(draft, id)?.spec_version;
+    service::update_alone(draft, id, current, spec)?;
+    let updated = service::get(draft, id)?;
+    let mut updated = change::retry(draft, &updated).unwrap_or(updated);
+    if updated.pending.is_none() {
+        change::join_deploy(&mut updated, before, draft.now());
+    }
+    draft.put_service(updated);
+    Ok(())
 }
 
 /// Returns the first characters of a new service's id. The scheduler places services in the order of their ids: if those
@@ -378,7 +392,7 @@ mod tests {
         let store = world();
         let mut draft = Draft::new(store.view().clone(), Timestamp(2));
         let old = draft.service_by_name("web").unwrap().clone();
-        let stale = Command::RollBackService { id: old.id, version: old.meta.version + 1 };
+        let stale = Command::RollBackService { id: old.id, version: old.meta.version + 1, to: None };
         assert_eq!(all(&mut draft, &[stale]), Err(Denied::OutOfSequence));
         let same = Command::UpdateData {
             kind: DataKind::Secret,

@@ -8,20 +8,20 @@
 //! Start:   [`create`].
 
 use swarm_types::id::ServiceId;
+use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::time::Timestamp;
 use swarm_types::valid;
 
-use super::{Denied, admission, in_sequence, user_namespace};
+use super::{Denied, admission, history, in_sequence, user_namespace};
 use crate::allocator::address::Releases;
 use crate::allocator::endpoint;
 use crate::context::Context;
 use crate::domain::label_domain;
-use crate::orchestrator::new_task::keeps_old_spec;
 use crate::orchestrator::slot;
 use crate::service::rotation::{self, Trigger};
 use crate::service::update::health;
-use crate::service::{change, pre_deploy};
+use crate::service::{change, pre_deploy, release};
 use crate::store::{Draft, View};
 use crate::volume;
 
@@ -54,7 +54,11 @@ pub(super) fn create_alone(
     admission::admit(draft, &id, &mut spec)?;
     user_namespace::choose(draft, None, &mut spec)?;
     let pending = pre_deploy::control::first(&spec, draft.now());
-    draft.put_service(Service { id, spec, spec_version: 1, pending, ..Service::default() });
+    // Only a later deploy of a stack has an earlier state that depends on the result.
+    let is_unproven = spec.revision() > 1 && !spec.mode.is_job() && spec.schedule.is_none();
+    let mut service = Service { id, spec, spec_version: 1, pending, is_unproven, ..Service::default() };
+    release::hold_from(&mut service, draft.now());
+    draft.put_service(service);
     Ok(id)
 }
 
@@ -68,6 +72,7 @@ pub(super) fn create_alone(
 /// of mode, or [`create`] would deny its networks or ports.
 pub fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) -> Result<(), Denied> {
     update_alone(draft, id, version, spec)?;
+    pre_deploy::control::fail_awaiting(draft, id, &[]);
     rotation::keep_finished(draft, id, Trigger::Deploy);
     label_domain::follow(draft);
     crate::job::cronjob::follow(draft);
@@ -94,7 +99,7 @@ pub(super) fn update_alone(
     admission::admit(draft, id, &mut spec)?;
     user_namespace::choose(draft, Some(&service.spec), &mut spec)?;
     let is_first = service.is_unreleased();
-    if pre_deploy::control::defer(&mut service, &spec, draft.now())? {
+    if pre_deploy::control::defer(draft, &mut service, &spec, draft.now())? {
         draft.put_service(service);
         return Ok(());
     }
@@ -135,8 +140,7 @@ pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) ->
         draft.put_service(service);
         return Ok(());
     }
-    let from = service.spec_version;
-    let Some(mut previous) = service.rollback_spec().cloned() else {
+    let Some(previous) = service.rollback_spec().cloned() else {
         let name = &service.spec.annotations.name;
         return Err(Denied::Precondition(match service.is_previous_unproven {
             false => format!("service {name} does not have a previous spec"),
@@ -146,8 +150,30 @@ pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) ->
             ),
         }));
     };
-    admission::admit(draft, id, &mut previous)?;
-    change::roll_back(draft, &mut service, previous, draft.now());
+    begin_rollback(draft, service, previous)
+}
+
+/// Does the same as [`rollback_alone`] with a [version](history::restored) of the service, and drops a pending release.
+pub(super) fn rollback_to(draft: &mut Draft, id: &ServiceId, number: u64) -> Result<(), Denied> {
+    let mut service = get(draft, id)?;
+    let spec = history::restored(draft, &service, number)?;
+    if service.is_unreleased() {
+        return rollback_alone(draft, id, service.meta.version);
+    }
+    pre_deploy::control::abandon(&mut service, RunState::Cancelled, String::new(), draft.now());
+    service.pending = None;
+    // `on_rollback` is due if the release is undone, whichever restarts and rotations have followed it.
+    if let Some(migration) = service.migration.as_deref_mut().filter(|one| !one.is_rolled_back) {
+        let is_of = |spec: &ServiceSpec| migration.spec.task.is_same_release(&spec.task);
+        migration.spec_version = if is_of(&service.spec) && !is_of(&spec) { service.spec_version } else { 0 };
+    }
+    begin_rollback(draft, service, spec)
+}
+
+fn begin_rollback(draft: &mut Draft, mut service: Service, mut previous: ServiceSpec) -> Result<(), Denied> {
+    let from = service.spec_version;
+    admission::admit(draft, &service.id, &mut previous)?;
+    change::roll_back(draft, &mut service, previous);
     service.update_status = Some(UpdateStatus {
         state: UpdateState::RollbackStarted,
         started_at: draft.now(),
@@ -192,7 +218,7 @@ pub(super) fn remove_alone(draft: &mut Draft, id: &ServiceId) -> Result<(), Deni
 fn removes_broken_slot(view: &View, service: &Service, spec: &ServiceSpec, now: Timestamp) -> bool {
     let modes = (service.spec.mode, spec.mode);
     matches!(modes, (Mode::Replicated { replicas: old }, Mode::Replicated { replicas: new }) if new < old)
-        && keeps_old_spec(service)
+        && service.is_paused()
         && slot::of_service(view, &service.id).any(|slot| health::is_broken(service, &slot, now))
 }
 
@@ -201,7 +227,7 @@ pub(crate) fn without_sent(spec: &ServiceSpec) -> ServiceSpec {
     ServiceSpec { sent: String::new(), ..spec.clone() }
 }
 
-fn get(draft: &Draft, id: &ServiceId) -> Result<Service, Denied> {
+pub(super) fn get(draft: &Draft, id: &ServiceId) -> Result<Service, Denied> {
     draft.service(id).map(|service| Service::clone(service)).ok_or_else(|| Denied::not_found("service", id))
 }
 

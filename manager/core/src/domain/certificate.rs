@@ -194,8 +194,22 @@ pub fn stored(view: &View) -> BTreeMap<&str, &Arc<DataObject>> {
     let own = view.services().flat_map(|service| {
         service.spec.certificates.iter().filter(move |(name, _)| counts(&service.spec, name))
     });
-    let own =
-        own.filter_map(|(name, secret)| Some((name.as_str(), view.data_by_name(DataKind::Secret, secret)?)));
+    // A former name keeps its certificate, unless someone else has created a secret of that name since.
+    let former = view.services().flat_map(|service| {
+        let is_unused =
+            |name: &str| view.services().flat_map(|one| &one.spec.domains).all(|domain| domain.name != name);
+        let is_same = |secret: &str| {
+            let stack = service.spec.annotations.labels.get(STACK_LABEL);
+            view.data_by_name(DataKind::Secret, secret).is_some_and(|data| {
+                data.meta.version <= service.spec_at || data.spec.annotations.labels.get(STACK_LABEL) == stack
+            })
+        };
+        let certificates = service.proven_spec().into_iter().flat_map(|spec| &spec.certificates);
+        certificates.filter(move |(name, secret)| is_unused(name) && is_same(secret))
+    });
+    let own = former
+        .chain(own)
+        .filter_map(|(name, secret)| Some((name.as_str(), view.data_by_name(DataKind::Secret, secret)?)));
     all.extend(own);
     all
 }
@@ -247,13 +261,17 @@ pub(crate) fn user_of<'a>(view: &'a View, secret: &str) -> Option<(&'a str, &'a 
     })
 }
 
+/// Returns the names that nodes may serve.
+pub fn names(view: &View) -> BTreeSet<&str> {
+    let domains = view
+        .services()
+        .flat_map(|service| service.spec.domains.iter().chain(super::former::removed(service)));
+    domains.map(|domain| domain.name.as_str()).collect()
+}
+
 /// Returns the settings of nodes for the certificates of domains.
 pub fn for_nodes(view: &View) -> DomainCertificates {
-    let names: BTreeSet<&str> = view
-        .services()
-        .flat_map(|service| &service.spec.domains)
-        .map(|domain| domain.name.as_str())
-        .collect();
+    let names = names(view);
     let Some(cluster) = view.cluster().filter(|_| !names.is_empty()) else {
         return DomainCertificates::default();
     };

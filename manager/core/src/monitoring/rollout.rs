@@ -79,6 +79,8 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
     let next = match all_run_since(service, &slots) {
         Some(_) if open.is_some() && !ends_with_delay(service) => None,
         Some(_) if service.undo_run().is_some_and(|run| run.state == RunState::Waiting) => None,
+        // The next command must find the success recorded.
+        Some(_) if service.is_unproven && update::health::works(view, service, now) => None,
         Some(started) => Some((Rollout::Succeeded, monitored_at(view, service, started, slots.is_empty()))),
         None if open.is_some_and(|status| is_decided_later(view, service, status, &slots, now)) => None,
         None => failure(view, service, slots, since).map(|(failure, at)| (Rollout::Failed(failure), at)),

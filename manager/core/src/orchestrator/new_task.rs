@@ -1,14 +1,14 @@
 //! New task: creates tasks, and replacements of others.
 //!
-//! Reads:   the service (or, if an update is paused, the task that is replaced).
+//! Reads:   the service, the task that is replaced.
 //! Writes:  new tasks; the desired state of those that they replace.
-//! Never:   decides whether a task is due; chooses a node.
+//! Never:   decides whether a task is due; chooses a node or a template.
 //! Start:   [`create`], [`replace`].
 
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, TaskId};
-use swarm_types::service::{Service, UpdateState};
+use swarm_types::service::Service;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, Task, TaskStatus};
@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::job;
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::service::release::{self, Purpose};
 use crate::store::{SlotKey, View};
 
 /// Largest number of ids that are generated to find one that sorts after another.
@@ -35,7 +36,7 @@ pub enum Start {
     After(Timestamp),
 }
 
-/// Creates a task for a slot from the service's current template.
+/// Creates a task for an empty slot.
 pub fn create(
     plan: &mut Plan,
     ctx: &mut Context<'_>,
@@ -44,7 +45,7 @@ pub fn create(
     start: Start,
     why: Reason,
 ) -> TaskId {
-    let mut task = new_task(plan, service, key, start, ctx);
+    let mut task = new_task(plan, service, key, Purpose::Fill, start, ctx);
     task.origin.cause = cause(why);
     let id = task.id;
     plan.put_task(task, why);
@@ -60,10 +61,8 @@ pub(crate) fn create_in_run(
     due: Timestamp,
     earlier: Option<&Task>,
 ) {
-    let mut task = new_task(plan, service, key, Start::Now, ctx);
-    if let Some(earlier) = earlier {
-        (task.spec, task.spec_version) = (earlier.spec.clone(), earlier.spec_version);
-    }
+    let mut task =
+        new_task(plan, service, key, earlier.map_or(Purpose::Fill, Purpose::Join), Start::Now, ctx);
     job::run::assign(&mut task, due);
     task.origin.cause = cause(Reason::RunBegun);
     plan.put_task(task, Reason::RunBegun);
@@ -79,7 +78,7 @@ pub fn replace(
     attempt: Attempt,
     why: Reason,
 ) {
-    let mut task = replacement(plan, service, old, start, ctx);
+    let mut task = replacement(plan, service, old, start, why, ctx);
     (task.attempt, task.origin.cause) = (attempt, cause(why));
     // If `old` was a reliever, the new task takes over that role. Whether it may run together with the relieved task is
     // decided when it could start.
@@ -101,7 +100,7 @@ pub fn put_beside(
     attempt: Attempt,
     why: Reason,
 ) {
-    let mut task = replacement(plan, service, old, start, ctx);
+    let mut task = replacement(plan, service, old, start, why, ctx);
     task.origin.cause = cause(why);
     plan.put_task(Task { relieves: old.id, attempt, ..task }, why);
 }
@@ -123,12 +122,18 @@ fn cause(why: Reason) -> Cause {
     }
 }
 
-/// Returns a new task for the slot of `old`, with the template that is to run there now.
-fn replacement(view: &View, service: &Service, old: &Task, start: Start, ctx: &mut Context<'_>) -> Task {
-    let mut task = new_task(view, service, key_of(old), start, ctx);
-    if keeps_old_spec(service) {
-        task.spec = old.spec.clone();
-        task.spec_version = old.spec_version;
+/// Returns a new task for the slot of `old`.
+fn replacement(
+    view: &View,
+    service: &Service,
+    old: &Task,
+    start: Start,
+    why: Reason,
+    ctx: &mut Context<'_>,
+) -> Task {
+    let purpose = if why == Reason::SpecChanged { Purpose::Rollout } else { Purpose::Replace(old) };
+    let mut task = new_task(view, service, key_of(old), purpose, start, ctx);
+    if task.spec_version != service.spec_version {
         task.service_annotations = old.service_annotations.clone();
     }
     if !old.run.is_zero() && service.is_scheduled() {
@@ -163,14 +168,15 @@ pub(crate) fn stop_last(plan: &mut Plan, service: &Service, task: &Task, why: Re
     }
 }
 
-/// True while an update is paused. A task that ends is then replaced by one with the same spec: a broken new template
-/// must not spread to the slots that the pause protects. (Swarm uses the new template.)
-pub(crate) fn keeps_old_spec(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|s| s.state);
-    matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
-}
-
-fn new_task(view: &View, service: &Service, key: SlotKey, start: Start, ctx: &mut Context<'_>) -> Task {
+fn new_task(
+    view: &View,
+    service: &Service,
+    key: SlotKey,
+    purpose: Purpose<'_>,
+    start: Start,
+    ctx: &mut Context<'_>,
+) -> Task {
+    let (spec, spec_version) = release::template(view, service, key, purpose);
     let (desired_state, start_after) = match start {
         Start::Now => (TaskState::Running, Timestamp::ZERO),
         Start::After(at) => (TaskState::Ready, at),
@@ -183,8 +189,8 @@ fn new_task(view: &View, service: &Service, key: SlotKey, start: Start, ctx: &mu
         service_annotations: annotations.unwrap_or_else(|| Arc::new(service.spec.annotations.clone())),
         slot: key.slot,
         node: if key.slot == 0 { key.node } else { NodeId::default() },
-        spec: service.spec.task.clone(),
-        spec_version: service.spec_version,
+        spec,
+        spec_version,
         desired_state,
         start_after,
         status: TaskStatus {

@@ -37,7 +37,8 @@ use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::service::dependency::{self, Waiting};
+use crate::service::dependency::Waiting;
+use crate::service::release;
 use crate::store::{Event, Object, View};
 use crate::task::enforcer::handover::{self, may_be_needless};
 use crate::volume::control::note_nodes;
@@ -360,7 +361,7 @@ impl Scheduler {
         let Some(group) = self.waiting.get_mut(&key) else { return true };
         if let Some(service) = plan.service(&key.service).cloned() {
             self.dependent.add(&service, key);
-            group.unmet = dependency::unmet(plan, &service).unwrap_or_default();
+            group.unmet = release::hold(plan, &service, &group.spec, key.spec_version).unwrap_or_default();
             if !group.unmet.is_empty() {
                 group.blocked = None;
                 self.changed.insert(key);
@@ -434,7 +435,7 @@ impl Scheduler {
             let Some(task) = plan.task(&id).filter(|t| waits(t)).cloned() else { continue };
             if let Some(service) = plan.service(&task.service).cloned() {
                 self.dependent_on.add(&service, node);
-                if let Some(why) = dependency::unmet(plan, &service) {
+                if let Some(why) = release::hold(plan, &service, &task.spec, task.spec_version) {
                     set_wait_reason(plan, &task, TaskReason::WaitsForService, &why);
                     continue;
                 }

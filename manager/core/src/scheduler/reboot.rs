@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::node::{Availability, Node};
-use swarm_types::service::Mode;
+use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
@@ -25,7 +25,11 @@ const WAIT: Duration = Duration::from_secs(30);
 
 /// Returns how many more tasks like this one may get a node, and the end of that limit. None if there is no limit.
 pub(crate) fn share(view: &View, task: &Task, now: Timestamp) -> Option<(usize, Timestamp)> {
-    let Mode::Replicated { replicas: replicas @ 2.. } = view.service(&task.service)?.spec.mode else {
+    // The rollout would take a waiting task of its release for one without a place, and go on to the next slot.
+    let is_on_trial =
+        |service: &Service| service.spec_version == task.spec_version && service.proven_spec().is_some();
+    let service = view.service(&task.service).filter(|service| !is_on_trial(service))?;
+    let Mode::Replicated { replicas: replicas @ 2.. } = service.spec.mode else {
         return None;
     };
     let is_off = |node: &&Arc<Node>| node.description.is_shutting_down || node.status.message == SHUT_DOWN;

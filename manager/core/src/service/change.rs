@@ -1,19 +1,19 @@
 //! Change: what each kind of change of a spec means while the service is settled, on trial, or has a pending release.
 //!
 //! Reads:   a service, its tasks.
-//! Writes:  Service.spec, Service.previous_spec, Service.spec_version, and whether both specs have worked.
+//! Writes:  Service.spec, Service.previous_spec, Service.spec_version, Service.release, and whether both specs have worked.
 //! Never:   admits a spec.
 //! Start:   [`effect`], [`replace_spec`].
 
 use std::sync::Arc;
 
-use swarm_types::service::{Service, ServiceSpec, UpdateState};
+use swarm_types::service::release::Release;
+use swarm_types::service::{Mode, Service, ServiceSpec};
 use swarm_types::task::TaskSpec;
-use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::monitoring::rollout;
-use crate::service::update::health;
+use crate::service::release;
 use crate::store::View;
 
 /// Difference between two specs.
@@ -36,8 +36,10 @@ pub(crate) enum Phase {
     Settled,
     /// The update to its template is in progress or has failed, and the previous spec is the last one that worked.
     OnTrial,
-    /// A release waits for a pre-deploy step.
+    /// A release waits for a pre-deploy step that is not running.
     Pending,
+    /// A release waits for a pre-deploy step that is running.
+    Migrating,
 }
 
 /// Consequence of a change. Each one that is not pending also resumes a paused update.
@@ -47,7 +49,7 @@ pub(crate) enum Effect {
     Keep,
     /// The spec becomes the previous one.
     Replace,
-    /// The previous spec stays.
+    /// The release on trial or pending is dropped, and the previous spec stays.
     Supersede,
     /// The spec that a rollback or the pending release leads to gets the scale and the restrictions too.
     Amend,
@@ -72,38 +74,55 @@ pub(crate) fn effect(phase: Phase, kind: Kind) -> Effect {
     match (phase, kind) {
         (_, Kind::Repeat) => Effect::Keep,
         (Phase::Settled, Kind::Scale | Kind::Settings | Kind::Release) => Effect::Replace,
-        (Phase::OnTrial, Kind::Scale | Kind::Settings) | (Phase::Pending, Kind::Scale) => Effect::Amend,
-        (Phase::OnTrial, Kind::Release) => Effect::Supersede,
-        (Phase::Pending, Kind::Settings | Kind::Release) => Effect::Reject,
+        (Phase::OnTrial, Kind::Scale | Kind::Settings) | (Phase::Pending | Phase::Migrating, Kind::Scale) => {
+            Effect::Amend
+        }
+        (Phase::OnTrial | Phase::Pending, Kind::Release) => Effect::Supersede,
+        (Phase::Pending, Kind::Settings) | (Phase::Migrating, Kind::Settings | Kind::Release) => {
+            Effect::Reject
+        }
     }
 }
 
-/// True if the template of the service has not worked yet, unlike that of its previous spec.
-pub(crate) fn is_on_trial(view: &View, service: &Service, now: Timestamp) -> bool {
-    // The status covers updates that an older manager has begun, and rollbacks that fail.
-    let state = service.update_status.as_ref().map(|status| status.state);
-    let is_open =
-        matches!(state, Some(UpdateState::Updating | UpdateState::Paused | UpdateState::RollbackPaused));
-    (service.is_unproven || is_open)
-        && service.rollback_spec().is_some_and(|previous| previous.task != service.spec.task)
-        && !health::works(view, service, now)
-}
-
-/// Gives the service a spec, and keeps the last one that worked as the previous one.
+/// Gives the service a spec, and keeps the last one that worked as the previous one. A new release is held.
 pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec, now: Timestamp) {
-    let was_on_trial = is_on_trial(view, service, now);
+    release::adopt(view, service);
+    let was_on_trial = service.proven_spec().is_some();
     // A user may also go back by sending the previous template.
-    let goes_back =
-        was_on_trial && service.rollback_spec().is_some_and(|previous| previous.task == spec.task);
+    let goes_back = service.proven_spec().is_some_and(|previous| previous.task == spec.task);
     let phase = if was_on_trial && !goes_back { Phase::OnTrial } else { Phase::Settled };
     let effect = effect(phase, Kind::of(&service.spec, &spec));
-    let has_tasks = view.tasks_of_service(&service.id).any(|task| task.desired_state < TaskState::Remove);
-    let begins_update = spec.task != service.spec.task && has_tasks && !spec.mode.is_job();
+    let (is_new, version, held_since) =
+        (spec.task != service.spec.task, service.spec_version, service.held_since());
+    // A rollback would start such a template without its dependencies.
+    let has_never_run = is_new
+        && !was_on_trial
+        && held_since.is_some()
+        && service.previous_spec.as_ref().is_none_or(|previous| previous.task == service.spec.task);
     let before = set_spec(service, spec);
-    service.is_unproven = !goes_back && (was_on_trial || begins_update);
+    if goes_back {
+        (service.is_unproven, service.release) = (false, Some(Release::default()));
+    } else if is_new {
+        // A correction by hand still needs the dependencies of its deploy.
+        if held_since.is_none() && !before.task.is_same_release(&service.spec.task) {
+            release::hold_from(service, now);
+        }
+        let was_stopped = before.mode == Mode::Replicated { replicas: 0 };
+        let has_tasks = view.tasks_of_service(&service.id).next().is_some();
+        service.is_unproven = (was_on_trial || was_stopped || has_tasks)
+            && !service.spec.mode.is_job()
+            && !service.is_scheduled();
+        let is_open = service.is_unproven || service.held_since().is_some();
+        let record = service.release.get_or_insert_default();
+        if was_stopped || has_never_run || !is_open {
+            record.fallback_version = 0;
+        } else if !was_on_trial {
+            record.fallback_version = version;
+        }
+    }
     match (effect, &mut service.previous_spec) {
         (Effect::Replace, previous) => {
-            *previous = Some(Box::new(before));
+            *previous = (!has_never_run).then(|| Box::new(before));
             service.is_previous_unproven = was_on_trial;
         }
         (Effect::Amend, Some(previous)) => {
@@ -131,10 +150,20 @@ pub(crate) fn retry(view: &View, service: &Service) -> Option<Service> {
     Some(retried)
 }
 
+/// Lets what a deploy starts or repeats wait for the other services of that deploy. `version`: that of the template before.
+pub(crate) fn join_deploy(service: &mut Service, version: u64, at: Timestamp) {
+    if service.spec_version != version || service.is_unproven || service.held_since().is_some() {
+        release::hold_from(service, at);
+    }
+}
+
 /// Gives the service its previous spec, as it was admitted again. The replaced spec becomes the previous one.
-pub(crate) fn roll_back(view: &View, service: &mut Service, previous: ServiceSpec, now: Timestamp) {
-    service.is_previous_unproven = is_on_trial(view, service, now);
-    service.is_unproven = false;
+pub(crate) fn roll_back(view: &View, service: &mut Service, previous: ServiceSpec) {
+    release::adopt(view, service);
+    service.is_previous_unproven = service.proven_spec().is_some();
+    if previous.task != service.spec.task {
+        (service.is_unproven, service.release) = (false, Some(Release::default()));
+    }
     service.previous_spec = Some(Box::new(set_spec(service, previous)));
 }
 

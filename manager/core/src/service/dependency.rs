@@ -2,8 +2,8 @@
 //!
 //! Reads:   services and their tasks.
 //! Writes:  nothing.
-//! Never:   holds back a service that has run: only its first start and its updates wait.
-//! Start:   [`unmet`], [`not_ready`], [`Waiting`].
+//! Never:   holds back a release that has been allowed to start.
+//! Start:   [`not_ready`], [`Waiting`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,33 +11,50 @@ use swarm_types::id::ServiceId;
 use swarm_types::service::{Dependency, DependencyCondition, Mode, Service, ServiceSpec, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
 
+use crate::control::history;
+use crate::node::absence::is_away;
 use crate::orchestrator::dirty::is_dirty;
 use crate::store::{Event, Object, View};
 use crate::task::rules::has_succeeded;
 
-/// Version of the store in which a service gets the spec of its pending release: later than all others.
-pub(crate) const PENDING: u64 = u64::MAX;
-
-/// Returns the reason why the service's tasks may not start yet; none if they may.
-pub fn unmet(view: &View, service: &Service) -> Option<String> {
-    let why = not_ready(view, service)?;
-    let has_run = view.tasks_of_service(&service.id).any(|task| !task.status.running_since.is_zero());
-    (!has_run).then_some(why)
-}
-
-/// Returns the first unmet dependency as text, whether or not the service has run before; none if all are met.
+/// Returns the first unmet dependency of a held release, as text.
 pub fn not_ready(view: &View, service: &Service) -> Option<String> {
-    open(view, &service.spec, service.spec_at).next().map(words)
+    open(view, service, &service.spec, service.held_since()?).next().map(words)
 }
 
-/// Returns the dependencies of a spec that are not met. `spec_at`: the version of the store in which its service got it.
+/// Returns the dependencies that are not met of the current or the pending spec of a service. `since`: the time of its deploy.
 pub(crate) fn open<'a>(
     view: &'a View,
+    service: &Service,
     spec: &'a ServiceSpec,
-    spec_at: u64,
-) -> impl Iterator<Item = &'a Dependency> {
-    spec.depends_on.iter().filter(move |dependency| !is_met(view, dependency, spec_at))
+    since: Timestamp,
+) -> impl Iterator<Item = &'a Dependency> + use<'a> {
+    let released_at = history::first_at(service, |task| task.is_same_release(&spec.task));
+    spec.depends_on.iter().filter(move |dependency| !is_met(view, dependency, since, released_at))
+}
+
+/// Returns how a service has lost the version that it had at a time, as text that follows its name. None if it has that
+/// version or a later one.
+pub(crate) fn withdrawal(service: &Service, since: Timestamp) -> Option<&'static str> {
+    let versions = history::complete(service);
+    let count = versions.iter().take_while(|version| version.at <= since).count();
+    let (needed, earlier) = versions[..count].split_last()?;
+    let had_failed =
+        service.pending.as_ref().is_some_and(|pending| !pending.is_open() && pending.run.since < since);
+    if had_failed || service.spec.revision() > needed.spec.revision() {
+        return None;
+    }
+    let is_present = |spec: &ServiceSpec| spec.task.is_same_release(&service.spec.task);
+    let is_stopped = |spec: &ServiceSpec| {
+        matches!(spec.mode, Mode::Replicated { replicas: 0 } | Mode::ReplicatedJob { completions: 0, .. })
+    };
+    if !is_present(&needed.spec) && earlier.iter().any(|version| is_present(&version.spec)) {
+        Some("was rolled back")
+    } else {
+        (is_stopped(&service.spec) && !is_stopped(&needed.spec)).then_some("was scaled to 0")
+    }
 }
 
 /// Returns what a service waits for, as text that follows its name.
@@ -48,9 +65,10 @@ pub(crate) fn words(dependency: &Dependency) -> String {
     }
 }
 
-fn is_met(view: &View, dependency: &Dependency, spec_at: u64) -> bool {
+/// `released_at`: the time of the first deploy of the waiting release, which those until `since` have repeated.
+fn is_met(view: &View, dependency: &Dependency, since: Timestamp, released_at: Timestamp) -> bool {
     let Some(other) = view.service_by_name(&dependency.service) else { return true };
-    if other.has_open_release() {
+    if other.has_open_release() || withdrawal(other, since).is_some() {
         return false;
     }
     let current = || view.tasks_of_service(&other.id).filter(|task| !is_dirty(view, task, other));
@@ -60,6 +78,7 @@ fn is_met(view: &View, dependency: &Dependency, spec_at: u64) -> bool {
     match (dependency.condition, other.spec.mode) {
         (_, Mode::Replicated { replicas: 0 }) => true,
         (DependencyCondition::Running, _) if other.is_scheduled() => true,
+        _ if other.held_since().is_some() => false,
         (DependencyCondition::Completed, Mode::ReplicatedJob { completions, concurrent: _ }) => {
             completed() >= completions
         }
@@ -79,12 +98,15 @@ fn is_met(view: &View, dependency: &Dependency, spec_at: u64) -> bool {
             let runs = |task: &Task| task.status.state == TaskState::Running;
             let has_run =
                 |task: &Task| has_succeeded(task) || is_complete(task) && task.spec.restart.is_periodic();
-            // Without a status, the update that replaces the old tasks has not begun yet. A spec of the same
-            // deploy may need the other service's new one.
-            let old_ones_serve = other.update_status.is_some()
-                && (!other.is_paused() || other.spec_at < spec_at)
-                && view.tasks_of_service(&other.id).any(|task| task.is_wanted() && runs(task));
-            !is_changing(other) && (old_ones_serve || current().any(|task| runs(task) || has_run(task)))
+            let mut serving = view.tasks_of_service(&other.id).filter(|task| task.is_wanted() && runs(task));
+            if is_changing(other) && serving.any(|task| is_dirty(view, task, other) && !is_away(view, task)) {
+                return false;
+            }
+            // Old tasks suffice if the update that has stopped belongs to an earlier deploy.
+            let is_earlier = other.update_status.is_some()
+                && history::first_at(other, |task| *task == *other.spec.task) < released_at;
+            is_earlier && !is_changing(other) && serving.next().is_some()
+                || other.proven_spec().is_none() && current().any(|task| runs(task) || has_run(task))
         }
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
 use swarm_types::service::pre_deploy::{Migration, PendingRelease, Run, RunState, Step};
-use swarm_types::service::{Service, ServiceSpec, UpdateState};
+use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 
@@ -169,7 +169,7 @@ fn next(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, pending: &Pen
         Err(why) => return Next::Fail(why),
     };
     let is_due = pending.has_step && run.state == RunState::Waiting;
-    let obstacle = if is_due { obstacle(plan, service, &pending.spec) } else { awaited };
+    let obstacle = if is_due { obstacle(plan, service, pending) } else { awaited };
     match obstacle {
         Some(message) if message == run.message => Next::Stay,
         Some(message) => Next::Run(Run { message, ..run.clone() }),
@@ -203,13 +203,13 @@ fn awaited(view: &View, pending: &PendingRelease) -> Result<Option<String>, Stri
     Ok(waits)
 }
 
-/// Returns the reason why the step of a release with this spec may not start yet.
-fn obstacle(view: &View, service: &Service, spec: &ServiceSpec) -> Option<String> {
+/// Returns the reason why the step of a release may not start yet.
+fn obstacle(view: &View, service: &Service, pending: &PendingRelease) -> Option<String> {
     let is_undoing = service.undo_run().is_some_and(|run| run.state == RunState::Running);
     if is_undoing || task::is_any_alive(view, &service.id) {
         return Some("the pre-deploy step is waiting for an earlier step to finish".into());
     }
-    let open = dependency::open(view, spec, dependency::PENDING).next()?;
+    let open = dependency::open(view, service, &pending.spec, pending.run.since).next()?;
     Some(format!("the pre-deploy step {}", dependency::words(open)))
 }
 

@@ -5,6 +5,7 @@
 //! Never:   creates or stops tasks; changes the template of a task.
 //! Start:   [`follow`], [`keep_finished`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::data::{DataKind, DataObject, DataReference};
@@ -14,6 +15,7 @@ use swarm_types::task::policy::RestartCondition;
 use swarm_types::task::{Task, TaskSpec};
 
 use super::change::replace_spec;
+use super::release;
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{self, Slot};
 use crate::store::{Draft, Key, View};
@@ -50,12 +52,20 @@ fn services(view: &View, is_wanted: impl Fn(&Service) -> bool) -> Vec<Service> {
 
 /// Gives the newest version to the services that follow its name.
 pub(crate) fn follow(draft: &mut Draft, newest: &DataObject) {
-    for mut service in services(draft, |service| has_older(&service.spec.task, newest)) {
+    let users = services(draft, |service| has_older(&service.spec.task, newest));
+    let ids: BTreeSet<ServiceId> = users.iter().map(|service| service.id).collect();
+    for mut service in users {
         let mut spec = service.spec.clone();
         refresh(&mut spec.task, newest);
         // The result of this change is not that of an earlier release whose step has failed.
         service.pending.take_if(|pending| !pending.is_open() && !pending.is_first);
         replace_spec(draft, &mut service, spec, draft.now());
+        // A database gets a new password before its clients.
+        let mut dependencies =
+            service.spec.depends_on.iter().filter_map(|one| draft.service_by_name(&one.service));
+        if service.held_since().is_none() && dependencies.any(|other| ids.contains(&other.id)) {
+            release::hold_from(&mut service, draft.now());
+        }
         draft.put_service(service);
     }
 }

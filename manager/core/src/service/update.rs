@@ -7,8 +7,8 @@
 //!
 //! An update belongs to one spec: a new spec clears `update_status`, and the next pass begins again. A running task
 //! continues until its successor has a node, its image and its container there; with start-first until that one runs,
-//! if there is room for both. A successor that cannot start stops nothing: the update pauses with the reason. While a
-//! service that this one depends on is not ready, no running task is replaced.
+//! if there is room for both. A successor that cannot start stops nothing: the update pauses with the reason. While the
+//! [release] is held, no task is replaced.
 //!
 //! The parallelism is one budget across updates: a slot that is [broken](health::is_broken) is updated first, and uses
 //! the budget until it has a result.
@@ -46,6 +46,7 @@ use crate::reason::Reason;
 use crate::scheduler::feasibility::no_room_for;
 use crate::scheduler::filter;
 use crate::service::dependency::{self, Waiting};
+use crate::service::release;
 use crate::store::{Event, Object, View};
 use crate::task::rules::{Decision, decide};
 
@@ -128,6 +129,10 @@ impl ControlLoop for Update {
             }
             self.rolling.remove(&id);
             let before = plan.fresh().len();
+            if let Some(wake) = release::settle(plan, &id, ctx.now) {
+                self.await_events(plan, id);
+                self.timers.extend(if let Wake::At(at) = wake { Some((at, id)) } else { None });
+            }
             let next = step(plan, ctx, &id, &mut self.turns);
             // Other services may wait for these changes.
             let woken = plan.fresh()[before..].iter().flat_map(|event| self.dependent.woken(event));
@@ -208,6 +213,9 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
     let started = status.filter(open).map_or(ctx.now, |s| s.started_at);
     let progress = Progress::read(plan, &service, started, ctx.now);
     let policy = policy(&service);
+    if service.held_since().is_some() && !progress.done {
+        return advance(plan, ctx, &service, &progress, started, turns);
+    }
     if progress.has_failed(policy) && policy.failure_action != FailureAction::Continue {
         let why = match progress.failure {
             Some(task) => format!("failure or early termination of task {task}"),
@@ -221,7 +229,10 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
     }
     if progress.done {
         let status = ended(&service, &progress, started, ctx.now);
-        let is_unproven = service.is_unproven && progress.has_failed(policy);
+        // Failures within the allowed ratio do not count. Without any task, nothing is known.
+        let has_run = release::has_started(plan, &service, &service.spec.task, service.spec_version);
+        let is_unproven =
+            service.is_unproven && (progress.has_failed(policy) || progress.total == 0 || !has_run);
         put_status(plan, &Service { is_unproven, ..Service::clone(&service) }, status);
         return rest(&progress);
     }
@@ -263,12 +274,10 @@ fn advance(
         }
     }
     let width = if policy.parallelism == 0 { u64::MAX } else { policy.parallelism };
-    // The previous spec has already run with the other services as they are.
-    let waits = if is_rollback(service) { None } else { dependency::not_ready(plan, service) };
-    let mut free = if waits.is_some() { 0 } else { width.saturating_sub(progress.busy) };
-    let mut gate = None;
-    for slot in &progress.outdated {
-        if !slot.is_idle && free == 0 {
+    let waits = dependency::not_ready(plan, service);
+    let (mut free, mut gate) = (width.saturating_sub(progress.busy), None);
+    for slot in progress.outdated.iter().filter(|_| waits.is_none()) {
+        if (!slot.is_idle || slot.recovers) && free == 0 {
             continue;
         }
         if plan.is_full() {
@@ -305,7 +314,8 @@ fn take(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, slot: &Outdat
         return;
     }
     let stopped = !old.status.state.consumes_resources();
-    if stopped || slot.is_idle {
+    // A lost task may still serve, and continues if its node returns before another can take the slot.
+    if stopped || slot.is_idle && !(slot.recovers && is_lost(old)) {
         // A task with a node may already run, and a waiting one may wait for its predecessor to stop.
         let is_first = stopped && old.desired_state != TaskState::Ready;
         let start = if is_first { Start::Now } else { Start::After(ctx.now) };

@@ -27,8 +27,7 @@ use swarm_types::volume::{MoveStep, VolumeMove};
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::node::absence::{NODE_DOWN, is_lost};
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::new_task::{Start, keeps_old_spec, put_beside, replace, set_desired, stop_last};
+use crate::orchestrator::new_task::{Start, put_beside, replace, set_desired, stop_last};
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
@@ -270,10 +269,6 @@ fn make_room(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, why: Opti
         Step::Relieve { why, start } => {
             note(plan, task, Some(why));
             if let Some(service) = plan.service(&task.service).cloned() {
-                let service = handover::proven(plan, task, service);
-                // If the node returns, a reliever with another template is not dismissed: it must not start beside the task.
-                let is_other = is_dirty(plan, task, &service) && !keeps_old_spec(&service);
-                let start = if why == Unfit::Down && is_other { Start::After(ctx.now) } else { start };
                 put_beside(plan, ctx, &service, task, start, task.attempt, why.reason());
             }
         }
@@ -343,7 +338,6 @@ pub(crate) fn leave(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, wh
                 | Unfit::NoLease
                 | Unfit::Restored => Start::After(ctx.now),
             };
-            let service = handover::proven(plan, task, service);
             replace(plan, ctx, &service, &old, start, task.attempt, reason);
         }
         _ if handover::never_took_over(plan, task) => set_desired(plan, &old, TaskState::Remove, reason),

@@ -21,7 +21,7 @@ use swarm_types::time::Timestamp;
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::new_task::{Start, keeps_old_spec, replace, set_desired, stop_last};
+use crate::orchestrator::new_task::{Start, replace, set_desired, stop_last};
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
@@ -129,8 +129,10 @@ fn look(plan: &mut Plan, ctx: &mut Context<'_>, service: &ServiceId, key: SlotKe
     let slot = Slot::read(plan, &service.id, key);
     let ended: Vec<_> = slot.wanted().filter(|t| t.status.state.is_terminal()).cloned().collect();
     // An update may have put two tasks into the slot, and both may end at once (power failure of their node): only one
-    // is replaced. While the update is paused that is the older one, which the update has left in place.
-    let to_replace = if keeps_old_spec(&service) { ended.first() } else { ended.last() }.map(|t| t.id);
+    // is replaced. While the update is paused or held that is the older one, which the update has left in place.
+    let to_replace =
+        if service.is_paused() || service.held_since().is_some() { ended.first() } else { ended.last() }
+            .map(|t| t.id);
     let mut later = None;
     for task in &ended {
         // The task was rejected during its delay. Without this check, a spec that no node can prepare would be retried
@@ -175,11 +177,8 @@ fn answer(
             replace(plan, ctx, service, task, Start::Now, task.attempt, Reason::TaskEnded);
         }
         Decision::At(at, attempt) => {
-            let (at, attempt) = match is_dirty(plan, task, service) {
-                false => backoff::extend(plan, task, at, attempt),
-                true if keeps_old_spec(service) => backoff::extend(plan, task, at, Attempt::default()),
-                true => (at, Attempt::default()),
-            };
+            let attempt = if is_dirty(plan, task, service) { Attempt::default() } else { attempt };
+            let (at, attempt) = backoff::extend(plan, task, at, attempt);
             let start = if at <= ctx.now { Start::Now } else { Start::After(at) };
             replace(plan, ctx, service, task, start, attempt, Reason::TaskEnded);
         }

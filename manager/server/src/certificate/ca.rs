@@ -50,8 +50,7 @@ impl CaApi {
     ) -> Result<v1::IssueDomainCertificateResponse, Status> {
         let (cluster, view) = (self.cluster()?, self.shared.state.view());
         let name = &request.name;
-        let mut domains = view.services().flat_map(|service| &service.spec.domains);
-        if !domains.any(|domain| domain.name == *name) {
+        if !certificate::names(&view).contains(name.as_str()) {
             return Err(Status::not_found(format!("no service has the domain {name}")));
         }
         let wanted = certificate::for_nodes(&view);

@@ -136,7 +136,11 @@ fn command(view: &View, change: v1::ClusterChange) -> Result<Command, Status> {
             let id = c.service_id.parse().map_err(|_| Status::invalid_argument("service_id: malformed"))?;
             keep_newer_fields(view, &id, c.spec.as_mut().filter(|_| !c.rollback))?;
             match c.rollback {
-                true => Command::RollBackService { id, version: c.version },
+                true => Command::RollBackService {
+                    id,
+                    version: c.version,
+                    to: Some(c.rollback_to).filter(|to| *to != 0),
+                },
                 false => Command::UpdateService { id, version: c.version, spec: service(c.spec)? },
             }
         }

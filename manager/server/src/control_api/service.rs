@@ -67,6 +67,9 @@ pub(super) async fn update(
 ) -> Result<v1::UpdateServiceResponse, Status> {
     let id: ServiceId =
         request.service_id.parse().map_err(|_| Status::invalid_argument("service_id: malformed"))?;
+    if request.rollback_to != 0 {
+        return Err(Status::invalid_argument("rollback_to: only supported in Apply"));
+    }
     let version = request.version;
     let closed = if request.rollback {
         shared

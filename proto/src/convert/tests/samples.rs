@@ -385,6 +385,11 @@ pub(super) fn full_service() -> Service {
         spec_version: 9,
         is_unproven: true,
         is_previous_unproven: true,
+        release: Some(swarm_types::service::release::Release {
+            held_since: Timestamp(3),
+            fallback_version: 8,
+        }),
+        last_deploy: 4,
         previous_spec: Some(Box::new(ServiceSpec { mode: Mode::Replicated { replicas: 4 }, ..spec.clone() })),
         spec,
         update_status: Some(UpdateStatus {

@@ -6,6 +6,7 @@
 //! - Services whose tasks always end by themselves ([`restless`]) never come to rest. They must not disturb
 //!   other services.
 //! - An update that is paused, or waits for resources, may have an old and a new task in one slot.
+//! - A release stays held while a dependency is not ready.
 //! - Tasks that can run nowhere else stay on a node that is down: those of global services, and those that run
 //!   once.
 //! - A node cannot find the cluster if all managers that it knew have left ([`Sim::can_ask`]).
@@ -16,6 +17,7 @@ use std::time::Duration;
 use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::orchestrator::{mode, slot::Slot};
+use swarm_manager_core::service::dependency;
 use swarm_manager_core::store::{SlotKey, View};
 use swarm_manager_raft::MemberRole;
 use swarm_types::id::{NodeId, ServiceId};
@@ -89,7 +91,8 @@ fn service(view: &View, service: &Service) -> Result<(), String> {
     let name = &service.spec.annotations.name;
     let tasks = || view.tasks_of_service(&service.id).filter(|t| t.is_wanted() && t.is_live());
     let update = service.update_status.as_ref().map(|u| u.state);
-    let waits = tasks().any(|t| t.status.state <= TaskState::Pending);
+    let waits = tasks().any(|t| t.status.state <= TaskState::Pending)
+        || dependency::not_ready(view, service).is_some();
     if matches!(update, Some(UpdateState::Updating | UpdateState::RollbackStarted)) && !waits {
         return Err(format!("{name} is being updated"));
     }

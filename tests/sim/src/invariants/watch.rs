@@ -9,8 +9,8 @@ use swarm_types::task::state::TaskState;
 use super::{
     Planned, broken_slots_use_the_budget, data_is_followed, living_hosts_keep_tasks,
     no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume, ports_are_unique,
-    quorum_never_given_away, rotation_repeats_nothing, slots_within_spec, state_only_grows, step_comes_first,
-    stopped_before_forgotten, task_keeps_its_node, working_tasks_stay,
+    quorum_never_given_away, releases_wait_their_turn, rotation_repeats_nothing, slots_within_spec,
+    state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node, working_tasks_stay,
 };
 use crate::sim::Sim;
 
@@ -80,6 +80,10 @@ impl Sim {
                 self.must("slots_within_spec", found);
                 let found = broken_slots_use_the_budget::check(before, view, task, base);
                 self.must("broken_slots_use_the_budget", found);
+                self.must(
+                    "releases_wait_their_turn",
+                    releases_wait_their_turn::check(before, view, task, base),
+                );
                 self.check_placed(view, None, task);
             }
             Event::Updated { old: Object::Task(old), new: Object::Task(new) } => {

@@ -10,7 +10,7 @@ use swarm_types::meta::Annotations;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::{AttachmentSpec, NetworkSpec, SubnetSpec};
 use swarm_types::node::{Availability, Role};
-use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::service::{Dependency, Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
 
@@ -180,6 +180,9 @@ impl Sim {
         let mut spec = service(name, self.dice.below(7), image);
         if self.dice.below(6) == 0 {
             spec.mode = Mode::Global;
+        }
+        if name == "web" && self.dice.below(2) == 0 {
+            spec.depends_on = vec![Dependency { service: "db".into(), ..Dependency::default() }];
         }
         self.some_reach(&mut spec);
         spec.update.order =

@@ -6,4 +6,5 @@ mod rebalance;
 mod scenarios;
 mod schedule;
 mod seeds;
+mod stack_model;
 mod standby;

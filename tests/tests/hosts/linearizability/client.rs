@@ -107,6 +107,7 @@ impl Client {
             version: known.meta.unwrap().version,
             spec: Some(labelled(known.spec.unwrap(), Entry { value, ..from })),
             rollback: false,
+            rollback_to: 0,
         };
         let result = within(deadline, Box::pin(self.control.update_service(request))).await;
         self.record(called, Action::Update { key, from, value }, outcome(result));

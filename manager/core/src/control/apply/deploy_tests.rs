@@ -44,6 +44,7 @@ fn put(world: &Testbed, spec: &ServiceSpec) -> Command {
 fn commit(world: &mut Testbed, commands: &[Command]) -> Result<(), Denied> {
     let (mut draft, mut ids) = (Draft::new(world.view(), world.now), IdSource::new(Seed(world.now.0)));
     apply(&mut draft, commands, &mut Context { now: world.now, ids: &mut ids })?;
+    crate::control::history::record(&mut draft, &Default::default(), |_| 0);
     world.commit(&draft.into_transaction());
     Ok(())
 }
@@ -120,7 +121,7 @@ fn services_swap_ports_and_domains_and_roll_that_back() {
         let back = ["a", "b"].map(|name| stored(&world, name));
         commit(
             &mut world,
-            &back.map(|old| Command::RollBackService { id: old.id, version: old.meta.version }),
+            &back.map(|old| Command::RollBackService { id: old.id, version: old.meta.version, to: None }),
         )
         .unwrap();
         world.settle(MINUTE);
@@ -182,7 +183,8 @@ fn the_rollback_of_a_job_ends_with_its_run() {
         complete(&mut world, "init");
     }
     let job = stored(&world, "init");
-    commit(&mut world, &[Command::RollBackService { id: job.id, version: job.meta.version }]).unwrap();
+    commit(&mut world, &[Command::RollBackService { id: job.id, version: job.meta.version, to: None }])
+        .unwrap();
     world.settle(MINUTE);
     assert_eq!(result(&world, "init"), "in_progress");
     complete(&mut world, "init");
@@ -240,7 +242,10 @@ fn a_wait_that_cannot_end_fails_with_its_cause_and_continues_after_a_repair() {
             web.starts_with(&format!("dependency: web waits for service api to run, and {cause}")),
             "{web}"
         );
-        let repair = put(&world, &good);
+        // Without the number of a later deploy, this would be a rollback.
+        let mut repair = good.clone();
+        repair.annotations.labels.insert(swarm_types::meta::REVISION_LABEL.into(), "3".into());
+        let repair = put(&world, &repair);
         commit(&mut world, &[repair]).unwrap();
         assert_eq!(result(&world, "web"), "in_progress");
         world.settle(MINUTE);

@@ -13,7 +13,7 @@ use swarm_types::service::{Service, ServiceSpec};
 
 use super::Command;
 use crate::allocator::endpoint;
-use crate::control::resolve;
+use crate::control::{history, resolve};
 use crate::store::handover::released;
 use crate::store::{Draft, View};
 
@@ -34,9 +34,13 @@ fn change<'a>(view: &'a View, command: &'a Command) -> Option<Change<'a>> {
             }
             Change { holder: Some(holder), next: Some(next) }
         }
-        Command::RollBackService { id, .. } => {
+        Command::RollBackService { id, to, .. } => {
             let holder = view.service(id)?;
-            Change { holder: Some(holder), next: Some(Cow::Borrowed(holder.rollback_spec()?)) }
+            let next = match to {
+                Some(number) => Cow::Owned(history::restored(view, holder, *number).ok()?),
+                None => Cow::Borrowed(holder.rollback_spec()?),
+            };
+            Change { holder: Some(holder), next: Some(next) }
         }
         Command::RemoveService(name) => {
             Change { holder: Some(resolve::service(view, name).ok()?), next: None }

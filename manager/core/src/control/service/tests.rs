@@ -132,7 +132,7 @@ fn who_scales_during_an_update_still_returns_to_what_was_before_it() {
     let mut service = Service { spec: image("a", 2), ..Service::default() };
     change::replace_spec(&View::default(), &mut service, image("b", 2), Timestamp(1));
     let status = UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() };
-    service.update_status = Some(status);
+    (service.update_status, service.is_unproven) = (Some(status), true);
     change::replace_spec(&View::default(), &mut service, image("b", 5), Timestamp(1));
     assert_eq!(service.previous_spec.as_deref(), Some(&image("a", 5)));
     assert_eq!(service.spec, image("b", 5));

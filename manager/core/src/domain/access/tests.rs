@@ -209,7 +209,7 @@ fn a_rollback_keeps_the_restrictions_of_later_commands() {
     let open = spec("db", &["db.test", "old.test"], Some(""));
     deploy(&mut world, open.clone());
     deploy(&mut world, with_image(open, "bad"));
-    let mut paused = Service::clone(&stored(&world, "db"));
+    let mut paused = Service { is_unproven: true, ..Service::clone(&stored(&world, "db")) };
     paused.update_status.get_or_insert_default().state = UpdateState::Paused;
     world.change(|draft| assert!(draft.put_service(paused)));
     let closed =
@@ -234,7 +234,7 @@ fn a_rollback_keeps_later_restrictions_of_ports_that_replace_the_tasks() {
         let mut world = world();
         deploy(&mut world, host_port(Some(""), "good"));
         deploy(&mut world, host_port(Some(""), "bad"));
-        let mut paused = Service::clone(&stored(&world, "db"));
+        let mut paused = Service { is_unproven: true, ..Service::clone(&stored(&world, "db")) };
         paused.update_status.get_or_insert_default().state = UpdateState::Paused;
         world.change(|draft| assert!(draft.put_service(paused)));
         deploy(&mut world, host_port(sources, "bad"));
@@ -251,7 +251,7 @@ fn a_rollback_keeps_a_later_move_to_the_loopback_address() {
     deploy(&mut world, open.clone());
     let mut bad = with_image(open, "bad");
     deploy(&mut world, bad.clone());
-    let mut paused = Service::clone(&stored(&world, "db"));
+    let mut paused = Service { is_unproven: true, ..Service::clone(&stored(&world, "db")) };
     paused.update_status.get_or_insert_default().state = UpdateState::Paused;
     world.change(|draft| assert!(draft.put_service(paused)));
     bad.endpoint.ports[0].host_ip = Some([127, 0, 0, 1].into());

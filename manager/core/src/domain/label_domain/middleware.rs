@@ -157,7 +157,7 @@ pub(crate) fn needs_resolving(spec: &ServiceSpec) -> bool {
 }
 
 /// True if a service has Traefik labels, and domains that do not come from them.
-fn is_mixed(spec: &ServiceSpec) -> bool {
+pub(crate) fn is_mixed(spec: &ServiceSpec) -> bool {
     spec.domains.iter().any(|domain| !domain.is_from_label) && has_labels(spec)
 }
 

@@ -53,6 +53,12 @@ impl Search<'_> {
             if self.path.contains(&other.id) {
                 return Some((format!("{waits}: remove one dependency of this cycle"), TaskId::default()));
             }
+            if let Some(how) = waits_since(service).and_then(|since| dependency::withdrawal(other, since)) {
+                return Some((
+                    format!("{waits}, but {} {how}", other.spec.annotations.name),
+                    TaskId::default(),
+                ));
+            }
             if !self.seen.insert(other.id) {
                 return None;
             }
@@ -103,10 +109,17 @@ fn is_about_to_stop(service: &Service, failure: &RolloutFailure) -> bool {
         && policy.max_failure_permille == 0
 }
 
+/// Returns the time of the change that waits, if one does.
+fn waits_since(service: &Service) -> Option<Timestamp> {
+    let pending = service.pending.as_deref().filter(|pending| pending.is_open());
+    pending.map(|pending| pending.run.since).or(service.held_since())
+}
+
 /// Returns the services that hold back the change of this one, each with the text about the wait.
 fn awaited<'a>(view: &'a View, service: &'a Service, now: Timestamp) -> Vec<(&'a Arc<Service>, String)> {
-    let of = |spec: &'a ServiceSpec, spec_at| {
-        dependency::open(view, spec, spec_at)
+    let Some(since) = waits_since(service) else { return Vec::new() };
+    let of = |spec: &'a ServiceSpec| {
+        dependency::open(view, service, spec, since)
             .filter_map(|open| Some((view.service_by_name(&open.service)?, dependency::words(open))))
     };
     if let Some(pending) = service.pending.as_deref().filter(|pending| pending.is_open()) {
@@ -117,7 +130,7 @@ fn awaited<'a>(view: &'a View, service: &'a Service, now: Timestamp) -> Vec<(&'a
         let steps = steps.map(|other| {
             (other, format!("waits for the pre-deploy step of {}", other.spec.annotations.name))
         });
-        return if is_due { of(&pending.spec, dependency::PENDING).collect() } else { steps.collect() };
+        return if is_due { of(&pending.spec).collect() } else { steps.collect() };
     }
     let update = service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating);
     let is_held = |task: &Arc<Task>| {
@@ -125,9 +138,9 @@ fn awaited<'a>(view: &'a View, service: &'a Service, now: Timestamp) -> Vec<(&'a
             && task.status.state == TaskState::Pending
             && task.status.reason == TaskReason::WaitsForService
     };
-    let waits = of(&service.spec, service.spec_at).next().is_some()
+    let waits = of(&service.spec).next().is_some()
         && (view.tasks_of_service(&service.id).any(is_held)
             || update
                 .is_some_and(|status| Progress::read(view, service, status.started_at, now).has_outdated()));
-    if waits { of(&service.spec, service.spec_at).collect() } else { Vec::new() }
+    if waits { of(&service.spec).collect() } else { Vec::new() }
 }

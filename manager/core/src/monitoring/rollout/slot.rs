@@ -16,6 +16,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::{PATIENCE, Since};
+use crate::node::absence::is_away;
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::store::View;
@@ -80,7 +81,13 @@ pub(super) fn states(view: &View, service: &Service, since: Since, is_updating: 
                 since: Timestamp::ZERO,
                 is_beside: false,
             }),
-            Some(_) | None => state(&current, old.is_some(), since),
+            // The update does not pause for the successor of a task whose node is down.
+            Some(_) | None => match state(&current, old.is_some(), since) {
+                Some(State::Waits { failure, since, .. }) if old.is_some_and(|old| is_away(view, old)) => {
+                    Some(State::Waits { failure, since, is_beside: false })
+                }
+                other => other,
+            },
         }
     };
     tasks.chunk_by(|a, b| key_of(a) == key_of(b)).filter_map(state).collect()

@@ -38,7 +38,7 @@ pub(super) fn beginning(query: &Query<'_>, service: &Service, slot: &Slot, task:
         }
         finding.details.extend(restarts(task));
         finding.details.extend(memory_limit(old));
-        finding.remedies.extend(against_repetition(service, old));
+        finding.remedies.extend(against_repetition(query.view, service, old));
     }
     Some(finding)
 }
@@ -70,7 +70,7 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
             };
             let again =
                 || Remedy::new(format!("swarmctl service {verb} {}", service.spec.annotations.name), effect);
-            finding.remedies.push(against_repetition(service, task).unwrap_or_else(again));
+            finding.remedies.push(against_repetition(view, service, task).unwrap_or_else(again));
         }
     }
     Some(finding)
@@ -182,7 +182,7 @@ fn memory_limit(task: &Task) -> Option<String> {
 
 /// Returns the change that keeps the next task from ending as `old` did; none if the cause is in the program, or the service
 /// has changed since.
-fn against_repetition(service: &Service, old: &Task) -> Option<Remedy> {
+fn against_repetition(view: &View, service: &Service, old: &Task) -> Option<Remedy> {
     let limit = old.spec.resources.limits.memory_bytes;
     if old.spec_version != service.spec_version {
         None
@@ -193,7 +193,7 @@ fn against_repetition(service: &Service, old: &Task) -> Option<Remedy> {
         let step = remedy::update(service, "--restart-condition on-failure");
         Some(Remedy::new(step, "it runs once more, and is not restarted after exit code 0"))
     } else {
-        remedy::rollback(service)
+        remedy::rollback(view, service).filter(|_| service.is_paused())
     }
 }
 

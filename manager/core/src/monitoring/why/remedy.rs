@@ -11,6 +11,7 @@ use swarm_types::container::CONTAINER_LEVEL;
 use swarm_types::domain::Domain;
 use swarm_types::domain::rule::Rules;
 use swarm_types::id::NodeId;
+use swarm_types::meta::STACK_LABEL;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::Node;
@@ -20,6 +21,7 @@ use swarm_types::task::resources::{NANO_CPU, Resources};
 
 use super::trial::{Side, Solution, Step, Trial};
 use super::{Remedy, counted};
+use crate::control::history;
 use crate::control::resolve;
 use crate::scheduler::filter::{cpus, fits_forever};
 use crate::store::View;
@@ -166,12 +168,28 @@ pub(super) fn join(trial: &Trial<'_>, tasks: u64) -> Option<Remedy> {
     Some(Remedy::new(step, &starting(tasks, tasks)))
 }
 
-/// Returns the rollback of an update that has paused.
-pub(super) fn rollback(service: &Service) -> Option<Remedy> {
-    let is_paused = service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Paused);
-    let step = format!("swarmctl service rollback {}", service.spec.annotations.name);
-    (is_paused && service.rollback_spec().is_some())
-        .then(|| Remedy::new(step, "all tasks get the spec from before the update"))
+/// Returns the rollback of an update that has paused or waits in vain. That of a single service would leave the other
+/// services of a deploy ahead of it.
+pub(super) fn rollback(view: &View, service: &Service) -> Option<Remedy> {
+    let state = service.update_status.as_ref()?.state;
+    let previous =
+        service.rollback_spec().filter(|_| matches!(state, UpdateState::Paused | UpdateState::Updating))?;
+    let (labels, revision) = (&service.spec.annotations.labels, history::requested(service).revision());
+    let is_last_deploy = |stack: &&String| {
+        let mut own =
+            view.services().filter(|one| one.spec.annotations.labels.get(STACK_LABEL) == Some(stack));
+        revision > previous.revision().max(1) && own.all(|one| history::requested(one).revision() <= revision)
+    };
+    Some(match labels.get(STACK_LABEL).filter(is_last_deploy) {
+        Some(stack) => Remedy::new(
+            format!("swarmctl stack rollback {stack}"),
+            "all services get their specs from before the deploy",
+        ),
+        None => Remedy::new(
+            format!("swarmctl service rollback {}", service.spec.annotations.name),
+            "all tasks get the spec from before the update",
+        ),
+    })
 }
 
 /// Returns the update that leads a domain or a published port to the only port on which a task listens. There is none if the

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use swarm_types::node::Node;
 use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
@@ -17,6 +18,7 @@ use swarm_types::task::state::TaskState;
 use super::waiting::{self, runs, waits};
 use super::{Finding, MOST_SHOWN, Query, Topic, counted, remedy, task};
 use crate::monitoring::alert::wanted;
+use crate::monitoring::rollout::{self, Since};
 use crate::orchestrator::mode::belongs_on;
 use crate::orchestrator::slot::{Slot, key_of, on_node};
 use crate::scheduler::feasibility::no_room_for;
@@ -41,7 +43,7 @@ pub(super) fn findings(query: &Query<'_>, service: &Service) -> Vec<Finding> {
     }
     let mut found = vec![state];
     found.extend(release(view, service));
-    found.extend(update(view, service));
+    found.extend(update(query, service));
     let failure = rebalance::control::failure(view, &service.id, query.now);
     let paused = failure.map(|failure| format!("rebalancing has stopped: {}", failure.text));
     found.extend(paused.map(|text| Finding::new(Topic::State, &service.spec.annotations.name, text)));
@@ -82,8 +84,15 @@ fn closed_ports(query: &Query<'_>, service: &Service) -> Option<Finding> {
 }
 
 /// Returns the state of an update that has not completed.
-fn update(view: &View, service: &Service) -> Option<Finding> {
-    let status = service.update_status.as_ref()?;
+fn update(query: &Query<'_>, service: &Service) -> Option<Finding> {
+    let (view, status) = (query.view, service.update_status.as_ref()?);
+    if service.held_since().is_some()
+        && let Rollout::Failed(failure) = rollout::read(view, service, Since::change_of(service), query.now).0
+        && failure.cause == Cause::Dependency
+    {
+        let finding = Finding::new(Topic::Failed, &service.spec.annotations.name, failure.message);
+        return Some(Finding { remedies: Vec::from_iter(remedy::rollback(view, service)), ..finding });
+    }
     let topic = match status.state {
         UpdateState::Completed => return None,
         UpdateState::Paused | UpdateState::RollbackPaused => Topic::Failed,
@@ -105,7 +114,7 @@ fn update(view: &View, service: &Service) -> Option<Finding> {
             .details
             .extend(last.map(|task| format!("{}: {}", super::task_name(view, task), task.status.err)));
     }
-    finding.remedies.extend(remedy::rollback(service));
+    finding.remedies.extend(remedy::rollback(view, service).filter(|_| topic == Topic::Failed));
     Some(finding)
 }
 

@@ -9,6 +9,7 @@
 //! that take part in the same networks; and its own settings.
 
 mod batch;
+mod domains;
 mod keys;
 mod part;
 mod standalone;
@@ -98,7 +99,9 @@ impl Networks {
         self.topology.observe(event);
         let concerns = |object: &Object| match object {
             Object::Cluster(_) | Object::Data(_) => true,
-            Object::Service(service) => !service.spec.domains.is_empty(),
+            Object::Service(service) => {
+                !service.spec.domains.is_empty() || crate::domain::former::removed(service).next().is_some()
+            }
             Object::Node(_) | Object::Network(_) | Object::Task(_) | Object::Volume(_) => false,
         };
         self.certificates_due |= concerns(event.latest()) || event.before().is_some_and(concerns);

@@ -17,7 +17,8 @@ use swarm_types::time::Timestamp;
 use crate::control::service::{is_paused_or_rolled_back, without_sent};
 use crate::control::{Denied, admission};
 use crate::domain::label_domain;
-use crate::service::change::{Effect, Kind, Phase, effect, replace_spec};
+use crate::service::change::{self, Effect, Kind, Phase, effect, replace_spec};
+use crate::service::release::hold_from;
 use crate::store::{Draft, View};
 
 fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
@@ -40,10 +41,15 @@ pub(crate) fn first(spec: &ServiceSpec, now: Timestamp) -> Option<Box<PendingRel
 /// Handles an update with an admitted spec. Returns true if that is all, false if the service is to get the spec now.
 ///
 /// # Errors
-/// Fails if another release is pending, and the update neither repeats it nor scales the service.
-pub(crate) fn defer(service: &mut Service, spec: &ServiceSpec, now: Timestamp) -> Result<bool, Denied> {
-    if service.has_open_release() {
-        return amend(service, spec);
+/// Fails if another release is pending, and the update cannot repeat, scale or replace it.
+pub(crate) fn defer(
+    view: &View,
+    service: &mut Service,
+    spec: &ServiceSpec,
+    now: Timestamp,
+) -> Result<bool, Denied> {
+    if service.has_open_release() && amend(view, service, spec, now)? {
+        return Ok(true);
     }
     let is_first = service.is_unreleased();
     let is_release = is_first || spec.task != service.spec.task;
@@ -60,26 +66,37 @@ pub(crate) fn defer(service: &mut Service, spec: &ServiceSpec, now: Timestamp) -
     Ok(has_step && !is_first)
 }
 
-/// Handles an update while a release is pending: two steps of a service never run at once.
-fn amend(service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
+/// Handles an update while a release is pending. Returns false if the update replaces that release.
+fn amend(view: &View, service: &mut Service, spec: &ServiceSpec, now: Timestamp) -> Result<bool, Denied> {
     let Some(pending) = &mut service.pending else { return Ok(false) };
     let kind = match Kind::of(&service.spec, spec) {
         Kind::Scale => Kind::Scale,
         _ if repeats(pending, spec) => Kind::Repeat,
-        // Compared with the pending release, the present spec is another one.
-        Kind::Repeat => Kind::Release,
-        kind @ (Kind::Settings | Kind::Release) => kind,
+        _ if spec.revision() != service.spec.revision() => Kind::Release,
+        // Such a command, a restart included, is based on the present spec, and does not mean to drop the release.
+        _ if spec.task.is_same_release(&service.spec.task) => Kind::Settings,
+        kind @ (Kind::Repeat | Kind::Settings | Kind::Release) => kind,
     };
-    match effect(Phase::Pending, kind) {
+    let awaited = pending.awaits.iter().filter_map(|id| view.service(id)?.pending.as_deref());
+    let is_migrating = awaited.chain([&**pending]).any(|one| one.run.state == RunState::Running);
+    match effect(if is_migrating { Phase::Migrating } else { Phase::Pending }, kind) {
+        Effect::Supersede => {
+            abandon(service, RunState::Cancelled, "the release was replaced".into(), now);
+            return Ok(false);
+        }
         Effect::Amend => (pending.spec.mode, service.spec.mode) = (spec.mode, spec.mode),
         Effect::Keep => {
             pending.spec = spec.clone();
             pending.awaited_failure.clear();
+            // It waits for the dependencies as they are now.
+            if pending.run.state == RunState::Waiting {
+                pending.run.since = now;
+            }
             if pending.is_first {
                 service.spec = spec.clone();
             }
         }
-        Effect::Reject | Effect::Replace | Effect::Supersede => {
+        Effect::Reject | Effect::Replace => {
             let name = &service.spec.annotations.name;
             return Err(Denied::Precondition(format!(
                 "service {name} has a pending release ({}): wait for it, or cancel it with `swarmctl service rollback {name}`",
@@ -88,6 +105,24 @@ fn amend(service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
         }
     }
     Ok(true)
+}
+
+/// Fails the releases that await the step of a service, if a command has replaced its release and not `deployed` them too.
+pub(crate) fn fail_awaiting(draft: &mut Draft, id: &ServiceId, deployed: &[ServiceId]) {
+    let Some((old, new)) = draft.base().service(id).cloned().zip(draft.service(id).cloned()) else { return };
+    if !old.has_open_release() || old.newest_spec().task == new.newest_spec().task {
+        return;
+    }
+    let view = View::clone(draft);
+    for other in view.services().filter(|other| other.has_open_release() && !deployed.contains(&other.id)) {
+        let mut other = Service::clone(other);
+        let Some(pending) = other.pending.as_mut().filter(|pending| pending.awaits.contains(id)) else {
+            continue;
+        };
+        pending.awaited_failure =
+            format!("the release of {} in the same deploy was replaced", old.spec.annotations.name);
+        draft.put_service(other);
+    }
 }
 
 /// True if the spec requests the pending release again. Each deploy of a stack has another number in its labels. Other labels
@@ -194,12 +229,20 @@ pub(crate) fn refresh_data(view: &View, service: &Service, task: &mut TaskSpec) 
 pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
     let mut service = service.clone();
     let Some(mut pending) = service.pending.take().filter(|pending| !pending.is_first) else {
+        hold_from(&mut service, Timestamp::ZERO);
         return Ok(service);
     };
     refresh_data(draft, &service, Arc::make_mut(&mut pending.spec.task))?;
     admission::admit(draft, &service.id, &mut pending.spec)?;
     let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
+    let version = service.spec_version;
     replace_spec(draft, &mut service, pending.spec.clone(), draft.now());
+    // A step has waited for the dependencies already.
+    change::join_deploy(
+        &mut service,
+        version,
+        if pending.has_step { Timestamp::ZERO } else { pending.run.since },
+    );
     if had_failed {
         service.update_status = None;
     }
@@ -225,6 +268,7 @@ pub(crate) fn join_deploy(draft: &mut Draft, changed: &[ServiceId]) -> Result<()
         pending.is_some_and(|pending| pending.has_step && pending.is_open())
     };
     let steps: Vec<ServiceId> = changed.iter().copied().filter(has_step).collect();
+    changed.iter().for_each(|id| fail_awaiting(draft, id, changed));
     if steps.is_empty() {
         return Ok(());
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::meta::{Annotations, Labels};
+use swarm_types::service::ServiceSpec;
 use swarm_types::service::pre_deploy::PreDeploy;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Dependency, Mode};

@@ -6,6 +6,7 @@
 //! Start:   [`fail`].
 
 use swarm_types::meta::REVISION_LABEL;
+use swarm_types::service::release::Release;
 use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::policy::FailureAction;
 use swarm_types::task::state::TaskState;
@@ -15,6 +16,7 @@ use super::status::{is_rollback, put_status};
 use super::{Next, Progress};
 use crate::context::Context;
 use crate::control::{admission, stack_limit};
+use crate::domain::former;
 use crate::orchestrator::new_task::set_desired;
 use crate::plan::Plan;
 use crate::reason::Reason;
@@ -64,6 +66,8 @@ pub(super) fn fail(
         false => (UpdateState::Paused, "update"),
     };
     let message = format!("{word} paused due to {why}");
+    // This also applies to a template that worked before, such as that of a rollback.
+    let service = &Service { is_unproven: true, ..service.clone() };
     put_status(plan, service, UpdateStatus { state, started_at, completed_at: Timestamp::ZERO, message });
     Next::Nothing
 }
@@ -79,6 +83,7 @@ fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: Servic
         spec,
         previous_spec: None,
         is_unproven: false,
+        release: Some(Release::default()),
         spec_version: service.spec_version + 1,
         update_status: Some(status),
         ..service.clone()
@@ -86,9 +91,11 @@ fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: Servic
     pre_deploy::control::note_rollback(&mut rolled, service.spec_version, ctx.now);
     let mut after = Draft::new(View::clone(plan), ctx.now);
     after.put_service(rolled.clone());
+    former::give_back(&mut after, service);
     // The sites of other services may use the middlewares in its labels.
     pre_deploy::control::follow_labels(&mut after);
     rolled.opened_by_rollback = crate::domain::access::warnings(after.base(), &after);
     plan.put_service(rolled, Reason::RollbackStarted);
+    former::give_back(plan.draft_mut(), service);
     pre_deploy::control::follow_labels(plan.draft_mut());
 }

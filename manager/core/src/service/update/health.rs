@@ -8,13 +8,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
+use swarm_types::task::origin::Cause;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::policy;
+use crate::node::absence::is_lost;
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, of_service};
 use crate::store::View;
@@ -58,12 +61,34 @@ pub(crate) fn is_broken(service: &Service, slot: &Slot, now: Timestamp) -> bool 
 pub(super) fn has_no_place(view: &View, slot: &Slot, task: &Task) -> bool {
     // The scheduler runs later in a pass. If this plan has changed the slot, the error may be about a task that has ended.
     let is_in_plan = |task: &Arc<Task>| task.meta.version > view.version();
+    let holds_place = |other: &Arc<Task>| {
+        other.status.state.consumes_resources()
+            && view.node(&other.node).is_some_and(|node| node.status.state != NodeState::Down)
+    };
     let status = &task.status;
     status.state == TaskState::Pending
         && !status.err.is_empty()
         && status.reason != TaskReason::WaitsForService
-        && !slot.tasks.iter().any(|other| other.is_live() && other.status.state >= TaskState::Assigned)
+        && !slot.tasks.iter().any(holds_place)
         && !slot.tasks.iter().any(is_in_plan)
+}
+
+/// True if the slot of an idle task is about to serve again with the last template that worked, as after a crash or a reboot.
+pub(super) fn recovers(service: &Service, task: &Task) -> bool {
+    // A global task on a lost node has no replacement, and the first task of a numbered slot has never served.
+    let returns =
+        if task.slot == 0 { !is_lost(task) } else { is_lost(task) || task.origin.cause != Cause::EmptySlot };
+    returns
+        && task.is_wanted()
+        && !waits_for_period(task)
+        && service.proven_spec().is_some_and(|proven| proven.task == task.spec)
+}
+
+/// True if the template of the service has wanted tasks, and none of them has a node.
+pub(super) fn is_untried(view: &View, service: &Service) -> bool {
+    let is_new = |task: &&Arc<Task>| task.is_wanted() && task.spec_version == service.spec_version;
+    let states = view.tasks_of_service(&service.id).filter(is_new).map(|task| task.status.state);
+    states.max().is_some_and(|state| state < TaskState::Assigned)
 }
 
 /// True if the template of the service has passed the monitoring period in every slot that a node can take.

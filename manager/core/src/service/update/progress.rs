@@ -18,7 +18,7 @@ use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::health::{failed, has_no_place, is_broken};
+use super::health::{failed, has_no_place, is_broken, is_untried, recovers};
 use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, of_service};
@@ -67,8 +67,10 @@ pub struct Progress {
 #[derive(Debug)]
 pub(super) struct Outdated {
     pub(super) old: Arc<Task>,
-    /// True if the task serves no clients: it can be replaced regardless of the parallelism.
+    /// True if the task serves no clients: it can be replaced regardless of the parallelism, unless it recovers.
     pub(super) is_idle: bool,
+    /// See [`recovers`].
+    pub(super) recovers: bool,
     /// See [`is_broken`].
     is_broken: bool,
     /// Relievers of the task, created because it must leave its node.
@@ -80,6 +82,7 @@ pub(super) struct Outdated {
 impl Outdated {
     fn new(
         view: &View,
+        service: &Service,
         old: &Arc<Task>,
         is_broken: bool,
         relievers: Vec<Arc<Task>>,
@@ -89,7 +92,8 @@ impl Outdated {
             || old.desired_state == TaskState::Ready
             || (is_broken && old.status.state != TaskState::Running)
             || is_away(view, old);
-        Outdated { old: old.clone(), is_idle, is_broken, relievers, failed: failed.cloned() }
+        let recovers = is_idle && !is_broken && recovers(service, old);
+        Outdated { old: old.clone(), is_idle, recovers, is_broken, relievers, failed: failed.cloned() }
     }
 }
 
@@ -114,13 +118,18 @@ impl Progress {
             progress.done &= given_up == 0;
             progress.held += given_up as u64;
         }
+        // A new task without a node uses no budget, so all slots would follow it while their hosts reboot.
+        if progress.outdated.iter().any(|slot| slot.recovers) && is_untried(view, service) {
+            progress.outdated.retain(|slot| !slot.recovers);
+            (progress.done, progress.held) = (false, progress.held + 1);
+        }
         // The orchestrator has yet to create some slots, whose tasks may fail.
         progress.done &= !matches!(service.spec.mode, Mode::Replicated { replicas } if active < replicas);
         // Slots in which the new template has failed come last, and before them those that are known to work.
         let previous = service.previous_spec.as_ref().map(|spec| &spec.task);
         progress.outdated.sort_by_cached_key(|slot| {
             let failed_at = slot.failed.as_ref().map(|task| task.status.applied_at);
-            (!slot.is_idle, failed_at, !slot.is_broken, previous == Some(&slot.old.spec))
+            (!slot.is_idle, slot.recovers, failed_at, !slot.is_broken, previous == Some(&slot.old.spec))
         });
         progress.done &= progress.outdated.is_empty() && progress.busy == 0 && progress.relieved.is_empty();
         progress
@@ -161,7 +170,9 @@ impl Progress {
                 }
                 if runs(&old) {
                     self.beside.push((old.clone(), new.clone()));
-                    self.look_for_room(view, new, watch, now);
+                    if !is_away(view, old) {
+                        self.look_for_room(view, new, watch, now);
+                    }
                     // Earlier tries have had their turn.
                     let turn = Turn { begun: vec![new], failure: None, beside_another: true, has_no_place };
                     return self.watch(service, &turn, new, now);
@@ -176,7 +187,8 @@ impl Progress {
             (Some(old), None) => {
                 let failed = slot.tasks.iter().filter(ours).rfind(has_failed).filter(|_| old.is_wanted());
                 let relievers = outdated().filter(relieves).cloned().collect();
-                let slot = Outdated::new(view, old, is_broken(service, slot, now), relievers, failed);
+                let slot =
+                    Outdated::new(view, service, old, is_broken(service, slot, now), relievers, failed);
                 self.add_outdated(service, slot, now);
             }
             (None, Some(new)) if new.meta.created_at >= started || is_started_by_update(new) => {

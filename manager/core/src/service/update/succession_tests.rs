@@ -307,7 +307,7 @@ fn an_update_takes_over_the_replacement_of_a_task_whose_node_has_returned() {
     world.set_state("w1", NodeState::Down);
     world.service(web("b").replicas(1).build());
     world.settle(MINUTE);
-    assert_eq!(world.update_of(&id), "none", "{}", world.tasks(&id));
+    assert_eq!(world.update_of(&id), "updating: update in progress", "{}", world.tasks(&id));
     world.set_state("w1", NodeState::Ready);
     world.settle(MINUTE);
     assert_eq!(world.view().task(&before[0]).unwrap().status.reason, TaskReason::Other);

@@ -17,7 +17,6 @@ use std::time::Duration;
 use swarm_types::defaults::SHUTDOWN_HANDOVER;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
-use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
 use swarm_types::task::state::TaskState;
@@ -199,18 +198,6 @@ fn relievers<'a>(slot: &'a Slot, task: &'a Task) -> impl DoubleEndedIterator<Ite
 
 fn ended_by_itself(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete)
-}
-
-/// Returns the service that the next task of this slot is created from. If the task of an update has just failed beside
-/// this one, it has this task's own spec: the update may be about to pause, and the old spec is known to work.
-pub(super) fn proven(view: &View, task: &Task, service: Arc<Service>) -> Arc<Service> {
-    let slot = Slot::read(view, &task.service, key_of(task));
-    if !relievers(&slot, task).any(|other| other.spec != task.spec && ended_by_itself(other)) {
-        return service;
-    }
-    let mut service = Arc::unwrap_or_clone(service);
-    (service.spec.task, service.spec_version) = (task.spec.clone(), task.spec_version);
-    Arc::new(service)
 }
 
 /// True if the task is a reliever whose predecessor still holds the slot: it leaves no history.

@@ -61,7 +61,7 @@ fn put(world: &Testbed, spec: ServiceSpec) -> Command {
 
 fn back(world: &Testbed) -> Command {
     let web = stored(world, "web");
-    Command::RollBackService { id: web.id, version: web.meta.version }
+    Command::RollBackService { id: web.id, version: web.meta.version, to: None }
 }
 
 /// Applies a command as the leader does. Returns the volumes that got a snapshot, and the number of outdated snapshots.

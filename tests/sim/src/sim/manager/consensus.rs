@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use swarm_manager_codec as codec;
 use swarm_manager_core::context::Context;
+use swarm_manager_core::control::history;
 use swarm_manager_core::leader::Input;
 use swarm_manager_core::store::Draft;
 use swarm_manager_raft::core::{EntryKind, Envelope, ReadState, Ready};
@@ -246,6 +247,7 @@ impl Sim {
             Err(denied) => self.answer(host, from, Answer::Denied(denied.to_string())),
             Ok(()) if draft.is_empty() => self.answer(host, from, Answer::Done),
             Ok(()) => {
+                history::record(&mut draft, &Default::default(), |_| 0);
                 let bytes = codec::encode(&draft.into_transaction());
                 let Some(running) = self.running(host) else { return };
                 running.batch.push((bytes.into(), Waiter::Write { from, command, attempts }));

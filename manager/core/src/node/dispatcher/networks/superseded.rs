@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_types::domain::is_port_of_domains;
+use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::id::ServiceId;
 use swarm_types::network::Network;
 use swarm_types::network::endpoint::{Port, PublishMode};
@@ -18,19 +18,22 @@ use swarm_types::node::Node;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::{Task, TaskSpec};
 
+use crate::domain::former::Former;
 use crate::service::change::differs_only_in_exposure;
 use crate::store::View;
 
 /// Ways to a service that only its older tasks have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Superseded {
-    /// The service, with the networks, aliases and ports of those tasks added.
+    /// The service, with the networks, aliases, ports and domains of those tasks added.
     service: Service,
     /// Specs of those tasks, if they have other ports or domains.
     specs: Vec<ServiceSpec>,
     /// Ports that the release has removed, and the clients that they admit.
     removed: Vec<Port>,
     sources: PortSources,
+    /// [`Former`] domains of those specs, on whose ports new tasks may not listen.
+    former: Vec<Domain>,
 }
 
 fn ingress_ports(spec: &ServiceSpec) -> impl Iterator<Item = &Port> {
@@ -62,6 +65,7 @@ fn is_free(view: &View, port: &Port) -> bool {
 /// Reads the entries of the changed `services` again, and those with `changed_tasks`. Adds the ones that differ to `services`.
 pub(super) fn refresh(
     view: &View,
+    former: &Former,
     all: &mut BTreeMap<ServiceId, Superseded>,
     changed_tasks: &BTreeSet<ServiceId>,
     services: &mut BTreeSet<ServiceId>,
@@ -70,7 +74,8 @@ pub(super) fn refresh(
     let others = all.keys().filter(|_| !services.is_empty());
     let due: BTreeSet<ServiceId> = others.chain(changed_tasks).chain(&*services).copied().collect();
     for id in due {
-        let now = view.service(&id).and_then(|service| Superseded::read(view, service));
+        let kept = former.kept.get(&id).map_or(&[][..], Vec::as_slice);
+        let now = view.service(&id).and_then(|service| Superseded::read(view, service, kept));
         if now.as_ref() != all.get(&id) {
             services.insert(id);
             all.remove(&id);
@@ -81,7 +86,7 @@ pub(super) fn refresh(
 
 impl Superseded {
     /// Returns none if all tasks are reached as the present spec says.
-    fn read(view: &View, stored: &Service) -> Option<Superseded> {
+    fn read(view: &View, stored: &Service, former: &[Domain]) -> Option<Superseded> {
         let (templates, now) = (templates(view, stored), &stored.spec);
         let previous = stored.previous_spec.as_deref().filter(|spec| templates.contains(&&spec.task));
         let earlier =
@@ -92,7 +97,7 @@ impl Superseded {
         let specs: Vec<ServiceSpec> = specs.filter(differs).cloned().collect();
         let attachments = templates.iter().flat_map(|template| &template.networks);
         let attachments: Vec<_> = attachments.filter(|old| !now.task.networks.contains(old)).collect();
-        if specs.is_empty() && attachments.is_empty() {
+        if specs.is_empty() && attachments.is_empty() && former.is_empty() {
             return None;
         }
         let mut service = stored.clone();
@@ -116,10 +121,15 @@ impl Superseded {
             .copied()
             .collect();
         service.endpoint.ports.extend(&removed);
+        service.spec.domains.extend_from_slice(former);
+        let has_old_tasks =
+            |domain: &&Domain| specs.iter().any(|spec| spec.domains.iter().any(|own| own.clashes(domain)));
+        let former = former.iter().filter(has_old_tasks).cloned().collect();
         Some(Superseded {
             service,
             specs,
             removed,
+            former,
             sources: known.map(|(_, sources)| sources).unwrap_or_default(),
         })
     }
@@ -157,12 +167,16 @@ impl Superseded {
         let ports = ingress_ports(now)
             .chain(&self.removed)
             .filter_map(|port| Some((port.target, own_port(port)?.target)));
-        let domains = now.domains.iter().filter_map(|domain| {
-            let own = own.domains.iter().find(|own| own.clashes(domain))?;
-            domain.target(exposed).zip(own.target(exposed))
-        });
+        let is_old = task.spec != now.task;
+        let domains = now.domains.iter().filter(|domain| is_old || !self.former.contains(domain)).filter_map(
+            |domain| {
+                let own = own.domains.iter().find(|own| own.clashes(domain))?;
+                domain.target(exposed).zip(own.target(exposed))
+            },
+        );
         let pairs: Vec<(u16, u16)> = ports.chain(domains).collect();
         let mut targets: BTreeMap<u16, u16> = self.removed.iter().map(|port| (port.target, 0)).collect();
+        targets.extend(self.former.iter().filter_map(|domain| Some((domain.target(exposed)?, 0))));
         targets.extend(pairs.iter().copied());
         // If the task has one target under several ports, the unchanged one decides.
         targets.retain(|target, _| !pairs.contains(&(*target, *target)));

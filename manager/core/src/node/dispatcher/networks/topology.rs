@@ -9,16 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::cluster::Cluster;
-use swarm_types::domain::Domain;
 use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_types::network::set::{NetworkChange, NetworkPart, Peer, ServiceEndpoint, TaskEndpoint};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
+use super::domains::Domains;
 use super::part::{is_placed, peer};
 use super::superseded::{self, Superseded};
 use crate::control::port_source;
-use crate::domain::label_domain::middleware;
 use crate::store::{Event, Object, View};
 
 /// One network as nodes see it.
@@ -45,8 +44,7 @@ pub(super) struct Topology {
     places: BTreeMap<TaskId, (NodeId, Vec<NetworkId>)>,
     /// Networks of the standalone containers of each node.
     pub(super) standalone: BTreeMap<NodeId, BTreeMap<TaskId, NetworkId>>,
-    /// Domains that [need resolving](middleware::needs_resolving), as nodes get them.
-    resolved: BTreeMap<ServiceId, Vec<Domain>>,
+    domains: Domains,
     superseded: BTreeMap<ServiceId, Superseded>,
     dirty: Dirty,
 }
@@ -59,8 +57,6 @@ struct Dirty {
     nodes: BTreeSet<NodeId>,
     /// Entries of [`Topology::superseded`] that may have changed.
     superseded: BTreeSet<ServiceId>,
-    /// True if the middlewares of the cluster have changed.
-    middlewares: bool,
 }
 
 /// Changes found by a refresh.
@@ -96,9 +92,9 @@ impl Topology {
 
     /// Marks the objects that an event concerns for the next refresh.
     pub(super) fn observe(&mut self, event: &Event) {
+        self.domains.observe(event);
         match event.latest() {
             Object::Cluster(cluster) => {
-                self.dirty.middlewares |= matches!(event.before(), Some(Object::Cluster(old)) if old.middlewares != cluster.middlewares);
                 // Alerts and orders of certificates change the cluster often, and no network depends on them.
                 let is_same = |old: &Cluster| old.spec == cluster.spec && old.key_epoch == cluster.key_epoch;
                 if !matches!(event.before(), Some(Object::Cluster(old)) if is_same(old)) {
@@ -170,8 +166,14 @@ impl Topology {
         for id in &std::mem::take(&mut dirty.networks) {
             self.refresh_network(view, id, &mut dirty, &mut delta);
         }
-        self.refresh_middlewares(view, &mut dirty);
-        superseded::refresh(view, &mut self.superseded, &dirty.superseded, &mut dirty.services);
+        self.domains.refresh(view, &mut dirty.services);
+        superseded::refresh(
+            view,
+            &self.domains.former,
+            &mut self.superseded,
+            &dirty.superseded,
+            &mut dirty.services,
+        );
         for id in &dirty.services {
             // The ports of a service determine on which networks nodes get its tasks, and its spec determines their
             // weights.
@@ -252,23 +254,8 @@ impl Topology {
         }
     }
 
-    /// Resolves the option `middleware=` again, and marks the services whose domains change by that. A middleware may refer to
-    /// any other service.
-    fn refresh_middlewares(&mut self, view: &View, dirty: &mut Dirty) {
-        let is_due = |id: &ServiceId| {
-            !self.resolved.is_empty()
-                || view.service(id).is_some_and(|s| middleware::needs_resolving(&s.spec))
-        };
-        if dirty.middlewares || dirty.services.iter().any(is_due) {
-            let now = middleware::served(view);
-            dirty.services.extend(now.keys().filter(|id| self.resolved.get(*id) != now.get(*id)));
-            self.resolved = now;
-        }
-    }
-
     fn refresh_service(&mut self, view: &View, id: &ServiceId, delta: &mut TopologyChange) {
         let service = view.service(id);
-        let is_resolved = service.is_some_and(|service| middleware::needs_resolving(&service.spec));
         for (network, net) in &mut self.networks {
             let stored = view.network(network);
             let mut now = stored.and_then(|network| match self.superseded.get(id) {
@@ -277,9 +264,9 @@ impl Topology {
             });
             if let Some((now, service)) = now.as_mut().zip(service) {
                 port_source::mark_allocated(&mut now.ports, &now.sources, &service.spec.endpoint.ports);
-            }
-            if let Some(now) = now.as_mut().filter(|now| is_resolved && !now.domains.is_empty()) {
-                now.domains = self.resolved.get(id).cloned().unwrap_or_default();
+                if !now.domains.is_empty() {
+                    now.domains = self.domains.of(service);
+                }
             }
             put_service(net, *network, *id, now, delta);
         }

@@ -1,0 +1,169 @@
+//! Release: records whether the template of a service is held and whether it has worked, and chooses that of each new task.
+//!
+//! Reads:   a service, its tasks, the services that it depends on.
+//! Writes:  Service.release, Service.is_unproven.
+//! Never:   takes a record back because tasks have crashed or were scaled away.
+//! Start:   [`template`], [`settle`].
+//!
+//! A new release is held until its dependencies are ready, and unproven until it has passed the monitoring period. Commands
+//! begin both states, and the update loop ends them.
+
+use std::sync::Arc;
+
+use swarm_types::id::ServiceId;
+use swarm_types::service::release::Release;
+use swarm_types::service::{Service, UpdateState};
+use swarm_types::task::{Task, TaskSpec};
+use swarm_types::time::Timestamp;
+
+use super::dependency;
+use super::update::{health, policy};
+use crate::control::history;
+use crate::control_loop::Wake;
+use crate::orchestrator::dirty::is_dirty;
+use crate::orchestrator::slot::{self, Slot};
+use crate::plan::Plan;
+use crate::reason::Reason;
+use crate::scheduler::filter::fits_forever;
+use crate::store::{SlotKey, View};
+
+/// Purpose of a new task.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Purpose<'a> {
+    /// The rollout has reached its slot.
+    Rollout,
+    /// It replaces this task, which has ended or must leave its node.
+    Replace(&'a Task),
+    /// It belongs to the same scheduled run as this task.
+    Join(&'a Task),
+    /// It fills a slot without a task.
+    Fill,
+}
+
+/// Returns the template of a new task, and its version.
+pub(crate) fn template(
+    view: &View,
+    service: &Service,
+    key: SlotKey,
+    purpose: Purpose<'_>,
+) -> (Arc<TaskSpec>, u64) {
+    let is_blocked = || service.is_paused() || dependency::not_ready(view, service).is_some();
+    let earlier = match purpose {
+        Purpose::Rollout => None,
+        Purpose::Join(other) => Some((&other.spec, other.spec_version)),
+        Purpose::Replace(old) => {
+            // A scheduled job has no rollout, so its next attempt gets a correction.
+            let is_retry = service.is_scheduled() && !old.is_live();
+            (is_dirty(view, old, service) && !is_retry || is_blocked())
+                .then_some((&old.spec, old.spec_version))
+        }
+        Purpose::Fill => fallback(view, service).filter(|(spec, _)| {
+            // The slot of a global service is empty while its node is drained or reboots.
+            let is_unreached = || {
+                key.slot == 0
+                    && !service.is_scheduled()
+                    && Slot::read(view, &service.id, key).newest().is_some_and(|last| last.spec == **spec)
+            };
+            view.node(&key.node).is_none_or(|node| fits_forever(spec, node))
+                && (is_blocked() || is_unreached())
+        }),
+    };
+    let (spec, version) = earlier.unwrap_or((&service.spec.task, service.spec_version));
+    (Arc::clone(spec), version)
+}
+
+/// Returns the last template that worked and its version, if empty slots may get it. A job would repeat finished work.
+fn fallback<'a>(view: &View, service: &'a Service) -> Option<(&'a Arc<TaskSpec>, u64)> {
+    let version = service.release.map(|release| release.fallback_version).filter(|version| *version != 0)?;
+    let spec = service.proven_spec().filter(|spec| !spec.mode.is_job() || service.is_scheduled())?;
+    history::missing(view, spec).is_empty().then_some((&spec.task, version))
+}
+
+/// Returns the reason why tasks with this template and version may not start yet; none if they may.
+pub(crate) fn hold(view: &View, service: &Service, spec: &TaskSpec, version: u64) -> Option<String> {
+    let why = dependency::not_ready(view, service)?;
+    let is_proven = service.proven_spec().is_some_and(|proven| *proven.task == *spec);
+    (!is_proven && !has_started(view, service, spec, version)).then_some(why)
+}
+
+/// True if a task has run with the template. For a job, each version is another run.
+pub(super) fn has_started(view: &View, service: &Service, spec: &TaskSpec, version: u64) -> bool {
+    view.tasks_of_service(&service.id).any(|task| {
+        let has_run = !task.status.running_since.is_zero();
+        has_run && (task.spec_version == version || !spec.job && task.is_wanted() && *task.spec == *spec)
+    })
+}
+
+/// Lets the template wait for the versions that the dependencies of the service have at this time.
+pub(crate) fn hold_from(service: &mut Service, since: Timestamp) {
+    let since = if service.spec.depends_on.is_empty() { Timestamp::ZERO } else { since };
+    service.release.get_or_insert_default().held_since = since;
+}
+
+/// Records that a release may start, or has worked. Returns none if both are so, or else when to check without an event.
+pub(super) fn settle(plan: &mut Plan, id: &ServiceId, now: Timestamp) -> Option<Wake> {
+    let is_open = |service: &Service| service.is_unproven || service.release != Some(Release::default());
+    let stored = plan.service(id).filter(|service| is_open(service) && !service.is_unreleased())?.clone();
+    let mut service = Service::clone(&stored);
+    adopt(plan, &mut service);
+    if service.held_since().is_some()
+        && (dependency::not_ready(plan, &service).is_none() || is_rolled_out(plan, &service))
+    {
+        hold_from(&mut service, Timestamp::ZERO);
+        // Tasks that failed while a dependency was down do not count against the update.
+        if let Some(status) =
+            service.update_status.as_mut().filter(|status| status.state == UpdateState::Updating)
+            && stored.release.is_some()
+        {
+            status.started_at = now;
+        }
+    }
+    service.is_unproven = service.is_unproven && !health::works(plan, &service, now);
+    if !service.is_unproven && service.held_since().is_none() {
+        service.release = Some(Release::default());
+    }
+    let running =
+        plan.tasks_of_service(id).filter(|task| task.is_live() && !task.status.running_since.is_zero());
+    let monitored = running.map(|task| task.status.running_since.plus(policy(&service).watch()));
+    let wake =
+        is_open(&service).then(|| monitored.filter(|at| *at > now).min().map_or(Wake::Never, Wake::At));
+    // An upgrade does not rewrite the services that are at rest.
+    let record = |service: &Service| (service.is_unproven, service.release.unwrap_or_default());
+    if record(&service) != record(&stored) {
+        plan.put_service(service, Reason::ReleaseRecorded);
+    }
+    wake
+}
+
+/// True if the template has run, and no slot has another: nothing is left to hold.
+fn is_rolled_out(view: &View, service: &Service) -> bool {
+    let is_current =
+        |slot: Slot| slot.wanted().chain(slot.spent()).all(|task| !is_dirty(view, task, service));
+    has_started(view, service, &service.spec.task, service.spec_version)
+        && slot::of_service(view, &service.id).all(is_current)
+}
+
+/// Derives the records of a service that an older manager has written from its status and its tasks.
+pub(super) fn adopt(view: &View, service: &mut Service) {
+    if service.release.is_some() {
+        return;
+    }
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let tasks = || view.tasks_of_service(&service.id);
+    let is_unfinished = service.is_paused() || state == Some(UpdateState::Updating);
+    let previous = service.rollback_spec().map(|spec| &spec.task).filter(|task| **task != service.spec.task);
+    let is_unproven = service.is_unproven || is_unfinished && previous.is_some();
+    let old = tasks().find(|task| is_unproven && previous == Some(&task.spec));
+    let fallback_version = old.map_or(0, |task| task.spec_version);
+    let is_first_start = tasks().next().is_some() && tasks().all(|task| task.status.running_since.is_zero());
+    let may_wait = state == Some(UpdateState::Updating) || state.is_none() && (is_unproven || is_first_start);
+    let since = history::first_at(service, |task| task.is_same_release(&service.spec.task));
+    (service.is_unproven, service.release) =
+        (is_unproven, Some(Release { fallback_version, ..Release::default() }));
+    if may_wait {
+        hold_from(service, since);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,130 @@
+//! The stack model: one team's stack on the control loops, with sequences of everyday commands and faults.
+//!
+//! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs` what must
+//! hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
+#![allow(clippy::unwrap_used)]
+
+mod client;
+mod file;
+mod rules;
+mod step;
+mod world;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::panic::catch_unwind;
+use std::time::Duration;
+
+use file::{File, Variant};
+use rules::Observer;
+use step::Step;
+use swarm_types::id::{IdSource, Seed};
+use world::World;
+
+/// Time in which every change of the stack has a result.
+const SETTLED: Duration = Duration::from_secs(120);
+
+struct Model {
+    world: World,
+    /// The file of the last deploy, and the last one that has converged.
+    file: File,
+    good: File,
+    seen: Observer,
+    /// Time that passes after the present step.
+    pause: Duration,
+    /// Steps so far, for the message of a failure.
+    log: Vec<String>,
+}
+
+impl Model {
+    fn new(variant: Variant) -> Model {
+        let file = File::first(variant);
+        let (world, seen) = (World::new(variant.fails_after), Observer::default());
+        let mut model = Model { world, good: file.clone(), file, seen, pause: SETTLED, log: Vec::new() };
+        model.take(("first deploy", step::deploy_last_good), SETTLED);
+        model
+    }
+
+    fn take(&mut self, (name, run): Step, pause: Duration) {
+        self.log.push(format!("{name} ({pause:?})"));
+        self.pause = pause;
+        run(self);
+        self.wait(pause);
+    }
+
+    /// Lets time pass, and checks each change of the store.
+    fn wait(&mut self, time: Duration) {
+        let end = self.world.now.plus(time);
+        for _ in 0..10_000 {
+            let before = self.world.view();
+            let Some(events) = self.world.advance(end) else { return self.check_state() };
+            self.check_commit(&before, &events);
+        }
+        self.check(false, "the loops come to rest");
+    }
+
+    #[track_caller]
+    fn check(&self, holds: bool, rule: &str) {
+        assert!(holds, "{rule}\n{:?}\n{}\n{}", self.file.variant, self.log.join("; "), self.world);
+    }
+
+    fn finish(mut self) {
+        self.take(("activate all nodes", step::activate), Duration::from_secs(3));
+        while self.is_step_running() {
+            self.wait(Duration::from_secs(1));
+        }
+        self.take(("last good file", step::deploy_last_good), SETTLED);
+        self.take(("scale to 3", |model| step::scale(model, 3)), SETTLED);
+        self.check(self.has_converged(), "the good file converges");
+        let names = self.world.served();
+        self.check(names == [self.file.domain.clone()], &format!("only its domain is served\n{names:?}"));
+    }
+}
+
+/// Runs the numbered sequences, and lists the first ones that break each rule.
+fn run_all(numbers: Range<u64>, run: fn(u64)) {
+    assert!(!numbers.is_empty());
+    let mut broken: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+    for number in numbers {
+        let Err(panic) = catch_unwind(|| run(number)) else { continue };
+        let rule = panic.downcast_ref::<String>().and_then(|text| text.lines().next()).unwrap_or("a panic");
+        let numbers = broken.entry(rule.to_owned()).or_default();
+        numbers.extend((numbers.len() < 10).then_some(number));
+    }
+    assert!(broken.is_empty(), "broken rules: {broken:?}");
+}
+
+fn pick<T: Copy>(all: &[T], number: u64) -> T {
+    all[usize::try_from(number % all.len() as u64).unwrap()]
+}
+
+#[test]
+fn seeded_sequences_keep_the_rules() {
+    let seeds = std::env::var("MODEL_SEEDS").unwrap_or_else(|_| "0..300".into());
+    let (from, to) = seeds.split_once("..").expect("MODEL_SEEDS is A..B");
+    run_all(from.parse().unwrap()..to.parse().unwrap(), |seed| {
+        let mut random = IdSource::new(Seed(seed));
+        let mut model = Model::new(Variant::of(seed));
+        for _ in 0..3 + random.below(6) {
+            let seconds = [1, 8, 27, 36].map(Duration::from_secs);
+            let pause = if random.below(2) == 0 { SETTLED } else { pick(&seconds, random.next_u64()) };
+            model.take(pick(step::ALL, random.next_u64()), pause);
+        }
+        model.finish();
+    });
+}
+
+#[test]
+#[ignore = "takes minutes: cargo xtask prove stacks/model"]
+fn all_three_steps_keep_the_rules() {
+    const COUNT: u64 = step::ALL.len() as u64;
+    // Each sequence runs with both kinds of migration. The other settings vary between them.
+    run_all(0..2 * COUNT.pow(3), |number| {
+        let others = Variant::of(IdSource::new(Seed(number)).next_u64());
+        let mut model = Model::new(Variant { has_step: number % 2 == 1, ..others });
+        for place in 0..3 {
+            model.take(pick(step::ALL, number / 2 / COUNT.pow(place)), SETTLED);
+        }
+        model.finish();
+    });
+}

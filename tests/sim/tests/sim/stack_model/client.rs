@@ -1,0 +1,113 @@
+//! The commands of `swarmctl` in the model: the same plans, without gRPC.
+
+use std::sync::Arc;
+
+use swarm_manager_core::control::apply::{Command, NamedNetworks, Safeguards, apply};
+use swarm_manager_core::control::{history, service};
+use swarm_manager_core::monitoring::rollout::{self, Since};
+use swarm_manager_core::monitoring::why::Query;
+use swarm_stack::StackService;
+use swarm_stack::plan::{Cluster, Return, Step, last_deploy, last_good, plan, way_back};
+use swarm_types::service::rollout::{Cause, Rollout};
+use swarm_types::service::{Service, ServiceSpec};
+
+use super::file::{File, STACK};
+use super::world::World;
+
+fn named(service: StackService) -> NamedNetworks {
+    NamedNetworks { spec: service.spec, networks: service.networks, safeguards: Safeguards::default() }
+}
+
+fn command(step: Step) -> Command {
+    match step {
+        Step::CreateNetwork(spec) => Command::CreateNetwork(spec),
+        Step::CreateVolume(spec) | Step::UpdateVolume(spec, _) => Command::CreateVolume(spec),
+        Step::CreateData(kind, spec) => Command::CreateData(kind, spec),
+        Step::UpdateData { kind, spec, remove_labels, .. } => {
+            let (name, put_labels) = (spec.annotations.name, spec.annotations.labels);
+            Command::UpdateData { kind, name, content: Some(spec.content), put_labels, remove_labels }
+        }
+        Step::CreateService(new) => Command::CreateService(named(*new)),
+        Step::UpdateService { old, new, .. } | Step::RetryService { old, new } => {
+            Command::UpdateService { id: old.id, version: old.meta.version, spec: named(*new) }
+        }
+        Step::RemoveService(old) => Command::RemoveService(old.id.to_string()),
+        Step::RemoveData(kind, name) => Command::RemoveData(kind, name),
+        Step::RemoveNetwork(name) => Command::RemoveNetwork(name),
+    }
+}
+
+fn owned<'a, T: Clone + 'a>(all: impl Iterator<Item = &'a Arc<T>>) -> Vec<T> {
+    all.map(|one| T::clone(one)).collect()
+}
+
+impl World {
+    pub(super) fn result(&self, service: &Service) -> Rollout {
+        rollout::read(&self.view(), service, Since::change_of(service), self.now).0
+    }
+
+    fn cluster(&self) -> Cluster {
+        let view = self.view();
+        let mut cluster = Cluster {
+            networks: owned(view.networks()),
+            volumes: owned(view.volumes()),
+            data: owned(view.data().filter(|data| !data.is_superseded)),
+            services: owned(view.services()),
+            ..Cluster::default()
+        };
+        for service in &mut cluster.services {
+            if matches!(self.result(service), Rollout::Failed(failure) if failure.cause == Cause::NotRestarted)
+            {
+                cluster.given_up.insert(service.spec.annotations.name.clone());
+            }
+            service.versions = history::list(&view, service).unwrap();
+        }
+        cluster
+    }
+
+    /// `stack deploy --prune --detach`. True if it counts as a new deploy.
+    pub(super) fn deploy(&mut self, file: &File) -> Result<bool, String> {
+        let plan = plan(&file.specs(), &self.cluster(), true).map_err(|missing| missing.join("\n"))?;
+        let defers = plan.defers_removals();
+        let steps = plan.steps.into_iter().filter(|step| !(defers && step.is_removal()));
+        let commands: Vec<Command> = steps.map(command).collect();
+        self.command(|draft, ctx| apply(draft, &commands, ctx)).map(|()| plan.is_new_deploy)
+    }
+
+    /// `stack rollback`.
+    pub(super) fn roll_back_stack(&mut self) -> Result<(), String> {
+        let cluster = self.cluster();
+        let good = last_good(STACK, &cluster, last_deploy(STACK, &cluster));
+        let back = |old: &Service, to| Command::RollBackService { id: old.id, version: old.meta.version, to };
+        let commands = way_back(STACK, &cluster, good)?.into_iter().map(|step| match step {
+            Return::RollBack(old) => back(old, None),
+            Return::Restore(old, number) => back(old, Some(number)),
+            Return::Remove(old) => Command::RemoveService(old.id.to_string()),
+        });
+        let commands: Vec<Command> = commands.collect();
+        self.command(|draft, ctx| apply(draft, &commands, ctx))
+    }
+
+    /// `service rollback`.
+    pub(super) fn roll_back(&mut self, name: &str) -> Result<(), String> {
+        let old = self.service(name).ok_or("no such service")?;
+        self.command(|draft, _| service::rollback(draft, &old.id, old.meta.version))
+    }
+
+    /// `service update`.
+    pub(super) fn update(&mut self, name: &str, edit: impl FnOnce(&mut ServiceSpec)) -> Result<(), String> {
+        let old = self.service(name).ok_or("no such service")?;
+        let mut spec = old.spec.clone();
+        edit(&mut spec);
+        self.command(|draft, _| service::update(draft, &old.id, old.meta.version, spec))
+    }
+
+    /// Returns the first rollback that `why` advises for a service.
+    pub(super) fn remedy(&self) -> Option<String> {
+        let view = self.view();
+        let query = Query { view: &view, now: self.now, reported: &|_| None, problems: &[] };
+        let remedies =
+            view.services().flat_map(|service| query.service(service)).flat_map(|found| found.remedies);
+        remedies.flat_map(|remedy| remedy.steps).find(|step| step.contains(" rollback "))
+    }
+}

@@ -1,0 +1,127 @@
+//! The team's stack file. The name of an image says whether it works, and its tag is the number of its release.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use swarm_stack::{Choice, Source, StackSpec};
+
+pub(super) const STACK: &str = "app";
+pub(super) const SERVICES: [&str; 5] = ["db", "api", "migrate", "web", "job"];
+
+/// Images by the name of the service in the file.
+pub(super) type Images = BTreeMap<&'static str, String>;
+
+/// Settings that stay the same in one sequence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Variant {
+    /// True if the migration is a pre-deploy step of `web`, false if it is a service.
+    pub(super) has_step: bool,
+    pub(super) order: &'static str,
+    pub(super) action: &'static str,
+    /// Time for which a broken server tries to start.
+    pub(super) fails_after: Duration,
+}
+
+impl Variant {
+    pub(super) fn of(number: u64) -> Variant {
+        Variant {
+            has_step: number & 1 == 1,
+            order: if number & 2 == 0 { "stop-first" } else { "start-first" },
+            action: if number & 4 == 0 { "pause" } else { "rollback" },
+            fails_after: Duration::from_secs(if number & 8 == 0 { 0 } else { 20 }),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct File {
+    pub(super) variant: Variant,
+    pub(super) images: Images,
+    pub(super) domain: String,
+    /// Service that has the domain.
+    pub(super) holder: &'static str,
+    pub(super) has_secret: bool,
+}
+
+pub(super) fn is_good(image: &str) -> bool {
+    image.starts_with("good")
+}
+
+impl File {
+    pub(super) fn first(variant: Variant) -> File {
+        let images = SERVICES.map(|name| (name, format!("good-{name}:0"))).into();
+        File { variant, images, domain: "v0.test".into(), holder: "web", has_secret: true }
+    }
+
+    /// Returns the file of another release, in which one service may be broken. `db` and `api` change less often.
+    pub(super) fn release(&self, number: usize, broken: &str) -> File {
+        let mut file = self.clone();
+        for (name, image) in &mut file.images {
+            if *name == broken {
+                *image = format!("bad-{name}:{number}");
+            } else if !is_good(image) || !["db", "api"].contains(name) || number.is_multiple_of(2) {
+                *image = format!("good-{name}:{number}");
+            }
+        }
+        file
+    }
+
+    pub(super) fn is_good(&self) -> bool {
+        self.images.values().all(|image| is_good(image))
+    }
+
+    fn text(&self) -> String {
+        let [db, api, migrate, web, job] = SERVICES.map(|name| &self.images[name]);
+        let Variant { has_step, order, action, .. } = self.variant;
+        let failure = format!("update_config: {{failure_action: {action}}}");
+        let update = format!("update_config: {{failure_action: {action}, order: {order}}}");
+        let only = |holds: bool, text: &str| if holds { text.to_owned() } else { String::new() };
+        let [api_domain, web_domain] = ["api", "web"]
+            .map(|name| only(self.holder == name, &format!("x-domains: ['{}:80'],", self.domain)));
+        let step = only(has_step, &format!("x-pre_deploy: {{command: '{migrate}'}},"));
+        let migrated = only(!has_step, "migrate: {condition: service_completed_successfully},");
+        let needs = format!("{migrated} db: {{condition: service_healthy}}");
+        let migration = format!(
+            "migrate: {{image: '{migrate}', restart: 'no', depends_on: [db], deploy: {{{failure}}}}}"
+        );
+        let migration = only(!has_step, &migration);
+        let key = only(self.has_secret, "secrets: [key],");
+        let secrets = only(self.has_secret, "secrets: {key: {environment: KEY}}");
+        format!(
+            "
+services:
+  db: {{image: '{db}', volumes: ['data:/data'], deploy: {{{failure}}}}}
+  api: {{image: '{api}', {api_domain} deploy: {{replicas: 3, placement: {{max_replicas_per_node: 1}}, {update}}}}}
+  {migration}
+  web: {{image: '{web}', {web_domain} {step} {key} deploy: {{replicas: 3, {update}}},
+    depends_on: {{{needs}, api: {{condition: service_healthy}}}}}}
+  job: {{image: '{job}', {key} depends_on: {{{needs}}}, deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}}}
+volumes: {{data: }}
+{secrets}
+"
+        )
+    }
+
+    pub(super) fn specs(&self) -> StackSpec {
+        let loaded =
+            swarm_stack::load(&Choice { files: vec!["stack.yaml".into()], ..Choice::default() }, self);
+        let specs = swarm_stack::specs(&loaded, STACK, self);
+        specs.stack.unwrap_or_else(|| panic!("{:?} {:?}", loaded.errors, specs.errors))
+    }
+}
+
+impl Source for File {
+    fn read(&self, path: &str, _most: usize) -> io::Result<Vec<u8>> {
+        self.is_file(path).then(|| self.text().into_bytes()).ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+    fn variable(&self, name: &str) -> Option<String> {
+        (name == "KEY").then(|| "first".into())
+    }
+    fn folder(&self) -> String {
+        "/app".into()
+    }
+    fn is_file(&self, path: &str) -> bool {
+        path == "/app/stack.yaml"
+    }
+}

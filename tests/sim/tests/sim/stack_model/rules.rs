@@ -1,0 +1,210 @@
+//! The rules that hold at any time. They judge by what the team has deployed and what has run, not by the managers' records.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarm_manager_core::store::{Event, Object, SlotKey, View};
+use swarm_types::service::Mode;
+use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::rollout::{self, Rollout};
+use swarm_types::task::Task;
+use swarm_types::task::origin::Cause;
+use swarm_types::task::state::TaskState;
+
+use super::Model;
+use super::file::{File, Images, SERVICES, is_good};
+use super::world::{program, runs_once};
+
+/// Result of the last deploy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Outcome {
+    /// It may have been interrupted just before or just after its success.
+    #[default]
+    Open,
+    /// It has succeeded, or was undone.
+    Good,
+    Failed,
+}
+
+/// What the team has seen.
+#[derive(Default)]
+pub(super) struct Observer {
+    /// Images that have served, or done their work.
+    pub(super) worked: BTreeSet<String>,
+    /// Images to which `stack rollback` must return; none if that is open.
+    pub(super) target: Option<Images>,
+    /// True if the team has removed the secret, without which a rollback may be refused.
+    pub(super) has_lost_secret: bool,
+    deployed: Vec<File>,
+    outcome: Outcome,
+    /// Slots of `web` that a rollout has taken from a good image, and that have none now.
+    lost: BTreeSet<u64>,
+    /// Domain of the last good state, with its service and image.
+    site: Option<(String, &'static str, String)>,
+}
+
+impl Observer {
+    pub(super) fn note_rollback(&mut self, is_of_stack: bool) {
+        self.site = None;
+        if is_of_stack {
+            self.outcome = Outcome::Open;
+        }
+    }
+}
+
+impl Model {
+    pub(super) fn images(&self) -> Images {
+        let image = |name| Some((name, self.world.service(name)?.newest_spec().task.container.image.clone()));
+        SERVICES.into_iter().filter_map(image).collect()
+    }
+
+    pub(super) fn replicas(&self) -> u64 {
+        let Mode::Replicated { replicas } = self.world.service("web").unwrap().spec.mode else {
+            unreachable!()
+        };
+        replicas
+    }
+
+    pub(super) fn is_step_running(&self) -> bool {
+        let pending = self.world.service("web").and_then(|web| web.pending.clone());
+        pending.is_some_and(|pending| pending.run.state == RunState::Running)
+    }
+
+    /// True if the service has tasks, and its last change has succeeded.
+    pub(super) fn is_steady(&self, name: &str) -> bool {
+        !self.world.running(name).is_empty()
+            && self.world.result(&self.world.service(name).unwrap()) == Rollout::Succeeded
+    }
+
+    /// True if all services have the images of the file, and run them where a node is active.
+    pub(super) fn has_converged(&self) -> bool {
+        let active = self.world.view().nodes().filter(|node| node.takes_tasks()).count() as u64;
+        self.images().into_iter().all(|(name, image)| {
+            let running = self.world.running(name);
+            let wanted = match name {
+                "web" => self.replicas(),
+                "api" => active,
+                _ => u64::from(name == "db"),
+            };
+            let is_monitored =
+                |task: &Arc<Task>| self.world.now.since(task.status.running_since).as_secs() > 5;
+            let has_result = match self.world.result(&self.world.service(name).unwrap()) {
+                Rollout::Succeeded => true,
+                // A service that the deploy has left as it is keeps the result of its last change.
+                Rollout::Failed(failure) if failure.cause == rollout::Cause::RolledBack => true,
+                Rollout::Failed(failure) => {
+                    failure.cause == rollout::Cause::NoNode && name == "api" && active < 3
+                }
+                Rollout::InProgress => false,
+            };
+            image == self.file.images[name]
+                && (self.seen.worked.contains(&image) || name == "web")
+                && running.len() as u64 == wanted
+                && running.iter().all(|task| program(task) == image && is_monitored(task))
+                && has_result
+        })
+    }
+
+    /// `before`: the images until now.
+    pub(super) fn note_deploy(&mut self, file: File, is_new: bool, before: Images) {
+        let seen = &mut self.seen;
+        if is_new {
+            seen.target = match seen.outcome {
+                Outcome::Good => Some(before)
+                    .filter(|all| !seen.has_lost_secret && all.values().all(|one| seen.worked.contains(one))),
+                Outcome::Failed => seen.target.take(),
+                Outcome::Open => None,
+            };
+        }
+        if is_new || file.is_good() {
+            seen.outcome = Outcome::Open;
+        }
+        if file.is_good() {
+            seen.site = None;
+        }
+        seen.deployed.push(file.clone());
+        self.file = file;
+    }
+
+    pub(super) fn check_commit(&mut self, before: &View, events: &[Event]) {
+        for event in events {
+            let Some(Object::Task(task)) = event.now() else { continue };
+            let image = program(task);
+            if event.before().is_none() {
+                self.check_new_task(before, task);
+            }
+            if task.desired_state == TaskState::Running && task.status.state.consumes_resources() {
+                self.check_dependencies(image);
+            }
+            if task.status.state == if runs_once(task) { TaskState::Complete } else { TaskState::Running } {
+                self.seen.worked.insert(image.to_owned());
+            }
+            let has_failed = task.status.state == TaskState::Failed && !is_good(image);
+            if has_failed
+                && self.seen.outcome == Outcome::Open
+                && self.file.images.values().any(|own| own == image)
+            {
+                self.seen.outcome = Outcome::Failed;
+            }
+        }
+    }
+
+    fn check_new_task(&mut self, before: &View, task: &Task) {
+        let slot = before.tasks_of_slot(&task.service, SlotKey::of(task));
+        let own: Vec<&str> = slot.filter(|old| old.is_wanted()).map(|old| program(old)).collect();
+        if own.is_empty() || own.contains(&program(task)) || runs_once(task) {
+            return;
+        }
+        self.check(task.origin.cause == Cause::SpecChanged, "only the rollout moves a slot to another spec");
+        let tasks = self.world.tasks("web");
+        let is_broken = |task: &Arc<Task>| task.is_wanted() && !is_good(program(task));
+        self.seen.lost.retain(|slot| tasks.iter().any(|task| task.slot == *slot && is_broken(task)));
+        let last_good = self.seen.site.as_ref().is_some_and(|(.., image)| own == [image.as_str()]);
+        if program(task).starts_with("bad-web") && last_good {
+            self.seen.lost.insert(task.slot);
+            self.check(self.seen.lost.len() == 1, "a broken release takes no more slots than its budget");
+        }
+    }
+
+    fn check_dependencies(&self, image: &str) {
+        let needs: &[&str] = match image.split(['-', ':']).nth(1) {
+            Some("web") => &["db", "api", "migrate"],
+            // A new service does not wait for the pre-deploy step of another.
+            Some("job") if self.file.variant.has_step && image.ends_with(":0") => &["db"],
+            Some("job") => &["db", "migrate"],
+            Some("migrate") => &["db"],
+            _ => &[],
+        };
+        let since = self.seen.deployed.iter().skip_while(|file| file.images.values().all(|own| own != image));
+        let is_met = |name: &&str| since.clone().any(|file| self.seen.worked.contains(&file.images[name]));
+        // Old tasks of a server suffice for a later release whose deploy leaves its failed version as it is.
+        let is_earlier = |name: &&str| {
+            let mut pairs = since.clone().zip(since.clone().skip(1));
+            *name != "migrate"
+                && pairs.any(|(a, b)| a.has_secret != b.has_secret && a.images[name] == b.images[name])
+        };
+        self.check(
+            needs.iter().all(|name| is_met(name) || is_earlier(name)),
+            &format!("a release waits for its dependencies\n{image}"),
+        );
+    }
+
+    pub(super) fn check_state(&mut self) {
+        if self.file.is_good() && self.has_converged() {
+            let File { domain, holder, images, .. } = &self.file;
+            let is_there =
+                self.world.service(holder).unwrap().spec.domains.iter().any(|own| own.name == *domain);
+            self.seen.site = is_there.then(|| (domain.clone(), *holder, images[holder].clone()));
+            (self.seen.outcome, self.good) = (Outcome::Good, self.file.clone());
+        }
+        if let Some((domain, holder, image)) = &self.seen.site
+            && self.world.running(holder).iter().any(|task| program(task) == image)
+        {
+            self.check(self.world.served().contains(domain), "a name is served as long as an old task runs");
+        }
+        let view = self.world.view();
+        let mut needed =
+            view.tasks().filter(|task| task.is_wanted()).flat_map(|task| &task.spec.container.data);
+        self.check(needed.all(|data| view.data_object(&data.id).is_some()), "no task needs a removed secret");
+    }
+}

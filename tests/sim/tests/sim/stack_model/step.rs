@@ -1,0 +1,265 @@
+//! The steps of the model. Each one checks the rules about its own result.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_manager_core::control::data;
+use swarm_manager_core::node::absence::SHUT_DOWN;
+use swarm_manager_core::service::rebalance;
+use swarm_types::data::{Content, DataKind, DataObject};
+use swarm_types::id::NodeId;
+use swarm_types::node::{Availability, NodeState};
+use swarm_types::service::Mode;
+use swarm_types::task::state::TaskState;
+
+use super::file::{File, is_good};
+use super::world::{NODES, program};
+use super::{Model, SETTLED};
+
+pub(super) type Step = (&'static str, fn(&mut Model));
+
+pub(super) const ALL: &[Step] = &[
+    ("deploy", |model| deploy(model, release(model, ""))),
+    ("break db", |model| deploy(model, release(model, "db"))),
+    ("break migrate", |model| deploy(model, release(model, "migrate"))),
+    ("break web", |model| deploy(model, release(model, "web"))),
+    ("break api", |model| deploy(model, release(model, "api"))),
+    ("break job", |model| deploy(model, release(model, "job"))),
+    ("correct the file", correct),
+    ("last good file", deploy_last_good),
+    ("rename the domain", rename),
+    ("move the domain", move_domain),
+    ("stack rollback", roll_back_stack),
+    ("roll back web", |model| roll_back(model, "web")),
+    ("roll back a dependency", |model| {
+        let broken = ["db", "api"].into_iter().find(|name| !is_good(&model.file.images[name]));
+        roll_back(model, broken.unwrap_or("migrate"));
+    }),
+    ("type the remedy", type_remedy),
+    ("restart", restart),
+    ("scale to 0", |model| scale(model, 0)),
+    ("scale to 4 or 2", |model| scale(model, if model.replicas() == 4 { 2 } else { 4 })),
+    ("rotate the secret", rotate),
+    ("remove the secret", remove_secret),
+    ("crash", crash),
+    ("drain", drain),
+    ("lose a node", |model| set_state(model, spare_node(model), NodeState::Down)),
+    ("reboot", reboot),
+    ("rebalance", rebalance),
+    ("leader change", |model| model.world.elect()),
+];
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn release(model: &Model, broken: &str) -> File {
+    model.file.release(model.log.len(), broken)
+}
+
+fn deploy(model: &mut Model, file: File) {
+    let (is_busy, before) = (model.is_step_running(), model.images());
+    let is_new = match model.world.deploy(&file) {
+        Ok(is_new) => is_new,
+        Err(why) => return model.check(is_busy, &format!("a deploy is accepted unless a step runs\n{why}")),
+    };
+    model.note_deploy(file, is_new, before);
+    if model.pause == SETTLED && model.file.is_good() {
+        model.wait(SETTLED);
+        model.check(model.has_converged(), "a good deploy takes effect, also with a node out of service");
+    }
+}
+
+pub(super) fn deploy_last_good(model: &mut Model) {
+    deploy(model, model.good.clone());
+}
+
+/// Takes back only the broken image: the other services keep their new versions.
+fn correct(model: &mut Model) {
+    let mut file = model.file.clone();
+    for (name, image) in file.images.iter_mut().filter(|(_, image)| !is_good(image)) {
+        image.clone_from(&model.good.images[name]);
+    }
+    // The step belongs to the release of `web`.
+    if file.variant.has_step && file.images["web"] == model.good.images["web"] {
+        file.images.insert("migrate", model.good.images["migrate"].clone());
+    }
+    deploy(model, file);
+}
+
+/// The release fails. `correct` completes it.
+fn rename(model: &mut Model) {
+    deploy(model, File { domain: format!("v{}.test", model.log.len()), ..release(model, model.file.holder) });
+}
+
+/// The release of the new holder fails. A domain cannot move together with a pre-deploy step.
+fn move_domain(model: &mut Model) {
+    let stays = model.file.variant.has_step;
+    let holder = if model.file.holder == "web" && !stays { "api" } else { "web" };
+    deploy(model, File { holder, ..release(model, holder) });
+}
+
+fn roll_back_stack(model: &mut Model) {
+    let replicas = model.replicas();
+    let result = model.world.roll_back_stack();
+    if let Some(target) = &model.seen.target {
+        let rule = format!("`stack rollback` returns to the last good state\n{result:?} {target:?}");
+        model.check(model.images() == *target, &rule);
+    }
+    model.check(model.replicas() == replicas, "`stack rollback` keeps a manual scale");
+    if result.is_ok() {
+        model.seen.note_rollback(true);
+    }
+}
+
+fn roll_back(model: &mut Model, name: &str) {
+    let is_pending = model.world.service(name).is_some_and(|service| service.pending.is_some());
+    if model.world.roll_back(name).is_ok() {
+        model.seen.note_rollback(false);
+        let has_worked = model.seen.worked.contains(&model.images()[name]);
+        model.check(has_worked || is_pending, "a rollback returns to a spec that has worked");
+    }
+}
+
+fn type_remedy(model: &mut Model) {
+    let Some(remedy) = model.world.remedy() else { return };
+    model.log.push(remedy.clone());
+    match remedy.strip_prefix("swarmctl service rollback app_") {
+        Some(name) => {
+            model.check(is_good(&model.images()[name]), "the remedy of a failed deploy is `stack rollback`");
+            roll_back(model, name);
+        }
+        None if remedy == "swarmctl stack rollback app" => roll_back_stack(model),
+        None => model.check(false, "the model knows the remedy"),
+    }
+    model.check(model.world.remedy() != Some(remedy) || model.seen.has_lost_secret, "the remedy helps");
+}
+
+fn restart(model: &mut Model) {
+    let is_pending = model.world.service("web").unwrap().has_open_release();
+    let (was_steady, before) = (model.is_steady("web"), model.world.running("web"));
+    let result = model.world.update("web", |spec| Arc::make_mut(&mut spec.task).force_update += 1);
+    model.check(result.is_ok() || is_pending, "a restart is accepted");
+    if was_steady && model.pause == SETTLED && !model.file.variant.has_step {
+        model.wait(SETTLED);
+        let is_new = model.world.running("web").iter().all(|new| before.iter().all(|old| old.id != new.id));
+        model.check(is_new, "only new releases wait");
+    }
+}
+
+pub(super) fn scale(model: &mut Model, replicas: u64) {
+    let has_failed =
+        |model: &Model| model.world.tasks("web").iter().any(|t| t.status.state == TaskState::Failed);
+    let (had_failed, was) = (has_failed(model), model.replicas());
+    let result = model.world.update("web", |spec| spec.mode = Mode::Replicated { replicas });
+    model.check(result.is_ok() || was == replicas, "scaling is accepted");
+    model.wait(SECOND);
+    model.check(replicas > 0 || !had_failed || has_failed(model), "scaling down keeps failed tasks");
+}
+
+fn secret(model: &Model) -> Option<Arc<DataObject>> {
+    model.world.view().data_by_name(DataKind::Secret, "app_key").cloned()
+}
+
+fn rotate(model: &mut Model) {
+    let Some(old) = secret(model) else { return };
+    let (content, labels) =
+        (Content::from(model.log.concat().into_bytes()), old.spec.annotations.labels.clone());
+    let result = model.world.command(|draft, ctx| data::update(draft, &old.id, Some(content), labels, ctx));
+    model.check(result.is_ok(), "a rotation is accepted");
+}
+
+/// Removes the secret from the file, with the same result as the last deploy, and then tries `secret rm`.
+fn remove_secret(model: &mut Model) {
+    deploy(model, File { has_secret: false, ..model.file.clone() });
+    if let Some(old) = secret(model)
+        && model.world.command(|draft, _| data::remove(draft, &old.id)).is_ok()
+    {
+        (model.seen.has_lost_secret, model.seen.target) = (true, None);
+    }
+}
+
+/// Ends the tasks of `web` that have passed the monitoring period.
+fn crash(model: &mut Model) {
+    for task in model.world.running("web") {
+        if model.world.now.since(task.status.running_since) > 6 * SECOND {
+            model.world.report(&task, TaskState::Failed);
+        }
+    }
+}
+
+/// Returns a node without the database's volume.
+fn spare_node(model: &Model) -> &'static str {
+    let tasks = model.world.tasks("db");
+    NODES.into_iter().rfind(|name| tasks.iter().all(|task| task.node.as_str() != *name)).unwrap()
+}
+
+fn drain(model: &mut Model) {
+    model.world.edit_node(spare_node(model), |node| node.spec.availability = Availability::Drain);
+}
+
+fn set_state(model: &mut Model, name: &str, state: NodeState) {
+    let now = model.world.now;
+    model.world.edit_node(name, |node| {
+        if node.status.state != state {
+            (node.status.state, node.status.since) = (state, now);
+        }
+    });
+}
+
+pub(super) fn activate(model: &mut Model) {
+    for name in NODES {
+        set_state(model, name, NodeState::Ready);
+        model.world.edit_node(name, |node| node.spec.availability = Availability::Active);
+    }
+}
+
+/// True if `web` runs on as many nodes as it can.
+fn is_spread(model: &Model) -> bool {
+    let nodes: BTreeSet<NodeId> = model.world.running("web").iter().map(|task| task.node).collect();
+    let active = model.world.view().nodes().filter(|node| node.takes_tasks()).count();
+    nodes.len() as u64 == model.replicas().min(active as u64)
+}
+
+/// All hosts shut down together, and return a few seconds apart.
+fn reboot(model: &mut Model) {
+    let was_steady = model.is_steady("web");
+    let set = |model: &mut Model, name, state, is_shutting_down| {
+        let now = model.world.now;
+        model.world.edit_node(name, |node| {
+            (node.status.state, node.status.since, node.description.is_shutting_down) =
+                (state, now, is_shutting_down);
+            node.status.message = if state == NodeState::Down { SHUT_DOWN.into() } else { String::new() };
+        });
+    };
+    NODES.into_iter().for_each(|name| set(model, name, NodeState::Ready, true));
+    model.wait(SECOND);
+    for task in model.world.view().tasks().filter(|task| task.status.state == TaskState::Running) {
+        model.world.report(task, TaskState::Shutdown);
+    }
+    NODES.into_iter().for_each(|name| set(model, name, NodeState::Down, false));
+    model.world.now = model.world.now.plus(SETTLED);
+    model.world.elect();
+    for name in NODES {
+        set(model, name, NodeState::Ready, false);
+        model.wait(3 * SECOND);
+    }
+    model.check(!was_steady || is_spread(model), "replicas are spread after a reboot");
+}
+
+/// The first attempt fails if it moves a task to a node that was drained. The second follows the repair.
+fn rebalance(model: &mut Model) {
+    activate(model);
+    model.wait(SETTLED);
+    let has_only_good = model.world.view().tasks().all(|task| !task.is_wanted() || is_good(program(task)));
+    let request = |model: &mut Model| {
+        let result = model.world.command(|draft, _| rebalance::control::request(draft, &["app_web".into()]));
+        model.wait(SETTLED);
+        result.is_ok()
+    };
+    model.world.faulty = has_only_good.then(|| spare_node(model).into());
+    request(model);
+    model.world.faulty = None;
+    let was_steady = model.is_steady("web");
+    let is_accepted = request(model);
+    model.check(!was_steady || is_accepted && is_spread(model), "an explicit rebalance tries again");
+}

@@ -1,0 +1,225 @@
+//! The cluster of the model: a store, the leader's control loops, and three nodes whose agents report at once.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_manager_core::allocator::subnet;
+use swarm_manager_core::context::Context;
+use swarm_manager_core::control::{Denied, history};
+use swarm_manager_core::control_loop::{ControlLoop, Wake};
+use swarm_manager_core::leader::LOOPS;
+use swarm_manager_core::node::absence::is_lost;
+use swarm_manager_core::node::dispatcher::Networks;
+use swarm_manager_core::plan::Plan;
+use swarm_manager_core::store::{Draft, Event, Store, Transaction, View};
+use swarm_types::cluster::Cluster;
+use swarm_types::id::{IdSource, NodeId, Seed, SessionId, TaskId};
+use swarm_types::network::set::NetworkSet;
+use swarm_types::node::{Node, NodeState};
+use swarm_types::service::Service;
+use swarm_types::service::pre_deploy::Step;
+use swarm_types::service::version::Author;
+use swarm_types::task::Task;
+use swarm_types::task::state::TaskState;
+use swarm_types::testing;
+use swarm_types::time::Timestamp;
+
+use super::file::{STACK, is_good};
+
+pub(super) const NODES: [&str; 3] = ["n1", "n2", "n3"];
+/// Duration of a migration and of the job.
+const WORK: Duration = Duration::from_secs(2);
+
+pub(super) struct World {
+    pub(super) now: Timestamp,
+    /// Node on which no task can start.
+    pub(super) faulty: Option<NodeId>,
+    store: Store,
+    ids: IdSource,
+    loops: Vec<Box<dyn ControlLoop + Send>>,
+    networks: Networks,
+    fails_after: Duration,
+    /// Times at which agents have begun to start tasks.
+    starting: BTreeMap<TaskId, Timestamp>,
+}
+
+/// Returns the image of a task, or that of the migration for a pre-deploy step.
+pub(super) fn program(task: &Task) -> &str {
+    let container = &task.spec.container;
+    if Step::of(&task.service).is_some() { &container.args[0] } else { &container.image }
+}
+
+pub(super) fn runs_once(task: &Task) -> bool {
+    task.spec.job || program(task).contains("migrate")
+}
+
+impl World {
+    pub(super) fn new(fails_after: Duration) -> World {
+        let mut world = World {
+            now: Timestamp(1_000_000),
+            faulty: None,
+            store: Store::default(),
+            ids: IdSource::new(Seed(1)),
+            loops: Vec::new(),
+            networks: Networks::default(),
+            fails_after,
+            starting: BTreeMap::new(),
+        };
+        world.change(|draft| {
+            draft.put_cluster(Cluster::default());
+            draft.put_network(subnet::ingress(draft, "cluster".into()).unwrap());
+            for name in NODES {
+                draft.put_node(testing::manager(name));
+            }
+        });
+        world.elect();
+        world
+    }
+
+    pub(super) fn view(&self) -> View {
+        self.store.view()
+    }
+
+    pub(super) fn service(&self, name: &str) -> Option<Arc<Service>> {
+        self.view().service_by_name(&format!("{STACK}_{name}")).cloned()
+    }
+
+    pub(super) fn tasks(&self, name: &str) -> Vec<Arc<Task>> {
+        let view = self.view();
+        self.service(name).iter().flat_map(|service| view.tasks_of_service(&service.id)).cloned().collect()
+    }
+
+    pub(super) fn running(&self, name: &str) -> Vec<Arc<Task>> {
+        let mut tasks = self.tasks(name);
+        tasks.retain(|task| task.is_wanted() && task.status.state == TaskState::Running && !is_lost(task));
+        tasks
+    }
+
+    /// Replaces the leader with one that knows only the store.
+    pub(super) fn elect(&mut self) {
+        let view = self.view();
+        self.loops = LOOPS.iter().map(|(_, restore)| restore(&view)).collect();
+        self.networks = Networks::new(&view, self.now);
+    }
+
+    /// Runs a user's command as a manager does.
+    pub(super) fn command<T>(
+        &mut self,
+        run: impl FnOnce(&mut Draft, &mut Context<'_>) -> Result<T, Denied>,
+    ) -> Result<(), String> {
+        let mut draft = Draft::new(self.view(), self.now);
+        run(&mut draft, &mut Context { now: self.now, ids: &mut self.ids }).map_err(|why| why.to_string())?;
+        history::record(&mut draft, &Author::default(), |_| 0);
+        self.commit(&draft.into_transaction());
+        Ok(())
+    }
+
+    pub(super) fn change(&mut self, change: impl FnOnce(&mut Draft)) -> Vec<Event> {
+        let mut draft = Draft::new(self.view(), self.now);
+        change(&mut draft);
+        self.commit(&draft.into_transaction())
+    }
+
+    pub(super) fn edit_node(&mut self, name: &str, edit: impl FnOnce(&mut Node)) {
+        self.change(|draft| {
+            let mut node = Node::clone(draft.node(&name.into()).unwrap());
+            edit(&mut node);
+            draft.put_node(node);
+        });
+    }
+
+    pub(super) fn report(&mut self, task: &Task, state: TaskState) -> Vec<Event> {
+        let mut task = task.clone();
+        (task.status.state, task.status.applied_at) = (state, self.now);
+        if state == TaskState::Running {
+            task.status.running_since = self.now;
+        }
+        self.change(|draft| {
+            draft.put_task(task);
+        })
+    }
+
+    fn commit(&mut self, transaction: &Transaction) -> Vec<Event> {
+        let events = self.store.apply(self.view().version() + 1, transaction).expect("nobody else writes");
+        for event in &events {
+            self.loops.iter_mut().for_each(|one| one.observe(event));
+            self.networks.observe(event);
+        }
+        self.networks.flush(&self.store.view(), self.now);
+        self.now = self.now.plus(Duration::from_millis(1));
+        events
+    }
+
+    /// Commits a plan or a report, or moves the time to the next one. Returns none at `end`.
+    pub(super) fn advance(&mut self, end: Timestamp) -> Option<Vec<Event>> {
+        let view = self.view();
+        let (mut plan, mut wake) = (Plan::new(view.clone(), self.now), Wake::Never);
+        for one in &mut self.loops {
+            plan.fresh().iter().for_each(|event| one.observe(event));
+            wake = wake.min(one.plan(&mut plan, &mut Context { now: self.now, ids: &mut self.ids }));
+        }
+        if !plan.is_empty() || wake == Wake::Now {
+            return Some(self.commit(&plan.into_parts().0));
+        }
+        let reports = view.tasks().filter_map(|task| Some((self.next_report(&view, task)?, task)));
+        let mut next = if let Wake::At(at) = wake { at.min(end) } else { end };
+        match reports.min_by_key(|((at, _), _)| *at) {
+            Some(((at, state), task)) if at <= self.now => return Some(self.report(task, state)),
+            _ if self.now >= end => return None,
+            Some(((at, _), _)) => next = next.min(at),
+            None => {}
+        }
+        self.now = next.max(self.now);
+        Some(Vec::new())
+    }
+
+    /// Returns the next state of a task, and its time.
+    fn next_report(&mut self, view: &View, task: &Task) -> Option<(Timestamp, TaskState)> {
+        let (state, now) = (task.status.state, self.now);
+        if !state.consumes_resources() || view.node(&task.node)?.status.state != NodeState::Ready {
+            return None;
+        }
+        let works = is_good(program(task));
+        match task.desired_state {
+            TaskState::Running if state == TaskState::Running => {
+                let result = if works { TaskState::Complete } else { TaskState::Failed };
+                runs_once(task).then(|| (task.status.running_since.plus(WORK), result))
+            }
+            TaskState::Running if self.faulty == Some(task.node) => Some((now, TaskState::Failed)),
+            TaskState::Running if !works && !runs_once(task) => {
+                Some((self.starting.entry(task.id).or_insert(now).plus(self.fails_after), TaskState::Failed))
+            }
+            desired => Some((now, desired.min(TaskState::Shutdown))).filter(|(_, next)| *next > state),
+        }
+    }
+
+    /// Returns the domains for which a node has a running task.
+    pub(super) fn served(&self) -> Vec<String> {
+        let (view, mut set) = (self.view(), NetworkSet::default());
+        set.take(&self.networks.clone().register(&view, NODES[0].into(), SessionId::default()).message);
+        let Some(ingress) = set.networks.get(&view.ingress_network().unwrap().id) else { return Vec::new() };
+        let serving =
+            || ingress.endpoints.values().filter(|task| task.serving && task.targets.get(&80) != Some(&0));
+        let services =
+            ingress.services.values().filter(|one| serving().any(|task| task.service == one.service));
+        services.flat_map(|service| &service.domains).map(|domain| domain.name.clone()).collect()
+    }
+}
+
+impl fmt::Display for World {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let view = self.view();
+        for service in view.services() {
+            let status = service.shown_update_status().map(|status| status.message).unwrap_or_default();
+            write!(f, "{} [{status}]", service.spec.task.container.image)?;
+            for task in view.tasks_of_service(&service.id).filter(|task| task.is_wanted()) {
+                let status = &task.status;
+                write!(f, " {}@{} {} {} {};", task.slot, task.node, program(task), status.state, status.err)?;
+            }
+            writeln!(f)?;
+        }
+        Ok(())
+    }
+}
