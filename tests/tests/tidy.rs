@@ -118,7 +118,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("deploy/multicall", &["node", "ctl"]),
-    ("tests/sim", &["types", "manager/codec", "manager/core", "manager/raft", "worker/core"]),
+    ("tests/sim", &["types", "stack", "manager/codec", "manager/core", "manager/raft", "worker/core"]),
     ("xtask", &[]),
 ];
 
