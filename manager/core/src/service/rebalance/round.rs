@@ -82,7 +82,9 @@ pub(super) fn next(view: &View, cluster: &Cluster, counts: &Counts<'_>, busy: &B
 /// Returns the time of the last change of a node or a service. Jobs are left out, because each run changes them.
 fn last_change(view: &View) -> Timestamp {
     let services = view.services().filter(|service| !service.spec.mode.is_job());
-    let times =
-        services.map(|service| service.meta.updated_at).chain(view.nodes().map(|node| node.meta.updated_at));
+    // The managers also write a service to record the state of its release.
+    let spec_changed_at =
+        |service: &Arc<Service>| service.versions.last().map_or(service.meta.updated_at, |last| last.at);
+    let times = services.map(spec_changed_at).chain(view.nodes().map(|node| node.meta.updated_at));
     times.max().unwrap_or_default()
 }
