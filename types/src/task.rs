@@ -261,6 +261,10 @@ impl Task {
     pub fn lacks_folder(&self) -> bool {
         self.status.state == TaskState::Rejected && self.status.reason == TaskReason::NoBindSource
     }
+    /// True if the task has ended and its slot was removed. It stays only for its logs.
+    pub fn is_only_history(&self) -> bool {
+        self.desired_state == TaskState::Remove && !self.is_live()
+    }
     /// True until the task has ended.
     pub fn is_live(&self) -> bool {
         !self.status.state.is_terminal()

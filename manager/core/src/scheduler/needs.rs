@@ -292,7 +292,7 @@ fn folders(view: &View, task: &Task) -> BTreeMap<u64, NodeId> {
         return BTreeMap::new();
     }
     let mut last: BTreeMap<u64, (Timestamp, NodeId)> = BTreeMap::new();
-    let ran = |task: &&Arc<Task>| !task.status.running_since.is_zero();
+    let ran = |task: &&Arc<Task>| !task.status.running_since.is_zero() && !task.is_only_history();
     for task in crate::service::pre_deploy::with_step(view, task).filter(ran) {
         let run = (task.status.running_since, task.node);
         let known = last.entry(task.slot).or_insert(run);

@@ -32,9 +32,9 @@ pub(super) fn is_recent(task: &Task, now: Timestamp) -> bool {
     now.since(task.status.applied_at) < RESTARTS_WITHIN
 }
 
-/// True if the task failed, or could not start.
+/// True if the task failed, or could not start, in a slot that still exists.
 pub(super) fn is_failure(task: &Task) -> bool {
-    matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+    matches!(task.status.state, TaskState::Failed | TaskState::Rejected) && !task.is_only_history()
 }
 
 /// Returns how the update of a service has failed; none if it has not, or if a user has rolled it back.
@@ -67,7 +67,8 @@ pub(super) fn conditions(view: &View, service: &Arc<Service>, now: Timestamp, ad
     if let Some(text) = crate::service::pre_deploy::report::failure(service) {
         add(AlertKind::UpdateFailed, Duration::ZERO, text);
     }
-    let tasks: Vec<&Arc<Task>> = view.tasks_of_service(&service.id).collect();
+    let tasks: Vec<&Arc<Task>> =
+        view.tasks_of_service(&service.id).filter(|task| !task.is_only_history()).collect();
     let failed: Vec<_> = tasks.iter().filter(|task| is_failure(task) && is_recent(task, now)).collect();
     if let Some(last) = failed.iter().max_by_key(|task| task.status.applied_at)
         && failed.len() >= MOST_RESTARTS
