@@ -12,7 +12,7 @@ pub mod access;
 pub mod certificate;
 pub(crate) mod control;
 pub mod exposure;
-pub(crate) mod former;
+pub mod former;
 pub mod label_domain;
 pub(crate) mod port;
 pub(crate) mod traefik;

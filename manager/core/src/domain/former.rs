@@ -16,7 +16,7 @@ use swarm_types::service::{Mode, Service, ServiceSpec};
 use swarm_types::task::state::TaskState;
 
 use super::certificate::publisher;
-use super::label_domain::middleware::{is_mixed, is_within};
+use super::label_domain::middleware::{self, is_mixed, is_within};
 use crate::store::{Draft, View};
 
 /// Domains by service.
@@ -63,6 +63,9 @@ fn giver<'a>(
     let since = || taker.versions.iter().rev().take_while(|version| has(&version.spec));
     // The last version has no result yet.
     let taken = since().last().filter(|_| since().skip(1).all(|version| version.is_unproven))?;
+    if taken.spec.mode == (Mode::Replicated { replicas: 0 }) {
+        return None;
+    }
     view.services().find_map(|other| {
         let pair = other.versions.windows(2).rfind(|pair| pair[1].at == taken.at)?;
         let is_given = has(&pair[0].spec) && !has(&pair[1].spec);
@@ -70,6 +73,11 @@ fn giver<'a>(
         (is_given && has_served && other.spec.annotations.labels.get(STACK_LABEL) == Some(stack))
             .then_some((other, &pair[0].spec))
     })
+}
+
+/// Returns the former domains that nodes serve, by service.
+pub fn served(view: &View) -> BTreeMap<ServiceId, Vec<Domain>> {
+    Former::read(view, &middleware::served(view)).kept
 }
 
 impl Former {
@@ -148,11 +156,7 @@ impl Former {
             let wanted = |id| view.tasks_of_service(id).filter(|task| task.is_wanted());
             let is_ready = wanted(&taker.id)
                 .any(|task| task.status.state == TaskState::Running && task.spec == taker.spec.task);
-            let is_stopped = taker.spec.mode == (Mode::Replicated { replicas: 0 });
-            if !is_ready
-                && !is_stopped
-                && wanted(&giver.id).any(|task| task.status.state == TaskState::Running)
-            {
+            if !is_ready && wanted(&giver.id).any(|task| task.status.state == TaskState::Running) {
                 let kept = find(&before.domains, new)
                     .and_then(|old| with_rules(old, find(served, new).filter(|_| is_guarded(new))));
                 self.keep(view, giver, before, kept.as_slice());
@@ -222,6 +226,13 @@ pub(crate) fn give_back(draft: &mut Draft, failed: &Service) {
             .get(&domain.name)
             .filter(|secret| draft.data_by_name(DataKind::Secret, secret).is_some());
         giver.spec.certificates.extend(certificate.map(|secret| (domain.name.clone(), secret.clone())));
+        // A repeated deploy has also taken them from the spec of its old tasks.
+        if giver
+            .proven_spec()
+            .is_some_and(|proven| parts.iter().all(|part| find(&proven.domains, part).is_none()))
+        {
+            giver.previous_spec.iter_mut().for_each(|previous| previous.domains.extend_from_slice(&parts));
+        }
         giver.spec.domains.extend(parts);
         draft.put_service(giver);
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarm_identity::server_certificate::ServerCertificate;
 use swarm_manager_acme::ExternalAccount;
 use swarm_manager_core::domain::certificate;
+use swarm_manager_core::domain::former;
 use swarm_manager_core::domain::label_domain::{self, Unserved};
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
@@ -73,8 +74,16 @@ pub(super) fn list(view: &View, now: Timestamp) -> v1::ListDomainsResponse {
     });
     let is_free = certificate::publisher(view).is_none();
     let unserved = label_domain::unserved(view).into_iter().map(|unserved| unserved_entry(unserved, is_free));
+    let former = former::served(view);
+    let former = view.services().flat_map(|service| {
+        former.get(&service.id).into_iter().flatten().map(|domain| v1::DomainEntry {
+            problem: "no longer in the spec: served until the release has succeeded".into(),
+            retry_at_ms: 0,
+            ..entry(view, domain, &service.spec.annotations.name, now)
+        })
+    });
     v1::ListDomainsResponse {
-        domains: domains.chain(unserved).collect(),
+        domains: domains.chain(former).chain(unserved).collect(),
         kept: label_domain::summaries(view),
         directory: acme.map(|acme| acme.directory.clone()).unwrap_or_default(),
         mail: acme.map(|acme| acme.mail.clone()).unwrap_or_default(),

@@ -6,7 +6,6 @@ use swarm_types::testing;
 use super::*;
 use crate::allocator::subnet;
 use crate::domain::certificate;
-use crate::domain::label_domain::middleware;
 use crate::service::release::tests::{deploy, update};
 use crate::testbed::Testbed;
 
@@ -39,8 +38,7 @@ fn world(first: ServiceSpec) -> Testbed {
 
 fn kept(world: &Testbed) -> Vec<Domain> {
     let view = world.view();
-    let mut kept = Former::read(&view, &middleware::served(&view)).kept;
-    let kept = kept.remove(&view.service_by_name("web").unwrap().id).unwrap_or_default();
+    let kept = served(&view).remove(&view.service_by_name("web").unwrap().id).unwrap_or_default();
     assert!(kept.iter().all(|domain| certificate::names(&view).contains(domain.name.as_str())));
     kept
 }
@@ -79,6 +77,7 @@ fn a_name_moves_when_its_new_service_runs() {
     deploy(&mut world, &[site("web", "v1", ""), site("next", "bad", "a.test!")]);
     assert_eq!(kept(&world), parse("a.test!"));
     update(&mut world, "next", |spec| Arc::make_mut(&mut spec.task).force_update += 1);
+    update(&mut world, "next", |spec| spec.mode = Mode::Replicated { replicas: 0 });
     assert_eq!(kept(&world), parse("a.test!"));
     deploy(&mut world, &[site("next", "v2", "a.test!")]);
     assert_eq!(kept(&world), []);
