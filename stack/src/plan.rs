@@ -334,13 +334,30 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
                 new: Box::new(new),
                 differences,
             });
-        } else if old.is_paused() || old.held_since().is_some() || cluster.given_up.contains(name) {
+        } else if old.is_paused() || may_wait_in_vain(old, cluster) || cluster.given_up.contains(name) {
             new.spec.annotations.labels = stored.annotations.labels;
             plan.steps.push(Step::RetryService { old: Box::new(old.clone()), new: Box::new(new) });
         } else {
             plan.unchanged.push(name.clone());
         }
     }
+}
+
+/// True if a release is held, and a dependency may have been rolled back or stopped since. A retry accepts it as it is now.
+fn may_wait_in_vain(service: &Service, cluster: &Cluster) -> bool {
+    let is_dependency = |other: &&Service| {
+        service
+            .spec
+            .depends_on
+            .iter()
+            .any(|one| one.service.eq_ignore_ascii_case(&other.spec.annotations.name))
+    };
+    service.held_since().is_some()
+        && cluster
+            .services
+            .iter()
+            .filter(is_dependency)
+            .any(|other| other.spec_version > 1 || other.previous_spec.is_some())
 }
 
 /// True if the last deploy requested the same spec, and the managers have rolled it back.

@@ -34,9 +34,10 @@ pub fn last_deploy(stack: &str, cluster: &Cluster) -> u64 {
 pub fn last_good(stack: &str, cluster: &Cluster, number: u64) -> u64 {
     let has_failed = |deploy: &u64| {
         cluster.services_of(stack).any(|service| {
-            let mut own =
-                service.versions.iter().filter(|version| version.spec.revision() == *deploy).peekable();
-            own.peek().is_some() && own.all(|version| version.is_unproven)
+            // A deploy also fails by a broken service that it leaves unchanged.
+            let kept =
+                service.versions.iter().map(|version| version.spec.revision()).rfind(|own| own <= deploy);
+            has_never_worked(service, *deploy) || kept.is_some_and(|kept| has_never_worked(service, kept))
         })
     };
     let good = (1..number).rfind(|deploy| !has_failed(deploy)).unwrap_or(number.saturating_sub(1));
@@ -44,6 +45,12 @@ pub fn last_good(stack: &str, cluster: &Cluster, number: u64) -> u64 {
     let recorded =
         removed::find(stack, cluster).map_or(0, |record| revision(&record.spec.annotations.labels));
     good.max(recorded.saturating_sub(1))
+}
+
+/// True if a deploy has changed the service, and no retry or change by hand has made that work.
+fn has_never_worked(service: &Service, deploy: u64) -> bool {
+    let mut own = service.versions.iter().filter(|version| version.spec.revision() == deploy).peekable();
+    own.peek().is_some() && own.all(|version| version.is_unproven)
 }
 
 /// Returns the last version of a service that has worked, and is not from a deploy after `good`.
