@@ -203,7 +203,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
             let progress = Progress::read(plan, &service, since, ctx.now);
             // A node that was down for a moment has left a running task with a successor that no update watches.
             let has_begun = status.is_none() && progress.beside.iter().any(|(old, _)| !is_lost(old));
-            if progress.outdated.is_empty() && progress.relieved.is_empty() && !has_begun {
+            if !progress.has_outdated() && progress.relieved.is_empty() && !has_begun {
                 return rest(&progress);
             }
         }

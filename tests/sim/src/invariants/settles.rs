@@ -96,12 +96,13 @@ fn service(view: &View, service: &Service) -> Result<(), String> {
     if matches!(update, Some(UpdateState::Updating | UpdateState::RollbackStarted)) && !waits {
         return Err(format!("{name} is being updated"));
     }
-    // With the failure action `continue`, the successor of a running task waits for a node as long as it takes.
+    // With the failure action `continue`, or if the old task is lost, a successor waits for a node as long as it takes.
     let lacks_node = |t: &Task| {
-        service.spec.update.failure_action == FailureAction::Continue
-            && t.status.state == TaskState::Pending
+        let may_wait =
+            |old: &Task| service.spec.update.failure_action == FailureAction::Continue || is_lost(old);
+        t.status.state == TaskState::Pending
             && !t.status.err.is_empty()
-            && tasks().any(|old| old.id == t.relieves && old.spec_version != t.spec_version)
+            && tasks().any(|old| old.id == t.relieves && old.spec_version != t.spec_version && may_wait(old))
     };
     if let Some(task) = tasks().find(|t| t.desired_state < TaskState::Running && !lacks_node(t)) {
         return Err(format!("{} is still to wait", task.name()));

@@ -57,6 +57,8 @@ pub struct Progress {
     /// Number of slots whose outdated task stays until an event: a global one on a node that is paused or away, one
     /// with a reliever, one in a slot that is about to be removed.
     pub(super) held: u64,
+    /// True if outdated slots wait until a task with the new template has found a node.
+    pub(super) is_deferred: bool,
     /// End of the next delay or monitoring period.
     pub(super) next: Option<Timestamp>,
     /// True if all slots are replaced, no new task is starting, and all monitoring periods are over.
@@ -121,7 +123,7 @@ impl Progress {
         // A new task without a node uses no budget, so all slots would follow it while their hosts reboot.
         if progress.outdated.iter().any(|slot| slot.recovers) && is_untried(view, service) {
             progress.outdated.retain(|slot| !slot.recovers);
-            (progress.done, progress.held) = (false, progress.held + 1);
+            (progress.done, progress.is_deferred) = (false, true);
         }
         // The orchestrator has yet to create some slots, whose tasks may fail.
         progress.done &= !matches!(service.spec.mode, Mode::Replicated { replicas } if active < replicas);
@@ -207,7 +209,7 @@ impl Progress {
 
     /// True if a slot is still to be updated.
     pub(crate) fn has_outdated(&self) -> bool {
-        !self.outdated.is_empty()
+        !self.outdated.is_empty() || self.is_deferred
     }
 
     /// Adds a slot that has no new task.
