@@ -22,7 +22,7 @@ use crate::allocator::demand;
 use crate::context::Context;
 use crate::domain::label_domain;
 use crate::service::rotation::{self, Trigger};
-use crate::service::{change, pre_deploy};
+use crate::service::{change, dependency, pre_deploy};
 use crate::store::Draft;
 use crate::volume;
 
@@ -190,11 +190,7 @@ fn run(
             id.to_string()
         }
         Command::RollBackService { id, version, to } => {
-            let current = unchanged(draft, id, *version)?;
-            match to {
-                Some(number) => service::rollback_to(draft, id, *number)?,
-                None => service::rollback_alone(draft, id, current)?,
-            }
+            roll_back(draft, id, *version, *to)?;
             id.to_string()
         }
         Command::RemoveService(name) => {
@@ -229,6 +225,22 @@ fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) ->
         change::join_deploy(&mut updated, before, draft.now());
     }
     draft.put_service(updated);
+    Ok(())
+}
+
+/// Rolls a service back. If that runs a job or a migration again, it waits until its database is back.
+fn roll_back(draft: &mut Draft, id: &ServiceId, version: u64, to: Option<u64>) -> Result<(), Denied> {
+    let current = unchanged(draft, id, version)?;
+    let before = service::get(draft, id)?.spec_version;
+    match to {
+        Some(number) => service::rollback_to(draft, id, number)?,
+        None => service::rollback_alone(draft, id, current)?,
+    }
+    let mut rolled = service::get(draft, id)?;
+    if rolled.spec_version != before && dependency::runs_once(draft, &rolled) {
+        change::join_deploy(&mut rolled, before, draft.now());
+        draft.put_service(rolled);
+    }
     Ok(())
 }
 

@@ -111,6 +111,17 @@ fn is_met(view: &View, dependency: &Dependency, since: Timestamp, released_at: T
     }
 }
 
+/// True for a job without a schedule, and for a service whose completion another one awaits.
+pub(crate) fn runs_once(view: &View, service: &Service) -> bool {
+    let awaits = |one: &Dependency| {
+        one.condition == DependencyCondition::Completed
+            && one.service.eq_ignore_ascii_case(&service.spec.annotations.name)
+    };
+    !service.is_scheduled()
+        && (service.spec.mode.is_job()
+            || view.services().flat_map(|other| &other.spec.depends_on).any(awaits))
+}
+
 /// True if the spec of a service names the other one as a dependency.
 pub fn depends_on(view: &View, service: &ServiceId, other: &ServiceId) -> bool {
     let (Some(service), Some(other)) = (view.service(service), view.service(other)) else { return false };

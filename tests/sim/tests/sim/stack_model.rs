@@ -13,6 +13,7 @@ mod world;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::catch_unwind;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use file::{File, Variant};
@@ -84,13 +85,21 @@ impl Model {
 /// Runs the numbered sequences, and lists the first ones that break each rule.
 fn run_all(numbers: Range<u64>, run: fn(u64)) {
     assert!(!numbers.is_empty());
-    let mut broken: BTreeMap<String, Vec<u64>> = BTreeMap::new();
-    for number in numbers {
-        let Err(panic) = catch_unwind(|| run(number)) else { continue };
-        let rule = panic.downcast_ref::<String>().and_then(|text| text.lines().next()).unwrap_or("a panic");
-        let numbers = broken.entry(rule.to_owned()).or_default();
-        numbers.extend((numbers.len() < 10).then_some(number));
-    }
+    let (numbers, broken) = (Mutex::new(numbers), Mutex::new(BTreeMap::<String, Vec<u64>>::new()));
+    let work = || {
+        for number in std::iter::from_fn(|| numbers.lock().unwrap().next()) {
+            let Err(panic) = catch_unwind(|| run(number)) else { continue };
+            let rule =
+                panic.downcast_ref::<String>().and_then(|text| text.lines().next()).unwrap_or("a panic");
+            let mut broken = broken.lock().unwrap();
+            let first = broken.entry(rule.to_owned()).or_default();
+            first.extend((first.len() < 10).then_some(number));
+        }
+    };
+    std::thread::scope(|all| {
+        (0..std::thread::available_parallelism().unwrap().get()).for_each(|_| drop(all.spawn(work)))
+    });
+    let broken = broken.into_inner().unwrap();
     assert!(broken.is_empty(), "broken rules: {broken:?}");
 }
 
@@ -100,7 +109,7 @@ fn pick<T: Copy>(all: &[T], number: u64) -> T {
 
 #[test]
 fn seeded_sequences_keep_the_rules() {
-    let seeds = std::env::var("MODEL_SEEDS").unwrap_or_else(|_| "0..300".into());
+    let seeds = std::env::var("MODEL_SEEDS").unwrap_or_else(|_| "0..550".into());
     let (from, to) = seeds.split_once("..").expect("MODEL_SEEDS is A..B");
     run_all(from.parse().unwrap()..to.parse().unwrap(), |seed| {
         let mut random = IdSource::new(Seed(seed));

@@ -18,7 +18,7 @@ use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::{Since, of_tasks, stored};
+use super::{Since, is_open, of_tasks, stored};
 use crate::service::dependency;
 use crate::service::update::Progress;
 use crate::store::View;
@@ -132,7 +132,7 @@ fn awaited<'a>(view: &'a View, service: &'a Service, now: Timestamp) -> Vec<(&'a
         });
         return if is_due { of(&pending.spec).collect() } else { steps.collect() };
     }
-    let update = service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating);
+    let update = service.update_status.as_ref().filter(|status| is_open(Some(status)));
     let is_held = |task: &Arc<Task>| {
         task.is_wanted()
             && task.status.state == TaskState::Pending

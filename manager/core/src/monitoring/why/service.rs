@@ -90,7 +90,8 @@ fn update(query: &Query<'_>, service: &Service) -> Option<Finding> {
         && let Rollout::Failed(failure) = rollout::read(view, service, Since::change_of(service), query.now).0
         && failure.cause == Cause::Dependency
     {
-        let finding = Finding::new(Topic::Failed, &service.spec.annotations.name, failure.message);
+        let name = &service.spec.annotations.name;
+        let finding = Finding::new(Topic::Failed, name, failure.message.replacen(name, "its release", 1));
         return Some(Finding { remedies: Vec::from_iter(remedy::rollback(view, service)), ..finding });
     }
     let topic = match status.state {

@@ -107,6 +107,7 @@ impl Model {
 
     /// `before`: the images until now.
     pub(super) fn note_deploy(&mut self, file: File, is_new: bool, before: Images) {
+        let is_stopped = file.holder == "web" && self.replicas() == 0;
         let seen = &mut self.seen;
         if is_new {
             seen.target = match seen.outcome {
@@ -119,7 +120,8 @@ impl Model {
         if is_new || file.is_good() {
             seen.outcome = Outcome::Open;
         }
-        if file.is_good() {
+        // The release of a stopped service does not fail.
+        if file.is_good() || is_stopped {
             seen.site = None;
         }
         seen.deployed.push(file.clone());

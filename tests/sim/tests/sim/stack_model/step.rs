@@ -11,6 +11,7 @@ use swarm_types::data::{Content, DataKind, DataObject};
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeState};
 use swarm_types::service::Mode;
+use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::file::{File, is_good};
@@ -108,6 +109,13 @@ fn roll_back_stack(model: &mut Model) {
     model.check(model.replicas() == replicas, "`stack rollback` keeps a manual scale");
     if result.is_ok() {
         model.seen.note_rollback(true);
+        let since = model.world.now;
+        model.wait(SECOND);
+        let is_new = |task: &&Arc<Task>| task.meta.created_at >= since;
+        let back = model.world.running("db").iter().find(is_new).map(|task| task.status.running_since);
+        let again = [model.world.running("migrate"), model.world.running("job")].concat();
+        let is_later = again.iter().filter(is_new).all(|task| Some(task.status.running_since) > back);
+        model.check(is_later, "a rollback runs jobs after their database");
     }
 }
 
