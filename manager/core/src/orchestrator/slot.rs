@@ -60,7 +60,9 @@ impl Slot {
     /// Sorts the tasks of one slot by age. Tasks of the same age (created in one plan) are ordered by values that can
     /// only grow from a task to its replacement, then by id.
     pub fn of(mut tasks: Vec<Arc<Task>>) -> Slot {
-        tasks.sort_by_key(|t| (t.meta.created_at, t.spec_version, t.attempt.count, t.start_after, t.id));
+        tasks.sort_by_key(|t| {
+            (t.meta.created_at, t.spec_version, t.attempt.count, t.start_after.max(t.meta.created_at), t.id)
+        });
         Slot { tasks }
     }
 

@@ -244,3 +244,15 @@ fn an_update_is_not_continued_for_a_service_that_it_no_longer_waits_for() {
         20_000,
     );
 }
+
+#[test]
+fn a_reliever_without_a_delay_is_younger_than_a_task_of_the_same_millisecond() {
+    let service = |name, replicas, shape, reach| Op::Service { name, replicas, image: 0, shape, reach };
+    let update =
+        [service(0, 3, 4, 8), Op::Pass, service(0, 3, 4, 1), Op::Pass, Op::Agents, Op::Pass, Op::Agents];
+    let drain = [service(1, 0, 0, 37), Op::Availability(0, 2), Op::Pass, Op::Pass];
+    let ends =
+        [Op::End { nth: 113, state: 0 }, Op::Agents, Op::Pass, Op::End { nth: 127, state: 0 }, Op::Pass];
+    let ops = [&update[..], &drain, &ends].concat();
+    obey(&ops, 20_000);
+}
