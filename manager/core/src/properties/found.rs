@@ -256,3 +256,11 @@ fn a_reliever_without_a_delay_is_younger_than_a_task_of_the_same_millisecond() {
     let ops = [&update[..], &drain, &ends].concat();
     obey(&ops, 20_000);
 }
+
+#[test]
+fn a_successor_starts_first_when_another_task_makes_room() {
+    let service = |replicas, shape| Op::Service { name: 0, replicas, image: 0, shape, reach: 0 };
+    let update =
+        [service(2, 4), Op::Pass, Op::Agents, Op::NodeState(1, 1), service(3, 5), Op::Pass, Op::Pass];
+    obey(&[&update[..], &[Op::End { nth: 143, state: 0 }]].concat(), 20_000);
+}

@@ -47,6 +47,8 @@ pub struct Restart {
     timers: BTreeSet<(Timestamp, ServiceId, SlotKey)>,
     /// Nodes that went down or were removed: replacements need not wait for tasks there to stop.
     gone: BTreeSet<NodeId>,
+    /// Nodes on which a task has given up its place: a successor may fit beside its predecessor now.
+    freed: BTreeSet<NodeId>,
     /// Services with a new update order: it decides whether a waiting task may run beside the one that it relieves.
     reordered: BTreeSet<ServiceId>,
 }
@@ -62,6 +64,9 @@ impl ControlLoop for Restart {
         match event {
             Event::Created(Object::Task(task)) | Event::Updated { new: Object::Task(task), .. } => {
                 self.notice(task);
+                self.freed.extend(
+                    Some(task.node).filter(|node| !node.is_empty() && !(task.is_live() && task.is_wanted())),
+                );
                 // Another task may wait for this one to stop.
                 if task.status.state.is_terminal() || !task.is_wanted() {
                     self.dirty.insert((task.service, key_of(task)));
@@ -97,8 +102,11 @@ impl ControlLoop for Restart {
             self.dirty
                 .extend(plan.tasks_on_node(&node).filter(|t| t.is_live()).map(|t| (t.service, key_of(t))));
         }
+        let waits = |t: &&Arc<Task>| t.is_wanted() && t.desired_state == TaskState::Ready;
+        for node in std::mem::take(&mut self.freed) {
+            self.dirty.extend(plan.tasks_on_node(&node).filter(waits).map(|t| (t.service, key_of(t))));
+        }
         for service in std::mem::take(&mut self.reordered) {
-            let waits = |t: &&Arc<Task>| t.is_wanted() && t.desired_state == TaskState::Ready;
             self.dirty.extend(plan.tasks_of_service(&service).filter(waits).map(|t| (t.service, key_of(t))));
         }
         while let Some((service, key)) = self.dirty.pop_first() {
