@@ -19,6 +19,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::{Denied, all_managers_know};
+use crate::service::dependency;
 use crate::store::{Change, Draft, SlotKey, View};
 
 /// Level of the first managers that store versions and pass on the author of a call.
@@ -117,9 +118,9 @@ fn judged(view: &View, service: &Service) -> Vec<Arc<ServiceVersion>> {
             .filter(|task| task.spec_version == service.spec_version && states.contains(&task.status.state));
         own.map(|task| SlotKey::of(task)).collect()
     };
-    let is_failed_job = service.spec.mode.is_job()
-        && !service.is_scheduled()
-        && !slots(&[TaskState::Failed, TaskState::Rejected]).is_subset(&slots(&[TaskState::Complete]));
+    let is_failed_job = !slots(&[TaskState::Failed, TaskState::Rejected])
+        .is_subset(&slots(&[TaskState::Complete]))
+        && dependency::runs_once(view, service);
     // A release of a stopped service has not been tried, unless it was stopped because of it.
     let was_tried =
         versions.iter().rev().nth(1).is_some_and(|one| one.is_unproven && one.spec.task == service.spec.task);

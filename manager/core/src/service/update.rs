@@ -230,7 +230,8 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
     if progress.done {
         let status = ended(&service, &progress, started, ctx.now);
         // Failures within the allowed ratio do not count. Without any task, nothing is known.
-        let has_run = release::has_started(plan, &service, &service.spec.task, service.spec_version);
+        let has_run = release::has_started(plan, &service, &service.spec.task, service.spec_version)
+            && !health::is_unfinished(plan, &service);
         let is_unproven =
             service.is_unproven && (progress.has_failed(policy) || progress.total == 0 || !has_run);
         put_status(plan, &Service { is_unproven, ..Service::clone(&service) }, status);

@@ -12,6 +12,7 @@ use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
+use swarm_types::task::policy::RestartCondition;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
@@ -20,6 +21,7 @@ use super::policy;
 use crate::node::absence::is_lost;
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, of_service};
+use crate::service::dependency;
 use crate::store::View;
 use crate::task::rules::{has_succeeded, waits_for_period};
 
@@ -102,5 +104,15 @@ pub(crate) fn works(view: &View, service: &Service, now: Timestamp) -> bool {
     };
     let counts = |slot: &Slot| slot.is_active() && !slot.wanted().any(|task| has_no_place(view, slot, task));
     let mut slots = of_service(view, &service.id).filter(counts).peekable();
-    slots.peek().is_some() && slots.all(passes)
+    slots.peek().is_some() && slots.all(passes) && !is_unfinished(view, service)
+}
+
+/// True if others await the completion of the service, and its template has not completed. A migration may fail long after the
+/// monitoring period.
+pub(super) fn is_unfinished(view: &View, service: &Service) -> bool {
+    let is_complete =
+        |task: &Arc<Task>| task.status.state == TaskState::Complete && !is_dirty(view, task, service);
+    service.spec.task.restart.condition != RestartCondition::Any
+        && !view.tasks_of_service(&service.id).any(is_complete)
+        && dependency::runs_once(view, service)
 }

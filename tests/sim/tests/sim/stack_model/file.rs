@@ -19,7 +19,7 @@ pub(super) struct Variant {
     pub(super) has_step: bool,
     pub(super) order: &'static str,
     pub(super) action: &'static str,
-    /// Time for which a broken server tries to start.
+    /// Time for which a broken server tries to start, and a broken job runs longer.
     pub(super) fails_after: Duration,
 }
 

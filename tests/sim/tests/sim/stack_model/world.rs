@@ -185,7 +185,12 @@ impl World {
         match task.desired_state {
             TaskState::Running if state == TaskState::Running => {
                 let result = if works { TaskState::Complete } else { TaskState::Failed };
-                runs_once(task).then(|| (task.status.running_since.plus(WORK), result))
+                runs_once(task).then(|| {
+                    (
+                        task.status.running_since.plus(if works { WORK } else { WORK + self.fails_after }),
+                        result,
+                    )
+                })
             }
             TaskState::Running if self.faulty == Some(task.node) => Some((now, TaskState::Failed)),
             TaskState::Running if !works && !runs_once(task) => {
