@@ -64,11 +64,9 @@ impl ControlLoop for Restart {
         match event {
             Event::Created(Object::Task(task)) | Event::Updated { new: Object::Task(task), .. } => {
                 self.notice(task);
-                self.freed.extend(
-                    Some(task.node).filter(|node| !node.is_empty() && !(task.is_live() && task.is_wanted())),
-                );
                 // Another task may wait for this one to stop.
                 if task.status.state.is_terminal() || !task.is_wanted() {
+                    self.freed.extend(Some(task.node).filter(|node| !node.is_empty()));
                     self.dirty.insert((task.service, key_of(task)));
                 }
             }
