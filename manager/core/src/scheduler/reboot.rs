@@ -25,7 +25,7 @@ const WAIT: Duration = Duration::from_secs(30);
 
 /// Returns how many more tasks like this one may get a node, and the end of that limit. None if there is no limit.
 pub(crate) fn share(view: &View, task: &Task, now: Timestamp) -> Option<(usize, Timestamp)> {
-    // The rollout would take a waiting task of its release for one without a place, and go on to the next slot.
+    // The rollout would take a waiting task of its release for one without a place, and continue with the next slot.
     let is_on_trial =
         |service: &Service| service.spec_version == task.spec_version && service.proven_spec().is_some();
     let service = view.service(&task.service).filter(|service| !is_on_trial(service))?;
