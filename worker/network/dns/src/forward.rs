@@ -34,7 +34,7 @@ const SHUN: Duration = Duration::from_secs(30);
 const KEEP_FAILURE: Duration = Duration::from_secs(1);
 /// Time for which a failure is listed as a problem of the node, unless a resolver answers before.
 const KEEP_PROBLEM: Duration = Duration::from_secs(60);
-/// Limit on cached answers and pending queries together.
+/// Limit on cached answers.
 const MAX_KEPT: usize = 1024;
 
 /// A query to another server, with all that makes two queries differ; the key of the cache.
@@ -163,15 +163,17 @@ impl Forwarder {
 
     /// Returns the cache entry of a question: a fresh or pending one, or a new one.
     fn cell(&self, question: &Question, now: Instant) -> Arc<OnceCell<Outcome>> {
+        // Pending queries have entries too. If they counted, each further query of a burst would scan them all.
+        let most = MAX_KEPT + lock(&self.under_way).0;
         let mut kept = lock(&self.kept);
         let is_fresh = |cell: &OnceCell<Outcome>| cell.get().is_none_or(|outcome| outcome.until > now);
         if let Some(cell) = kept.get(question).filter(|cell| is_fresh(cell)) {
             return cell.clone();
         }
-        if kept.len() >= MAX_KEPT {
+        if kept.len() >= most {
             kept.retain(|_, cell| is_fresh(cell));
         }
-        if kept.len() >= MAX_KEPT {
+        if kept.len() >= most {
             // the cache is full of fresh answers, as in a flood: keep only those that are pending
             kept.retain(|_, cell| Arc::strong_count(cell) > 1);
         }

@@ -36,8 +36,9 @@ impl Default for Settings {
             // about 15 % of a core: a task that sends queries without end does not starve others
             questions_per_second: 30_000,
             burst: 3_000,
-            forwards: 512,
-            forwards_per_source: 128,
+            forwards: 4096,
+            // as in Docker
+            forwards_per_source: 1024,
             connections: 256,
             connections_per_source: 32,
             // RFC 7766, 6.2.3: "on the order of a few seconds"

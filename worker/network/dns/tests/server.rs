@@ -525,6 +525,23 @@ async fn questions_on_their_way_are_limited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_task_can_have_1024_lookups_pending() {
+    let resolver = Resolver::new("127.0.0.2", 0, Play::Silence);
+    let rig = Rig::new(on(resolver.addr.port()));
+    name_servers(&rig.resolv_conf(), &[resolver.addr.ip()]);
+    let socket = Udp::bind("127.0.0.1:0").await.unwrap();
+    for id in 0..1024 {
+        socket.send_to(&question(id, "slow.example.", None), rig.addr).await.unwrap();
+        if id % 64 == 63 {
+            // The server reads in order, so this answer shows that it has taken all queries before.
+            rig.udp("web.").await;
+        }
+    }
+    let counters = rig.server.counters();
+    assert_eq!((counters.forwarded, counters.refused), (1024, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_flood_is_dropped_counted_and_told_of_and_others_are_answered() {
     let mut rig = Rig::new(Settings { questions_per_second: 50, burst: 20, ..Settings::default() });
     task(&mut rig.set, rig.net, "db", 4, &["127.0.0.9"]);
