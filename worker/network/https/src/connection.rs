@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
 use crate::body::Body;
+use crate::early_response::TaskStream;
 use crate::task_tls;
 
 /// Time limit for connecting to a task. Its node may have just lost its power.
@@ -84,7 +85,7 @@ impl Connections {
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let stream = TokioIo::new(stream);
+        let stream = TokioIo::new(TaskStream::new(stream));
         let (sender, connection) =
             Builder::new().max_headers(MOST_HEADERS).handshake(stream).await.map_err(io::Error::other)?;
         // Errors are returned with the request that they concern.

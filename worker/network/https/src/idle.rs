@@ -41,11 +41,13 @@ pub(crate) struct Progress {
     awaits_head: AtomicBool,
     has_new_request: AtomicBool,
     has_unsent: AtomicBool,
+    has_body: AtomicBool,
 }
 
 impl Progress {
     /// Called when the head of a request has arrived.
-    pub(crate) fn begin_request(&self) {
+    pub(crate) fn begin_request(&self, has_body: bool) {
+        self.has_body.store(has_body, Ordering::Relaxed);
         self.awaits_head.store(false, Ordering::Relaxed);
         self.has_new_request.store(true, Ordering::Relaxed);
     }
@@ -58,6 +60,11 @@ impl Progress {
     /// True while no request is under way.
     pub(crate) fn awaits_head(&self) -> bool {
         self.awaits_head.load(Ordering::Relaxed)
+    }
+
+    /// True if the client may still be sending the body of a request.
+    pub(crate) fn may_be_uploading(&self) -> bool {
+        self.has_body.load(Ordering::Relaxed) && !self.awaits_head()
     }
 
     /// True if the kernel has all that hyper has written, and hyper does not close the connection.

@@ -26,6 +26,7 @@ mod client;
 mod compress;
 mod connection;
 mod counter;
+mod early_response;
 mod forward;
 mod head;
 mod idle;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -28,7 +28,7 @@ use crate::body::Body;
 use crate::forward::Forwarder;
 use crate::idle::{ClientStream, HeadTimer, Transport};
 use crate::origin::Peer;
-use crate::{head, proxy_protocol, socket};
+use crate::{early_response, head, proxy_protocol, socket};
 
 /// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -184,20 +184,21 @@ impl Server {
         let shared = Arc::clone(&stream.progress);
         let progress = &*shared;
         let answer = service_fn(move |request: Request<Incoming>| {
-            progress.begin_request();
+            progress.begin_request(!request.body().is_end_stream());
             async move { Ok::<Response<Body>, Infallible>(self.answer_http1(request, client, scheme).await) }
         });
         let mut settings = http1::Builder::new();
         settings.timer(HeadTimer(Arc::clone(&shared))).header_read_timeout(limits.next);
         settings.max_headers(MOST_HEADERS).max_buf_size(head::LONGEST);
         let mut connection = settings.serve_connection(TokioIo::new(stream), answer).with_upgrades();
-        let (mut is_used, mut is_finishing) = (false, false);
+        let (mut is_used, mut is_finishing, mut is_complete) = (false, false, false);
         let is_idle = poll_fn(|context| {
             if !is_finishing && stopped.as_mut().poll(context).is_ready() {
                 is_finishing = true;
                 Pin::new(&mut connection).graceful_shutdown();
             }
             if let Poll::Ready(served) = Pin::new(&mut connection).poll(context) {
+                is_complete = served.is_ok();
                 if let Err(e) = served {
                     debug!(error = %e, "client connection ended with an error");
                 }
@@ -216,12 +217,15 @@ impl Server {
             deadline.as_mut().poll(context).map(|()| false)
         })
         .await;
+        let (stream, unread) = connection.into_parts().map(|parts| (parts.io, parts.read_buf))?;
+        let mut stream = stream.into_inner();
         if !is_idle {
+            if is_complete && progress.may_be_uploading() {
+                early_response::linger(stream).await;
+            }
             return None;
         }
-        let parts = connection.into_parts()?;
-        let mut stream = parts.io.into_inner();
-        stream.put_back(&parts.read_buf);
+        stream.put_back(&unread);
         Some(stream)
     }
 

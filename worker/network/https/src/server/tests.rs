@@ -25,6 +25,7 @@ use swarm_types::domain::rule::Rules;
 mod access;
 mod challenge;
 mod connection;
+mod early_response;
 mod proxy_header;
 mod rule;
 mod stream;
