@@ -256,6 +256,7 @@ impl TryFrom<v1::TaskEndpoint> for TaskEndpoint {
             addrs: addrs(&e.addrs, "addrs")?,
             serving: e.serving,
             starting: e.starting,
+            avoided: false,
             weight: e.weight,
             exposed: port_numbers(e.exposed)?,
             targets: e.targets.into_iter().map(pair).collect::<Result<_, Malformed>>()?,

@@ -40,14 +40,16 @@ fn connections_avoid_dead_tasks_without_managers() {
     let on_w1 = tasks.iter().find(|task| task.node == "w1").expect("one on each node");
     let program = Pid::from_raw(hosts.pid_of("m1", &on_w1.id));
     hosts.cluster.kill("m1").unwrap();
-    let call_from = |port, host: &str| {
+    let call_from = |port, host: &str, limit| {
         let to = SocketAddr::new(address(&hosts, host), 7036);
-        hosts.inside("client").run(|| connect_and_close(port, to))
+        hosts.inside("client").run(|| connect_and_close(port, to, limit))
     };
-    let call = |host: &str| call_from(0, host);
+    let call = |host: &str| call_from(0, host, TICK * 5);
     let mut ports = 20_000..20_200;
     let hung = ["w1", "w2"].map(|host| {
-        let hangs = |port: &u16| call_from(*port, host).is_err_and(|e| e.kind() == ErrorKind::TimedOut);
+        // The client gives up before it would repeat its SYN.
+        let hangs =
+            |port: &u16| call_from(*port, host, TICK * 2).is_err_and(|e| e.kind() == ErrorKind::TimedOut);
         (host, ports.find(hangs).expect("one in three leads to m1"))
     });
     // If one in three still led to m1, some of this many would fail.
@@ -55,7 +57,7 @@ fn connections_avoid_dead_tasks_without_managers() {
     until_in(Duration::from_secs(90), "all is served", || HOSTS[1..].iter().all(is_served));
     // A node would remember for two minutes where it has sent these.
     for (host, port) in hung {
-        until("a source port that led to m1 is served", || call_from(port, host).is_ok());
+        until("a source port that led to m1 is served", || call_from(port, host, TICK * 5).is_ok());
     }
     kill(program, Signal::SIGKILL).unwrap();
     until("w1 does without its own task", || is_served(&"w1"));
@@ -68,16 +70,16 @@ fn connections_avoid_dead_tasks_without_managers() {
     hosts.end();
 }
 
-/// Connects within a second from this source port, or from any if it is 0. Waits until the server has closed the
+/// Connects within `limit` from this source port, or from any if it is 0. Waits until the server has closed the
 /// connection too: `httpd` lets only nine wait, and the kernel would drop the next one.
-fn connect_and_close(port: u16, to: SocketAddr) -> io::Result<()> {
+fn connect_and_close(port: u16, to: SocketAddr, limit: Duration) -> io::Result<()> {
     let flags = SockFlag::SOCK_CLOEXEC;
     let mut stream = TcpStream::from(socket::socket(AddressFamily::Inet, SockType::Stream, flags, None)?);
     if port != 0 {
         let from = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
         socket::bind(stream.as_raw_fd(), &SockaddrStorage::from(from))?;
     }
-    stream.set_write_timeout(Some(TICK * 5))?;
+    stream.set_write_timeout(Some(limit))?;
     stream.set_read_timeout(Some(TICK * 50))?;
     match socket::connect(stream.as_raw_fd(), &SockaddrStorage::from(to)) {
         Err(Errno::EINPROGRESS) => return Err(ErrorKind::TimedOut.into()),

@@ -147,6 +147,8 @@ pub struct TaskEndpoint {
     pub serving: bool,
     /// True if the task is starting: only tasks of its own service can resolve its name.
     pub starting: bool,
+    /// True if this node has cleared `serving` because it cannot reach the task's node. Managers never send it.
+    pub avoided: bool,
     /// Weight for new connections, from 1 to 100.
     pub weight: u32,
     /// TCP ports that the image exposes; empty except on the ingress network, for services with domains.

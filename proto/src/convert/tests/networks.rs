@@ -99,6 +99,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
         addrs: vec!["10.1.0.5".parse().unwrap()],
         serving: true,
         starting: true,
+        avoided: false,
         weight: 7,
         exposed: vec![8080],
         targets: [(3000, 80), (81, 0)].into(),

@@ -105,6 +105,7 @@ impl TaskEndpoint {
                 && task.is_wanted()
                 && crate::service::pre_deploy::Step::of(&task.service).is_none(),
             starting: task.status.state < TaskState::Running && task.desired_state == TaskState::Running,
+            avoided: false,
             weight: service.map_or(1, |s| s.spec.endpoint.weight(&node.spec.annotations.labels)),
             exposed: container.map(|container| container.exposed.clone()).unwrap_or_default(),
             targets: BTreeMap::new(),

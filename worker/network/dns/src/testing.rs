@@ -100,6 +100,7 @@ pub fn task(
         addrs: addrs(addresses),
         serving: true,
         starting: false,
+        avoided: false,
         weight: 1,
         exposed: Vec::new(),
         targets: [].into(),

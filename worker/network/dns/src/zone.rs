@@ -57,6 +57,8 @@ struct Named {
     /// Tasks that get new connections.
     serving: Vec<Arc<TaskEndpoint>>,
     starting: Vec<Arc<TaskEndpoint>>,
+    /// Tasks on unreachable nodes. They keep their own names, which no other task can stand in for.
+    avoided: Vec<Arc<TaskEndpoint>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -126,6 +128,7 @@ impl Zone {
             match (task.serving, task.starting) {
                 (true, _) => named.serving.push(task.clone()),
                 (false, true) => named.starting.push(task.clone()),
+                (false, false) if task.avoided => named.avoided.push(task.clone()),
                 (false, false) => {}
             }
         }
@@ -134,7 +137,8 @@ impl Zone {
 
     fn add_service(&mut self, endpoint: &Arc<ServiceEndpoint>) {
         let at = self.services.len();
-        self.services.push(Named { endpoint: endpoint.clone(), serving: Vec::new(), starting: Vec::new() });
+        let (serving, starting, avoided) = Default::default();
+        self.services.push(Named { endpoint: endpoint.clone(), serving, starting, avoided });
         self.by_id.insert(endpoint.service, at);
         self.owners.extend(endpoint.vips.iter().map(|addr| (*addr, Owner::Service(at))));
         for name in endpoint.aliases.iter().chain([&endpoint.name]) {
@@ -182,7 +186,10 @@ impl Zone {
         if let Some(services) = name.strip_prefix("tasks.").and_then(|name| names.services.get(name)) {
             return Some(Found::Services { services: Cow::Borrowed(services), all_tasks: true, own });
         }
-        let tasks = self.tasks_called(names, name, own);
+        let mut tasks = self.tasks_called(names, name, own);
+        if tasks.iter().any(|task| task.serving) {
+            tasks.retain(|task| !task.avoided);
+        }
         (!tasks.is_empty()).then_some(Found::Tasks(tasks))
     }
 
@@ -193,7 +200,9 @@ impl Zone {
         name: &str,
         own: Option<ServiceId>,
     ) -> Vec<&'a TaskEndpoint> {
-        let has_names = |task: &&TaskEndpoint| task.serving || (task.starting && own == Some(task.service));
+        let has_names = |task: &&TaskEndpoint| {
+            task.serving || task.avoided || (task.starting && own == Some(task.service))
+        };
         if let Some(tasks) = self.hostnames.get(name) {
             return tasks.iter().map(|task| &**task).filter(has_names).collect();
         }
@@ -214,7 +223,9 @@ impl Zone {
             let task = Some(&**task).filter(has_names).filter(|task| is_called(task, rest));
             return task.into_iter().collect();
         }
-        let tasks = services.iter().flat_map(|at| self.services[*at].tasks(own));
+        let services = services.iter().map(|at| &self.services[*at]);
+        let tasks =
+            services.flat_map(|named| named.tasks(own).chain(named.avoided.iter().map(|task| &**task)));
         tasks.filter(|task| is_called(task, name)).collect()
     }
 

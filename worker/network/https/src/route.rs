@@ -311,6 +311,7 @@ mod tests {
                     addrs: vec![addr.trim_end_matches('-').parse().unwrap()],
                     serving: !addr.ends_with('-'),
                     starting: false,
+                    avoided: false,
                     weight: 1,
                     exposed: exposed.to_vec(),
                     targets: [].into(),

@@ -23,9 +23,11 @@ mod netns;
 mod nft;
 mod probe;
 mod route;
+mod segment;
 mod sync;
 mod sys;
 mod sysctl;
+mod tap;
 mod thread;
 mod tickle;
 
@@ -34,3 +36,4 @@ pub use feature::missing_features;
 pub use kernel::{Applied, Connections, Difference, Kernel, KernelError, Settings};
 pub use listeners::{all_listeners, listeners};
 pub use namespace::{NewNamespace, addresses};
+pub use tap::Tap;

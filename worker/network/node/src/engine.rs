@@ -45,6 +45,7 @@ use crate::keys::Keys;
 use crate::mtu_probe::MtuProbe;
 use crate::node_networks::OwnNetworks;
 use crate::port_reservation::PortReservations;
+use crate::reachability::Monitor;
 use crate::record::Records;
 use crate::resolver::Resolver;
 use crate::settings::Settings;
@@ -82,6 +83,7 @@ pub(crate) struct Engine {
     plan: Plan,
     records: Records,
     tunnel: Keeper,
+    reachability: Monitor,
     names: Resolver,
     holds: PortReservations,
     https: Https,
@@ -108,9 +110,8 @@ pub(crate) struct Engine {
     /// Addresses that lost their task since the last pass, and whose connections must be reset.
     left: BTreeSet<(NetworkId, IpAddr)>,
     resets: ConnectionResets,
-    /// Addresses of avoided tasks on silent nodes whose connections have been passed to `moves`.
+    /// Addresses of avoided tasks whose connections have been moved.
     moved: BTreeSet<(Place, IpAddr)>,
-    moves: ConnectionResets,
     planned: Vec<NetworkProblem>,
     /// Networks of local tasks that are missing in the set, and since when.
     unknown: BTreeMap<(TaskId, NetworkId), Instant>,
@@ -150,10 +151,10 @@ impl Engine {
         let tasks = Arc::clone(&tasks_out.borrow());
         let mut engine = Self {
             tunnel: Keeper::new(keys, settings),
+            reachability: Monitor::new(Arc::clone(&kernel)),
             data_addr: None,
             resets: ConnectionResets::new(Arc::clone(&kernel)),
             moved: BTreeSet::new(),
-            moves: ConnectionResets::moving(Arc::clone(&kernel)),
             kernel,
             planner: Planner::new(),
             plan: Plan::default(),
@@ -237,6 +238,10 @@ impl Engine {
                     if self.tunnel.look() {
                         self.pass().await;
                     }
+                }
+                () = self.reachability.changed() => {
+                    self.take_set(Arc::clone(&self.received_set));
+                    self.converge().await;
                 }
                 _ = look.tick() => self.look().await,
             }
@@ -355,13 +360,13 @@ impl Engine {
         self.names.close_others(&self.set, &self.plan);
         self.until_addresses_are_free().await;
         self.apply().await;
+        self.move_connections().await;
         self.tunnel.leave(&self.set);
         self.update_names(&set);
         self.names.listen(&self.set, &self.plan, &self.kernel).await;
         // Before the set counts as applied: managers then stop the tasks that are not in it any more.
         self.https.update(&self.set);
         self.end_connections();
-        self.move_connections();
         self.until_addresses_are_free().await;
         self.set_out.send_replace(Arc::clone(&self.set));
     }
@@ -397,6 +402,7 @@ impl Engine {
         self.plan.published_ports = self.set.own.as_ref().map(|own| own.published_ports).unwrap_or_default();
         self.plan.serves_domains = https::is_needed(&self.set);
         let applied = self.kernel.apply(self.plan.clone()).await;
+        self.reachability.update(&self.received_set, &self.plan);
         self.broken = applied.err().map(|e| {
             let text = chain(&e);
             warn!(error = text, "networks cannot be configured in the kernel");

@@ -22,6 +22,7 @@ mod mtu_probe;
 mod node_networks;
 mod port_reservation;
 mod proxy;
+mod reachability;
 mod record;
 mod resolver;
 mod settings;

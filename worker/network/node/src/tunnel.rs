@@ -24,7 +24,7 @@ use self::in_kernel::InKernel;
 use self::process::Process;
 use crate::keys::Keys;
 use crate::settings::Settings;
-use crate::sys;
+use crate::{reachability, sys};
 
 /// Interval of checks for peers that do not answer.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -142,9 +142,9 @@ impl Keeper {
         &self.silent
     }
 
-    /// Updates the nodes that do not answer, at most once every [`CHECK_EVERY`]. True if they changed.
+    /// Updates the nodes that do not answer; while there are none, once every [`CHECK_EVERY`]. True if they changed.
     pub(crate) fn look_for_answers(&mut self, set: &NetworkSet) -> bool {
-        if self.checked_at.elapsed() < CHECK_EVERY {
+        if self.silent.is_empty() && self.checked_at.elapsed() < CHECK_EVERY {
             return false;
         }
         self.checked_at = Instant::now();
@@ -222,15 +222,8 @@ impl Keeper {
             format!("{why}: encrypted networks cannot reach other nodes from this node (nothing is sent unencrypted)")
         });
         let texts = failed.chain(self.refused.clone());
-        let silent = self.silent.values().map(|peer| {
-            let addr = SocketAddr::new(peer.addr, peer.tunnel_port);
-            let text = format!(
-                "{addr}/udp is not responding: encrypted networks cannot reach that node from this one; \
-                 allow UDP port {} in both directions in the firewalls of both nodes",
-                peer.tunnel_port
-            );
-            NetworkProblem::of_way_to(peer.node, text)
-        });
+        let silent =
+            self.silent.values().map(|peer| reachability::problem(peer, "encrypted", peer.tunnel_port));
         texts.map(|text| NetworkProblem { subject: "tunnel".into(), text }).chain(silent)
     }
 }

@@ -23,7 +23,7 @@ use super::firewall::{
     Chain, ChainKind, Compare, Family, Field, HookPoint, MapElements, Rule, Statement, Table, Value, Verdict,
 };
 use super::kernel::{self, Link, LinkKind, Mac, Namespace, Place, Route, RouteTarget};
-use super::sandbox::{FILTER, GONE, MANGLE, RAW, SRCNAT, Sandbox, gone, refuse, spoof};
+use super::sandbox::{FILTER, GONE, MANGLE, RAW, SRCNAT, Sandbox, refuse, spoof};
 
 /// Returns the IP versions of the network, each with the node's own address and the gateway.
 pub(crate) fn entries(sandbox: &Sandbox<'_>) -> Vec<(Version, IpAddr, IpAddr)> {
@@ -96,6 +96,7 @@ fn table(sandbox: &Sandbox<'_>, version: Version, entry: Option<IpAddr>) -> Tabl
         let same = Statement::InSet(same, Compare::Is, "hairpin".into());
         Rule::new([same, Statement::Snat(entry)]).comment("a task called a port, and drew itself")
     };
+    let forwarded = [sandbox.first_forward_rules(version), forward(version)].concat();
     let filter = |point, priority, rules| Chain::base(ChainKind::Filter, point, priority, rules);
     Table::new(version.family(), "sw_ing")
         .set("own", &[Field::Iifname, version.saddr()], sandbox.own_set(version))
@@ -112,7 +113,7 @@ fn table(sandbox: &Sandbox<'_>, version: Version, entry: Option<IpAddr>) -> Tabl
         .chain(NEW_ONES, Chain { hook: None, rules: remember(version) })
         // Refusals of connections are created in this namespace, and have to take the route of replies.
         .chain("c_out", Chain::base(ChainKind::Route, HookPoint::Output, MANGLE, vec![reply()]))
-        .chain("c_fwd", filter(HookPoint::Forward, FILTER, forward(version)).dropping())
+        .chain("c_fwd", filter(HookPoint::Forward, FILTER, forwarded).dropping())
         // Needed even without rules: the kernel changes the source port if the connections of two clients through
         // two nodes would look the same to the task.
         .chain(
@@ -224,7 +225,6 @@ fn forward(version: Version) -> Vec<Rule> {
     // whichever host sends them: for IPv6 the rules for devices below decide instead.
     let passing = ESTABLISHED | RELATED | if version == Version::V4 { UNTRACKED } else { 0 };
     vec![
-        gone(),
         Rule::new([Statement::is(Field::CtState, passing), accept()]),
         Rule::new([Statement::is(Field::Iifname, UPLINK), accept()]),
         Rule::new([Statement::is(Field::Iifname, VXLAN), accept()]),

@@ -30,6 +30,7 @@ mod members;
 pub mod path_mtu;
 pub mod port;
 mod port_source;
+pub mod reachability;
 pub mod relay;
 mod routes;
 pub mod service;

@@ -143,11 +143,25 @@ impl Sandbox<'_> {
                 Chain::base(ChainKind::Filter, HookPoint::Prerouting, RAW, vec![spoof(version, &[VXLAN])]),
             )
             .chain("c_pre", Chain::base(ChainKind::Nat, HookPoint::Prerouting, DSTNAT, vec![pre]))
-            .chain("c_fwd", Chain::base(ChainKind::Filter, HookPoint::Forward, FILTER, vec![gone()]))
+            .chain(
+                "c_fwd",
+                Chain::base(ChainKind::Filter, HookPoint::Forward, FILTER, self.first_forward_rules(version)),
+            )
             .chain(GONE, refuse())
             .chain("c_post", Chain::base(ChainKind::Nat, HookPoint::Postrouting, SRCNAT, vec![post]));
         table.chains.extend(vips.chains);
         table
+    }
+
+    /// Returns the first rules for forwarded packets. A probe has the address of a task or of the host as its source, and
+    /// they must not get the answer.
+    pub(crate) fn first_forward_rules(&self, version: Version) -> Vec<Rule> {
+        let subnets = self.subnets().into_iter().filter(|(v, ..)| *v == version && self.tunnel().is_some());
+        let answers = subnets.map(|(_, subnet, _)| {
+            let from = Statement::is(version.saddr(), Value::Addr(subnet.network()));
+            Rule::new([from, Statement::Verdict(Verdict::Drop)]).comment("answers to reachability probes")
+        });
+        [gone()].into_iter().chain(answers).collect()
     }
 
     /// Returns the source addresses that each device may send with.
@@ -225,7 +239,7 @@ pub(crate) fn spoof(version: Version, others: &[&str]) -> Rule {
 /// Refuses packets to an address that no task has, with an answer that ends connections: "no route", the kernel's
 /// own answer, does not. Connections to a node that has died would hang until their timeout. The route alone
 /// selects such packets: a second route lookup for every other packet would cost more than all other rules.
-pub(crate) fn gone() -> Rule {
+fn gone() -> Rule {
     Rule::new([Statement::is(Field::Oifname, NOWHERE), Statement::Verdict(Verdict::Goto(GONE.into()))])
 }
 

@@ -126,6 +126,7 @@ impl World {
                 addrs: addrs.clone(),
                 serving: true,
                 starting: false,
+                avoided: false,
                 weight: 1,
                 exposed: Vec::new(),
                 targets: [].into(),

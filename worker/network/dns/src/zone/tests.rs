@@ -175,3 +175,16 @@ fn starting_tasks_have_names_for_their_own_service() {
         }
     }
 }
+
+#[test]
+fn an_avoided_task_keeps_only_its_own_names() {
+    let (mut set, net, tasks) = front();
+    let endpoints = &mut set.networks.get_mut(&net).unwrap().endpoints;
+    for (id, avoided) in [(tasks[2], true), (tasks[3], false)] {
+        let task = Arc::make_mut(endpoints.get_mut(&id).unwrap());
+        (task.serving, task.avoided, task.hostname) = (!avoided, avoided, "both".into());
+    }
+    let zone = Zone::new(entry(&set, net));
+    assert_eq!(["db", "tasks.db", "both"].map(|name| shown(&zone, name)), ["10.1.0.22"; 3]);
+    assert_eq!(["db.1", tasks[2].as_str()].map(|name| shown(&zone, name)), ["10.1.0.21"; 2]);
+}

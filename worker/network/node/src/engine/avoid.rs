@@ -1,18 +1,17 @@
 //! Keeps new connections away from tasks on nodes that do not answer and from local tasks that have ended, as
 //! long as the service has other tasks.
 //!
-//! Normally managers take ended tasks and those on Down nodes out of service with a new network set. If no
-//! manager is left, a node relies on its own observations: which nodes have not answered its tunnel for a
-//! while, and which of its own tasks have ended.
+//! Managers take ended tasks and those on Down nodes out of service with a new network set. That takes seconds, and needs a
+//! quorum. Until then a node relies on its own observations: which nodes answer neither traffic nor probes, which have not
+//! answered the handshakes of an idle tunnel, and which of its own tasks have ended.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::network::set::{NetworkEntry, NetworkSet, TaskEndpoint};
+use swarm_types::id::{NodeId, ServiceId, TaskId};
+use swarm_types::network::set::{NetworkPart, NetworkSet, TaskEndpoint};
 
 use super::Engine;
-use crate::tunnel::Silent;
 
 impl Engine {
     /// Stops new connections to a task of this node that has ended, from the next [`Self::avoid_ended`] on.
@@ -33,7 +32,15 @@ impl Engine {
     pub(super) fn avoid(&mut self, set: Arc<NetworkSet>) -> Arc<NetworkSet> {
         let is_in_set = |id: &TaskId| set.networks.values().any(|entry| entry.endpoints.contains_key(id));
         self.ended.retain(is_in_set);
-        avoid(set, self.tunnel.silent(), &self.ended)
+        let silent = self.tunnel.silent();
+        if silent.is_empty() && self.ended.is_empty() && self.reachability.nodes().is_empty() {
+            return set;
+        }
+        let is_unreachable = |network: &NetworkPart, node| {
+            self.reachability.is_unreachable(network.id, node)
+                || network.encrypted && silent.contains_key(&node)
+        };
+        Arc::new(avoid(Arc::unwrap_or_clone(set), is_unreachable, &self.ended))
     }
 
     /// Updates the list of nodes that do not answer. True if the list changed.
@@ -46,38 +53,31 @@ impl Engine {
     }
 }
 
-/// Returns the set with `serving` cleared for tasks that have `ended` and, on networks that use the tunnel, for
-/// tasks on `silent` nodes. A service without other tasks keeps them.
-pub(super) fn avoid(set: Arc<NetworkSet>, silent: &Silent, ended: &BTreeSet<TaskId>) -> Arc<NetworkSet> {
-    if silent.is_empty() && ended.is_empty() {
-        return set;
-    }
-    let mut set = Arc::unwrap_or_clone(set);
+/// Returns the set with `serving` cleared for tasks that have `ended`, and for those on unreachable nodes. A service without
+/// other tasks keeps them.
+fn avoid(
+    mut set: NetworkSet,
+    is_unreachable: impl Fn(&NetworkPart, NodeId) -> bool,
+    ended: &BTreeSet<TaskId>,
+) -> NetworkSet {
     for entry in set.networks.values_mut() {
-        let is_encrypted = entry.network.encrypted;
-        let is_silent = |task: &TaskEndpoint| is_encrypted && silent.contains_key(&task.node);
-        avoid_on(entry, |task| is_silent(task) || ended.contains(&task.task));
+        let is_lost =
+            |task: &TaskEndpoint| is_unreachable(&entry.network, task.node) || ended.contains(&task.task);
+        let (lost, others): (Vec<_>, Vec<_>) =
+            entry.endpoints.values_mut().filter(|task| task.serving).partition(|task| is_lost(task));
+        let served: BTreeSet<ServiceId> = others.iter().map(|task| task.service).collect();
+        for task in lost.into_iter().filter(|task| served.contains(&task.service)) {
+            let task = Arc::make_mut(task);
+            (task.serving, task.avoided) = (false, !ended.contains(&task.task));
+        }
     }
-    Arc::new(set)
-}
-
-fn avoid_on(entry: &mut NetworkEntry, is_lost: impl Fn(&TaskEndpoint) -> bool) {
-    let answers = |task: &&Arc<TaskEndpoint>| task.serving && !is_lost(task);
-    let others: BTreeSet<ServiceId> =
-        entry.endpoints.values().filter(answers).map(|task| task.service).collect();
-    let avoided =
-        |task: &&mut Arc<TaskEndpoint>| task.serving && is_lost(task) && others.contains(&task.service);
-    for task in entry.endpoints.values_mut().filter(avoided) {
-        Arc::make_mut(task).serving = false;
-    }
+    set
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
-
     use swarm_types::network::NetworkDriver;
-    use swarm_types::network::set::{NetworkPart, Peer};
+    use swarm_types::network::set::NetworkEntry;
 
     use super::*;
 
@@ -111,16 +111,11 @@ mod tests {
             addrs: Vec::new(),
             serving: true,
             starting: false,
+            avoided: false,
             weight: 1,
             exposed: Vec::new(),
             targets: [].into(),
         })
-    }
-
-    fn peer(node: &str) -> Arc<Peer> {
-        let (node, addr) = (node.into(), IpAddr::from([10, 0, 0, 1]));
-        let (entry, keys, host_addrs, listeners) = Default::default();
-        Arc::new(Peer { node, index: 1, addr, entry, keys, tunnel_port: 4790, host_addrs, listeners })
     }
 
     #[test]
@@ -134,8 +129,9 @@ mod tests {
         }
         let serving = |silent: &[&str], ended: &[&str]| {
             let ended = ended.iter().map(|task| (*task).into()).collect();
-            let silent = silent.iter().map(|node| ((*node).into(), peer(node))).collect();
-            let set = avoid(Arc::new(set.clone()), &silent, &ended);
+            let is_unreachable =
+                |network: &NetworkPart, node: NodeId| network.encrypted && silent.contains(&node.as_str());
+            let set = avoid(set.clone(), is_unreachable, &ended);
             ["secret", "clear"].map(|id| {
                 let tasks = set.networks[&id.into()].endpoints.values().filter(|task| task.serving);
                 tasks.map(|task| task.name.clone()).collect::<Vec<_>>().join(" ")

@@ -1,11 +1,11 @@
-//! Resets connections to tasks that have ended, and moves those to silent nodes, so that clients do not hang.
+//! Resets connections to tasks that have ended, and moves those to unreachable nodes, so that clients do not hang.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::set::{NetworkSet, TaskEndpoint};
 use swarm_worker_network_kernel::Kernel;
@@ -53,17 +53,17 @@ impl Engine {
         self.resets.add(self.tracked_at(left));
     }
 
-    /// Begins to move the connections that were sent to silent nodes before their tasks were avoided. The kernel keeps its
-    /// choice of a task for two minutes, also for a new connection from the same source port.
-    pub(super) fn move_connections(&mut self) {
-        let silent = self.tunnel.silent();
-        let networks =
-            self.set.networks.iter().filter(|(_, entry)| !silent.is_empty() && entry.network.encrypted);
+    /// Moves the connections that were sent to unreachable nodes before their tasks were avoided. The kernel keeps its choice
+    /// of a task for two minutes, also for a new connection from the same source port. The pass waits for this, because the
+    /// clients are about to retransmit.
+    pub(super) async fn move_connections(&mut self) {
+        let networks = self.set.networks.iter();
         let tasks = networks.flat_map(|(id, entry)| entry.endpoints.values().map(move |task| (*id, task)));
-        let tasks = tasks.filter(|(_, task)| !task.serving && silent.contains_key(&task.node));
+        let tasks = tasks.filter(|(_, task)| task.avoided);
         let avoided =
             self.tracked_at(tasks.flat_map(|(id, task)| task.addrs.iter().map(move |addr| (id, *addr))));
-        self.moves.add(&avoided - &self.moved);
+        let places = by_place(&(&avoided - &self.moved));
+        join_all(places.into_iter().map(|(place, addrs)| move_away(&self.kernel, place, addrs))).await;
         self.moved = avoided;
     }
 
@@ -127,11 +127,6 @@ impl ConnectionResets {
         Self::by(Arc::new(move |place, addrs| Box::pin(reset(Arc::clone(&kernel), place, addrs))))
     }
 
-    /// Returns an instance that spares established connections, for tasks that may still be alive.
-    pub(super) fn moving(kernel: Arc<Kernel>) -> Self {
-        Self::by(Arc::new(move |place, addrs| Box::pin(move_away(Arc::clone(&kernel), place, addrs))))
-    }
-
     fn by(reset: Arc<Reset>) -> Self {
         Self { reset, left: Arc::new(watch::Sender::default()), runner: Mutex::default() }
     }
@@ -171,13 +166,18 @@ impl ConnectionResets {
     }
 }
 
+fn by_place(addrs: &Ended) -> BTreeMap<Place, BTreeSet<IpAddr>> {
+    let mut places = BTreeMap::<Place, BTreeSet<IpAddr>>::new();
+    for (place, addr) in addrs {
+        places.entry(*place).or_default().insert(*addr);
+    }
+    places
+}
+
 async fn run(reset: Arc<Reset>, left: Arc<watch::Sender<Left>>) {
     let mut has_more = true;
     while has_more {
-        let mut places = BTreeMap::<Place, BTreeSet<IpAddr>>::new();
-        for (place, addr) in &left.borrow().now {
-            places.entry(*place).or_default().insert(*addr);
-        }
+        let places = by_place(&left.borrow().now);
         // The host first: its address is the one that clients called. They limit how often they answer a packet that fits
         // no connection, and the reset needs that answer. On the other path, the task may still exist and accept it.
         for (place, addrs) in places {
@@ -198,10 +198,10 @@ async fn reset(kernel: Arc<Kernel>, place: Place, addrs: BTreeSet<IpAddr>) {
     }
 }
 
-async fn move_away(kernel: Arc<Kernel>, place: Place, addrs: BTreeSet<IpAddr>) {
+async fn move_away(kernel: &Kernel, place: Place, addrs: BTreeSet<IpAddr>) {
     match kernel.move_connections(place, addrs).await {
-        Ok(count) => debug!(network.place = %place, count, "moved connections away from silent nodes"),
-        Err(e) => warn!(error = chain(&e), "connections to silent nodes cannot be moved and may hang"),
+        Ok(count) => debug!(network.place = %place, count, "moved connections away from unreachable nodes"),
+        Err(e) => warn!(error = chain(&e), "connections to unreachable nodes cannot be moved and may hang"),
     }
 }
 

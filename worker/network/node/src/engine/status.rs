@@ -49,6 +49,7 @@ impl Engine {
         problems.extend(self.kernel.problems().borrow().iter().cloned());
         problems.extend(self.tunnel.problems().chain(self.names.problems()).chain(self.holds.problems()));
         problems.extend(self.https.problems().cloned());
+        problems.extend(self.reachability.problems(&self.set));
         problems.sort();
         problems.dedup();
         let description = NetworkDescription {

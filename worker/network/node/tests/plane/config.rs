@@ -37,6 +37,7 @@ fn tasks_have_the_nodes_own_device_and_addresses() {
                 addrs: vec![],
                 serving: true,
                 starting: false,
+                avoided: false,
                 weight: 1,
                 exposed: Vec::new(),
                 targets: [].into(),

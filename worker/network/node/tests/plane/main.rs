@@ -141,6 +141,7 @@ fn add(set: &mut NetworkSet, id: &str, service: &str, last: u8) {
             addrs: vec![addr.into()],
             serving: true,
             starting: false,
+            avoided: false,
             weight: 1,
             exposed: Vec::new(),
             targets: [].into(),

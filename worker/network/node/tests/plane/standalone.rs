@@ -71,6 +71,7 @@ async fn answer(
                 addrs,
                 serving: true,
                 starting: false,
+                avoided: false,
                 weight: 1,
                 exposed: Vec::new(),
                 targets: [].into(),

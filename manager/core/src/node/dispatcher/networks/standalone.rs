@@ -64,6 +64,7 @@ fn as_service(node: NodeId, id: TaskId, place: &StandalonePlace) -> (TaskEndpoin
             addrs,
             serving: true,
             starting: false,
+            avoided: false,
             weight: 1,
             exposed: Vec::new(),
             targets: [].into(),
