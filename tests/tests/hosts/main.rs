@@ -33,6 +33,7 @@ mod network_connections;
 mod network_daemons;
 mod network_ipv6;
 mod network_keys;
+mod network_loss;
 mod network_mtu;
 mod network_names;
 mod network_nat;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hyper::client::conn::http1::{Builder, SendRequest};
@@ -18,10 +18,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::body::Body;
 use crate::early_response::TaskStream;
+use crate::outlier::Outliers;
 use crate::task_tls;
 
-/// Time limit for connecting to a task. Its node may have just lost its power.
-const PATIENCE: Duration = Duration::from_secs(2);
 /// Time limit for the TLS handshake with a task.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Time after which an idle connection is not used again.
@@ -50,12 +49,13 @@ pub(crate) struct Connections {
     running: TaskTracker,
     /// TLS of all these connections.
     tls: Option<Tls>,
+    pub(crate) outliers: Arc<Outliers>,
 }
 
 impl Connections {
-    /// Returns connections that use TLS.
-    pub(crate) fn with_tls(tls: Tls) -> Connections {
-        Connections { tls: Some(tls), ..Connections::default() }
+    /// Returns connections that use TLS, and share the outliers with these.
+    pub(crate) fn with_tls(&self, tls: Tls) -> Connections {
+        Connections { tls: Some(tls), outliers: Arc::clone(&self.outliers), ..Connections::default() }
     }
 
     /// Returns a connection to a task that has been idle for less than `longest`. The task may close it at any moment.
@@ -69,9 +69,8 @@ impl Connections {
         open.remove(at).map(|(_, sender)| sender)
     }
 
-    /// Opens a connection to a task.
-    pub(crate) async fn open(&self, to: SocketAddr) -> io::Result<Sender> {
-        let stream = connect(to).await?;
+    /// Begins HTTP/1.1 on a new connection to a task.
+    pub(crate) async fn open(&self, stream: TcpStream) -> io::Result<Sender> {
         let Some(tls) = &self.tls else { return self.begin_http1(stream).await };
         // In a box, so that requests without TLS need no memory for it.
         Box::pin(async move {
@@ -93,13 +92,13 @@ impl Connections {
         Ok(sender)
     }
 
-    /// Returns the connection to a task for gRPC, and opens it if need be.
-    pub(crate) async fn shared(&self, to: SocketAddr) -> io::Result<SharedSender> {
-        let open = lock(&self.shared).get(&to).filter(|sender| !sender.is_closed()).cloned();
-        if let Some(open) = open {
-            return Ok(open);
-        }
-        let stream = connect(to).await?;
+    /// Returns the open connection to a task for gRPC.
+    pub(crate) fn shared(&self, to: SocketAddr) -> Option<SharedSender> {
+        lock(&self.shared).get(&to).filter(|sender| !sender.is_closed()).cloned()
+    }
+
+    /// Begins HTTP/2 on a new connection to a task, and keeps it for gRPC.
+    pub(crate) async fn open_shared(&self, to: SocketAddr, stream: TcpStream) -> io::Result<SharedSender> {
         let Some(tls) = &self.tls else { return self.begin_http2(to, stream).await };
         Box::pin(async move {
             let stream = timeout(HANDSHAKE, task_tls::connect(stream, tls, task_tls::HTTP2)).await??;
@@ -139,11 +138,4 @@ impl Connections {
             tasks.contains(task) && !open.is_empty()
         });
     }
-}
-
-async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
-    let stream = timeout(PATIENCE, TcpStream::connect(to)).await;
-    let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
-    crate::socket::configure(&stream)?;
-    Ok(stream)
 }

@@ -35,8 +35,6 @@ use crate::{compress, path, request_rule, sticky};
 use login::{Decision, Grant};
 use send::{send, send_grpc};
 
-/// Most tasks that are tried for one request.
-const TRIES: usize = 4;
 /// Path for health checks, the same as Traefik's.
 const PING: &str = "/ping";
 
@@ -48,7 +46,7 @@ pub(crate) type Choice = Arc<()>;
 pub(crate) struct Forwarder {
     /// Routes, and the requests that are choosing a task by them.
     routes: Mutex<(Arc<Routes>, Choice)>,
-    connections: Connections,
+    pub(crate) connections: Connections,
     /// Connections with TLS. One serves only routes that check its certificate in the same way.
     secured: Mutex<BTreeMap<Tls, Arc<Connections>>>,
     /// Number of requests to login services so far.
@@ -64,8 +62,10 @@ impl Forwarder {
     /// Replaces the routes. Returns what the requests hold that still choose by the earlier ones.
     pub(crate) fn set_routes(&self, routes: Routes) -> Choice {
         let tasks: BTreeSet<SocketAddr> = routes.targets().collect();
+        let avoided = routes.avoided.clone();
         let (_, before) = std::mem::replace(&mut *lock(&self.routes), (Arc::new(routes), Choice::default()));
         self.connections.keep_only(&tasks);
+        self.connections.outliers.update(&tasks, avoided);
         lock(&self.secured).clear();
         before
     }
@@ -157,7 +157,8 @@ impl Forwarder {
         let secured = rules.task_tls.as_deref().map(|tls| self.secured(tls));
         let connections = secured.as_deref().unwrap_or(&self.connections);
         let stays = if route.sticky { sticky::task(&parts.headers, route) } else { None };
-        let tasks = stays.into_iter().chain(route.order(self.draw(route, origin.client))).take(TRIES);
+        let others = route.order(self.draw(route, origin.client)).filter(|task| Some(*task) != stays);
+        let tasks = connections.outliers.candidates(stays.into_iter().chain(others), route.sticky);
         let (task, response) = if head::is_grpc(&parts) {
             send_grpc(connections, tasks, choice, head::for_http2(head)?, body::of_grpc_client(sent)).await?
         } else {
@@ -195,7 +196,7 @@ impl Forwarder {
     /// Returns the connections with this TLS.
     fn secured(&self, tls: &Tls) -> Arc<Connections> {
         let mut all = lock(&self.secured);
-        Arc::clone(all.entry(tls.clone()).or_insert_with(|| Arc::new(Connections::with_tls(tls.clone()))))
+        Arc::clone(all.entry(tls.clone()).or_insert_with(|| Arc::new(self.connections.with_tls(tls.clone()))))
     }
 
     /// Returns the number that selects the first task of a request.

@@ -32,6 +32,7 @@ mod head;
 mod idle;
 mod message;
 mod origin;
+mod outlier;
 mod password;
 mod path;
 mod program;

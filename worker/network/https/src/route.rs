@@ -1,6 +1,6 @@
 //! Routes: which service gets a request, and which of its tasks are tried in which order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,9 @@ pub struct Routes {
     /// Balancers in front of the cluster, whose headers count.
     #[serde(flatten, with = "proxies")]
     trusted_proxies: Vec<TrustedProxy>,
+    /// Addresses of the tasks that are left out because their nodes are unreachable.
+    #[serde(default)]
+    pub(crate) avoided: BTreeSet<IpAddr>,
 }
 
 /// A domain, and the tasks that serve it.
@@ -74,7 +77,8 @@ impl Routes {
             of_name.sort_by_key(|route| std::cmp::Reverse(route.path.len()));
         }
         let own = set.own.iter().flat_map(|own| &own.trusted_proxies);
-        Routes { names: routes, trusted_proxies: own.copied().collect() }
+        let avoided = ingress.endpoints.values().filter(|task| task.avoided).filter_map(|task| address(task));
+        Routes { names: routes, trusted_proxies: own.copied().collect(), avoided: avoided.collect() }
     }
 
     /// Returns the routes of one name with a path each.
@@ -82,6 +86,7 @@ impl Routes {
     pub(crate) fn of_name(name: &str, routes: Vec<Route>) -> Routes {
         Routes {
             names: [(name.to_owned(), routes)].into(),
+            avoided: BTreeSet::new(),
             trusted_proxies: [
                 "127.0.0.7",
                 "127.0.0.8,sends=x-forwarded-for",
@@ -250,15 +255,20 @@ impl Route {
     /// Returns the tasks in the order in which they are tried. `draw`: a number that selects the first one. Consecutive
     /// numbers use all tasks by their weights.
     pub fn order(&self, draw: u64) -> impl Iterator<Item = Target> {
-        let total: u64 = self.tasks.iter().map(|task| u64::from(task.weight)).sum();
-        let mut at = draw % total.max(1);
-        let first = self.tasks.iter().position(|task| {
-            let is_here = at < u64::from(task.weight);
-            at = at.saturating_sub(u64::from(task.weight));
-            is_here
-        });
-        self.tasks.iter().cycle().skip(first.unwrap_or(0)).take(self.tasks.len()).copied()
+        order(&self.tasks, draw)
     }
+}
+
+/// See [`Route::order`].
+pub(crate) fn order(tasks: &[Target], draw: u64) -> impl Iterator<Item = Target> {
+    let total: u64 = tasks.iter().map(|task| u64::from(task.weight)).sum();
+    let mut at = draw % total.max(1);
+    let first = tasks.iter().position(|task| {
+        let is_here = at < u64::from(task.weight);
+        at = at.saturating_sub(u64::from(task.weight));
+        is_here
+    });
+    tasks.iter().cycle().skip(first.unwrap_or(0)).take(tasks.len()).copied()
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use swarm_sys::lock;
 
+use super::Forwarder;
 use super::send::send;
-use super::{Forwarder, TRIES};
 use crate::origin::Origin;
 use crate::{challenge, head};
 
@@ -47,7 +47,8 @@ impl Forwarder {
         let head = head::for_task(&parts, &host, &origin, None, route).ok()?;
         let secured = route.rules.task_tls.as_deref().map(|tls| self.secured(tls));
         let connections = secured.as_deref().unwrap_or(&self.connections);
-        let (_, response) = send(connections, route.order(0).take(TRIES), choice, &head, None).await.ok()?;
+        let tasks = connections.outliers.candidates(route.order(0), false);
+        let (_, response) = send(connections, tasks, choice, &head, None).await.ok()?;
         let body = (response.status() == StatusCode::OK).then(|| response.into_body())?;
         let bytes = Limited::new(body, LONGEST).collect().await.ok()?.to_bytes();
         let text = std::str::from_utf8(&bytes).ok()?.trim_end();

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::send::send;
-use super::{Choice, Forwarder, TRIES};
+use super::{Choice, Forwarder};
 use crate::body::{self, Body};
 use crate::head::{self, Host, Refusal};
 use crate::origin::Origin;
@@ -166,11 +166,11 @@ impl Forwarder {
         };
         let first = self.logins.fetch_add(1, Ordering::Relaxed).checked_rem(tasks.len()).unwrap_or(0);
         tasks.rotate_left(first);
-        tasks.truncate(TRIES);
+        let tasks = self.connections.outliers.candidates(tasks.into_iter(), false);
         *head.uri_mut() = target.parse::<Uri>().ok()?;
         let secured = tls.map(|tls| self.secured(&tls));
         let connections = secured.as_deref().unwrap_or(&self.connections);
-        match send(connections, tasks.into_iter(), Choice::default(), &head, None).await {
+        match send(connections, tasks, Choice::default(), &head, None).await {
             Ok((_, response)) => Some(response),
             Err(Refusal(_, reason)) => {
                 debug!(login.host = url.host.as_str(), reason, "authentication service did not respond");

@@ -12,7 +12,7 @@ use super::Choice;
 use crate::body::{self, Body, Broken, TooSlow};
 use crate::connection::{BRIEFLY_IDLE, Connections, IDLE, Sender};
 use crate::head::Refusal;
-use crate::route::Target;
+use crate::outlier::Candidates;
 
 const NO_ANSWER: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the task did not respond");
 const NO_TASK: Refusal =
@@ -30,7 +30,7 @@ struct Unanswered {
 /// Sends a request to the first task that accepts it. `body`: none if the request may be repeated.
 pub(super) async fn send(
     connections: &Connections,
-    tasks: impl Iterator<Item = Target>,
+    mut tasks: Candidates,
     choice: Choice,
     head: &Request<()>,
     mut body: Option<Body>,
@@ -39,31 +39,42 @@ pub(super) async fn send(
     let longest_idle = if is_repeatable { IDLE } else { BRIEFLY_IDLE };
     let (mut failure, mut unreached) = (None, NO_TASK);
     let mut choice = Some(choice);
-    for Target { addr: task, .. } in tasks {
-        if let Some(idle) = connections.idle(task, longest_idle) {
-            drop(choice.take());
-            match send_on(connections, idle, task, head, body.take()).await {
-                Ok(response) => return Ok((task, response)),
-                Err(Unanswered { error, unsent: None }) if !is_repeatable => return Err(reason(&error)),
-                Err(Unanswered { error, unsent }) => {
-                    debug!(task.addr = %task, error = chain(&error), "idle connection was closed");
-                    body = unsent;
+    let mut may_reuse = true;
+    while let Some(&first) = tasks.left.front() {
+        let idle = if may_reuse { connections.idle(first, longest_idle) } else { None };
+        let is_reused = idle.is_some();
+        may_reuse = !is_reused;
+        let (task, sender) = match idle {
+            Some(idle) => (first, idle),
+            None => {
+                // In a box, so that requests on idle connections need no memory for it.
+                let Some((task, stream)) = Box::pin(connections.outliers.connect(&mut tasks)).await else {
+                    break;
+                };
+                match connections.open(stream).await {
+                    Ok(sender) => (task, sender),
+                    Err(e) => {
+                        debug!(task.addr = %task, error = %e, "handshake with the task failed");
+                        if e.kind() == io::ErrorKind::InvalidData {
+                            unreached = NO_TLS;
+                        }
+                        continue;
+                    }
                 }
-            }
-        }
-        let sender = match connections.open(task).await {
-            Ok(sender) => sender,
-            Err(e) => {
-                debug!(task.addr = %task, error = %e, "task does not accept connections");
-                if e.kind() == io::ErrorKind::InvalidData {
-                    unreached = NO_TLS;
-                }
-                continue;
             }
         };
         drop(choice.take());
-        match send_on(connections, sender, task, head, body.take()).await {
+        let sent = tokio::select! {
+            biased;
+            sent = send_on(connections, sender, task, head, body.take()) => sent,
+            () = connections.outliers.until_avoided(task, &mut tasks), if is_repeatable => continue,
+        };
+        match sent {
             Ok(response) => return Ok((task, response)),
+            Err(Unanswered { error, unsent }) if is_reused && (is_repeatable || unsent.is_some()) => {
+                debug!(task.addr = %task, error = chain(&error), "idle connection was closed");
+                body = unsent;
+            }
             // Once only: the request itself may be the reason.
             Err(Unanswered { error, .. }) if is_repeatable && failure.is_none() => {
                 debug!(task.addr = %task, error = chain(&error), "task did not respond");
@@ -96,15 +107,24 @@ async fn send_on(
 /// Sends a request by HTTP/2 to the first task that accepts it.
 pub(super) async fn send_grpc(
     connections: &Connections,
-    tasks: impl Iterator<Item = Target>,
+    mut tasks: Candidates,
     choice: Choice,
     head: Request<()>,
     body: Body,
 ) -> Result<(SocketAddr, Response<Incoming>), Refusal> {
     let mut request = head.map(|()| body);
     let mut choice = Some(choice);
-    for Target { addr: task, .. } in tasks {
-        let Ok(mut sender) = connections.shared(task).await else { continue };
+    while let Some(&first) = tasks.left.front() {
+        let (task, mut sender) = if let Some(open) = connections.shared(first) {
+            tasks.left.pop_front();
+            (first, open)
+        } else {
+            let Some((task, stream)) = Box::pin(connections.outliers.connect(&mut tasks)).await else {
+                break;
+            };
+            let Ok(sender) = connections.open_shared(task, stream).await else { continue };
+            (task, sender)
+        };
         drop(choice.take());
         match sender.try_send_request(request).await {
             Ok(response) => return Ok((task, response)),

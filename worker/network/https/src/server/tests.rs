@@ -26,6 +26,7 @@ mod access;
 mod challenge;
 mod connection;
 mod early_response;
+mod outlier;
 mod proxy_header;
 mod rule;
 mod stream;
