@@ -16,8 +16,12 @@ use super::rule::Add;
 
 /// Time for which a problem lasts before it is an alert: nodes repair most of them.
 const PATIENCE: Duration = Duration::from_secs(300);
+/// The same for a break between two nodes, which neither of them can repair.
+const BREAK_PATIENCE: Duration = Duration::from_secs(60);
+/// Beginning of the subject of such a break. The name of the other node follows.
+const BREAK: &str = "way to node ";
 /// Beginnings of the subjects of problems that end connections.
-const SUBJECTS: [&str; 6] = ["https", "port ", "domain ", "firewall", "tunnel", "way to "];
+const SUBJECTS: [&str; 6] = ["https", "port ", "domain ", "firewall", "tunnel", BREAK];
 /// Most problems in the description.
 const MOST: usize = 3;
 
@@ -26,9 +30,14 @@ pub(super) fn condition(node: &Node, measured: &Measured, add: Add<'_>) {
     let ends_connections =
         |problem: &&NetworkProblem| SUBJECTS.iter().any(|subject| problem.subject.starts_with(subject));
     let all = measured.network_problems.get(&node.id).into_iter().flatten().filter(ends_connections);
-    let texts: Vec<String> =
-        all.take(MOST).map(|problem| format!("{}: {}", problem.subject, problem.text)).collect();
+    let (breaks, others): (Vec<_>, Vec<_>) = all.partition(|problem| problem.subject.starts_with(BREAK));
+    let describe = |problem: &&NetworkProblem| match problem.subject.strip_prefix(BREAK) {
+        Some(other) => format!("{} cannot reach {other}: {}", node.display_name(), problem.text),
+        None => format!("{}: {}", problem.subject, problem.text),
+    };
+    let texts: Vec<String> = breaks.iter().chain(&others).take(MOST).map(describe).collect();
     if !texts.is_empty() && node.status.state == NodeState::Ready {
-        add(AlertKind::NetworkProblem, PATIENCE, texts.join("; "));
+        let patience = if breaks.is_empty() { PATIENCE } else { BREAK_PATIENCE };
+        add(AlertKind::NetworkProblem, patience, texts.join("; "));
     }
 }

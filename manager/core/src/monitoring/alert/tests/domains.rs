@@ -104,3 +104,14 @@ fn a_node_that_does_not_serve_its_clients_is_an_alert() {
     let text = "network-problem w1: https: domains of services are not served here: port 80 is taken";
     assert_eq!(trial.sent(), [text]);
 }
+
+#[test]
+fn a_lasting_break_between_two_nodes_is_an_alert_that_names_both() {
+    let mut trial = Trial::new();
+    let problem = NetworkProblem::of_way_to("w2".into(), "allow UDP port 4790".into());
+    trial.measured.network_problems = [("w1".into(), vec![problem])].into();
+    trial.pass(Duration::from_secs(45));
+    assert_eq!(trial.sent(), [""; 0]);
+    trial.pass(Duration::from_secs(45));
+    assert_eq!(trial.sent(), ["network-problem w1: w1 cannot reach w2: allow UDP port 4790"]);
+}
