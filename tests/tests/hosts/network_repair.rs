@@ -81,6 +81,20 @@ fn blocked_tunnel_is_reported() {
     end(hosts);
 }
 
+/// Any socket of the daemon in the old namespace would keep its VXLAN device, and the new one could not be created.
+#[test]
+fn an_unmounted_sandbox_is_replaced() {
+    let mut hosts = super::probe::up(1, 1);
+    hosts.expect_log(&["restored network state", "vx0"]);
+    let (task, web) = begin(&hosts);
+    let sandbox = place(&hosts, &task, At::Sandbox).display().to_string();
+    assert_eq!(hosts.sh("w1", &format!("umount -l {sandbox}")).code, 0);
+    let has_device = || hosts.sh("w1", &format!("nsenter --net={sandbox} ip link show vx0")).code == 0;
+    until_in(SAID * 2, "the next audit has replaced the sandbox", has_device);
+    until("the other node answers", || task.page(&web.addrs()[0].to_string()).is_some());
+    end(hosts);
+}
+
 /// Creates a web page on the manager behind a port of the worker, and a task on each node.
 fn begin(hosts: &Hosts) -> (Probe, Probe) {
     begin_with(hosts, || {})

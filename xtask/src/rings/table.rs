@@ -100,6 +100,7 @@ const FULL_ONLY: &[(&str, &str)] = &[
     ("hosts", "deploy::packages_"),                                          // 102 s; the ring `machines`, deploy::the_install_script
     ("hosts", "network_partition::host_is_cut_off"),                         //  27 s; network_partition::leader_with
     ("hosts", "https::no_request_is_lost"),                                  //  22 s; https::a_service_is_reached
+    ("hosts", "network_repair::an_unmounted"),                               //  40 s; network_repair::changes_by_others
     ("hosts", "network_repair::block"),                                      //  20 s; network_repair::changes_by_others
     ("hosts", "faults::a_daemon_is_killed"),                                 //  19 s; faults::a_single_manager, runtime::container_recover::
     ("hosts", "volume_snapshots::a_drain_and"),                              //  17 s; volume_snapshots::a_task_continues

@@ -232,6 +232,7 @@ impl Engine {
                 Ok(()) = problems.changed() => {}
                 Ok(()) = repairs.changed(), if self.has_set => {
                     // The repair may have replaced namespaces, and the sockets in them are gone.
+                    self.reachability.update(&self.received_set, &self.plan);
                     self.names.listen(&self.set, &self.plan, &self.kernel).await;
                 }
                 () = self.tunnel.wait_until_due() => {

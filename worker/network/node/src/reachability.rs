@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -53,6 +54,8 @@ struct Shared {
 /// The VXLAN device of a network.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Device {
+    /// Inode of the sandbox. A socket would keep a replaced one alive, whose device blocks the VNI.
+    namespace: u64,
     vni: u32,
     port: u16,
     /// Index of this node.
@@ -74,8 +77,9 @@ impl Monitor {
             let own = set.own.as_ref()?;
             let link = plan.namespaces.get(&Place::Sandbox(*id))?.links.get(VXLAN)?;
             let LinkKind::Vxlan { vni, port, .. } = link.kind else { return None };
-            let is_shared = entry.endpoints.values().any(|task| task.serving && task.node != own.node);
-            is_shared.then_some((*id, Device { vni, port, own: own.index }))
+            entry.endpoints.values().find(|task| task.serving && task.node != own.node)?;
+            let namespace = self.shared.kernel.path(Place::Sandbox(*id))?.metadata().ok()?.ino();
+            Some((*id, Device { namespace, vni, port, own: own.index }))
         };
         let wanted: BTreeMap<_, _> = set.networks.iter().filter_map(device).collect();
         self.watchers.retain(|id, (device, _)| wanted.get(id) == Some(device));
