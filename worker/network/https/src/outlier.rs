@@ -22,7 +22,7 @@ use crate::route::{self, Target};
 const TRIES: usize = 4;
 /// Time limit for connecting to a task. Its node may have just lost its power.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Time beyond that of its last connection after which another task is tried too, as for addresses in RFC 8305.
+/// Time beyond the usual one after which another task is tried too, as for addresses in RFC 8305.
 const HEAD_START: Duration = Duration::from_millis(250);
 /// Time after which the kernel repeats a SYN. One lost packet must not move a sticky client to another task.
 const RETRANSMISSION: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ pub(crate) struct Outliers {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Time that the last connection to each task took.
+    /// Usual time of a connection to each task.
     latencies: BTreeMap<SocketAddr, Duration>,
     ejected: BTreeSet<SocketAddr>,
     /// Number of requests whose first choice was ejected.
@@ -138,7 +138,9 @@ impl Outliers {
         let stream = timeout(PATIENCE, TcpStream::connect(task)).await??;
         crate::socket::configure(&stream)?;
         let mut state = lock(&self.state);
-        state.latencies.insert(task, began.elapsed());
+        // It rises in steps, because one retransmission does not make a task distant.
+        let latency = state.latencies.entry(task).or_default();
+        *latency = began.elapsed().min(*latency + HEAD_START);
         state.ejected.remove(&task);
         Ok(stream)
     }
