@@ -37,6 +37,7 @@ fn a_service_is_reached_by_name_on_every_node() {
     let created = hosts.ctl("m1", &format!("service create {flags} {PAGE}"));
     assert!(created.err.contains("https://shop.localhost is served on all 2 nodes"), "{created}");
     a_wrong_port_is_reported(&hosts);
+    refusals_of_uploads_arrive(&hosts);
     hosts.ok("m1", "service rm shop");
     hosts.ok("m1", "service update -q --env-add V=2 web");
     assert_eq!(call("m1").out, "page 2\n");
@@ -48,6 +49,19 @@ fn a_service_is_reached_by_name_on_every_node() {
     hosts.ok("m1", "service update -q --domain-rm app.example.com web");
     until("nothing listens any more", || call("w1").code == 7);
     hosts.end();
+}
+
+/// The tasks answer each `PUT` with 501 at once, and close the connection.
+fn refusals_of_uploads_arrive(hosts: &Hosts) {
+    let file = hosts.scratch().join("upload");
+    fs::write(&file, vec![0; 8 << 20]).unwrap();
+    let at = "--resolve shop.localhost:443:127.0.0.1 https://shop.localhost/up";
+    let node = hosts.running("m1", "shop").remove(0).node;
+    for version in ["--http1.1", "--http2"].repeat(10) {
+        let flags = format!("-ksS -m 30 {version} -H Expect: -o /dev/null -w '%{{http_code}}'");
+        let result = hosts.sh(&node, &format!("curl {flags} -T {} {at}", file.display()));
+        assert_eq!(result.out, "501", "{version}: {result}");
+    }
 }
 
 fn a_wrong_port_is_reported(hosts: &Hosts) {

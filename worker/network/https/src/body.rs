@@ -12,6 +12,8 @@ use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::{Frame, Incoming, SizeHint};
 use tokio::time::{Instant, Sleep, sleep};
 
+use crate::early_response::Upload;
+
 /// Longest time for the next [`LEAST`] octets of a request's body. There is no limit on the whole body.
 const PATIENCE: Duration = Duration::from_secs(30);
 const LEAST: usize = 1024;
@@ -37,12 +39,12 @@ pub(crate) fn of_task(body: Incoming) -> Body {
 }
 
 /// Returns the body of a client's request, which fails with [`TooSlow`] if the client sends too little.
-pub(crate) fn of_client(body: Incoming) -> Body {
+pub(crate) fn of_client(body: Upload) -> Body {
     Paced { body, timer: None, waited: Duration::ZERO, received: 0 }.boxed_unsync()
 }
 
 /// Returns the body of a gRPC request, in which a client may pause for as long as it waits for messages of the task.
-pub(crate) fn of_grpc_client(body: Incoming) -> Body {
+pub(crate) fn of_grpc_client(body: Upload) -> Body {
     body.map_err(|e| Broken(e).into()).boxed_unsync()
 }
 
@@ -75,7 +77,7 @@ impl Error for Broken {
 }
 
 struct Paced {
-    body: Incoming,
+    body: Upload,
     /// Runs while the proxy waits for the client, with the time at which it was started.
     timer: Option<(Pin<Box<Sleep>>, Instant)>,
     /// Time waited since the last [`LEAST`] octets. Waits for the task do not count.

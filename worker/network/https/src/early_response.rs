@@ -5,12 +5,18 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
 
 /// Limits of [`linger`], as in nginx: for the next bytes, and in total.
 const SILENCE: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(30);
+/// Time for which an [`Upload`] is discarded. It is short, because some clients show the response only after the reset.
+const BEFORE_RESET: Duration = Duration::from_secs(2);
 
 /// Discards the rest of a client's request. Closing a socket with unread data resets the connection, and a client that is
 /// still sending would fail before it reads the response.
@@ -18,6 +24,52 @@ pub(crate) async fn linger(mut client: impl AsyncRead + Unpin) {
     let mut buffer = vec![0; 16 << 10];
     let discard = async { while let Ok(Ok(1..)) = timeout(SILENCE, client.read(&mut buffer)).await {} };
     let _expired = timeout(LONGEST, discard).await;
+}
+
+/// Body of a client's request. With HTTP/2, dropping an unfinished body resets its stream, and curl 7.88 then discards a
+/// response that it has not processed yet. So the rest is read for a moment first.
+pub(crate) struct Upload {
+    /// None only while it is dropped.
+    body: Option<Incoming>,
+    /// Runs the reading of the rest; none if there is no need for it.
+    tasks: Option<TaskTracker>,
+}
+
+impl Upload {
+    pub(crate) fn new(body: Incoming, tasks: Option<&TaskTracker>) -> Upload {
+        Upload { tasks: tasks.filter(|_| !body.is_end_stream()).cloned(), body: Some(body) }
+    }
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        self.body.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(context))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.as_ref().map(Body::size_hint).unwrap_or_default()
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if let (Some(mut body), Some(tasks)) = (self.body.take_if(|body| !body.is_end_stream()), &self.tasks)
+        {
+            tasks.spawn(async move {
+                timeout(BEFORE_RESET, async { while let Some(Ok(_)) = body.frame().await {} }).await
+            });
+        }
+    }
 }
 
 /// Connection to a task that reports no write error while there may be a response to read. hyper gives up at the first error.

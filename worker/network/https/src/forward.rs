@@ -26,6 +26,7 @@ use tokio_util::task::TaskTracker;
 use crate::access_log::Visit;
 use crate::body::{self, Body};
 use crate::connection::Connections;
+use crate::early_response::Upload;
 use crate::head::{self, Refusal};
 use crate::route::{Route, Routes};
 
@@ -105,7 +106,7 @@ impl Forwarder {
     /// Answers a request with the response of a task. `is_https`: it came to the port of HTTPS.
     pub(crate) async fn answer(
         &self,
-        request: Request<Incoming>,
+        request: Request<Upload>,
         peer: Peer,
         is_https: bool,
         visit: &mut Visit,
@@ -115,7 +116,7 @@ impl Forwarder {
 
     async fn forward(
         &self,
-        mut request: Request<Incoming>,
+        mut request: Request<Upload>,
         peer: Peer,
         is_https: bool,
         visit: &mut Visit,

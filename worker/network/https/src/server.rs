@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use http::header::{CONNECTION, HeaderValue};
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -25,10 +25,11 @@ use tracing::debug;
 
 use crate::access_log::{AccessLog, Visit};
 use crate::body::Body;
+use crate::early_response::{self, Upload};
 use crate::forward::Forwarder;
 use crate::idle::{ClientStream, HeadTimer, Transport};
 use crate::origin::Peer;
-use crate::{early_response, head, proxy_protocol, socket};
+use crate::{head, proxy_protocol, socket};
 
 /// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -140,6 +141,9 @@ impl Server {
     /// Answers a request, and records it.
     async fn answer(&self, request: Request<Incoming>, client: Peer, is_https: bool) -> Response<Body> {
         let mut visit = Visit::begin(&request);
+        let (parts, body) = request.into_parts();
+        let lingers = parts.version == Version::HTTP_2 && !head::is_grpc(&parts);
+        let request = Request::from_parts(parts, Upload::new(body, lingers.then_some(&self.clients)));
         let response = self.forwarder.answer(request, client, is_https, &mut visit).await;
         self.log.follow(visit, response)
     }
