@@ -60,6 +60,7 @@ pub const FUZZ: &[Need] = &[
 
 pub const BENCH: &[Need] = &[
     need("nftables", "nft", "flushes and lists firewall rules"),
+    need("curl", "curl", "sends requests while a host fails"),
     need("chromium", "chromium", "browser for the web interface"),
 ];
 

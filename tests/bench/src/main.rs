@@ -23,6 +23,7 @@ mod loss;
 mod machine;
 mod member;
 mod network;
+mod outage;
 mod place;
 mod program;
 mod rate;
@@ -64,6 +65,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   rate       services created a second, 1 and 8 clients
   failover   leader killed -> next write accepted; clean hand-over
   loss       host killed -> Down -> its tasks run elsewhere
+  outage     requests that fail or take over 2 s when a host fails
   run        `docker run` on a bridge network, one after the other and 100 at once, against dockerd
   api        `docker service ls` and `docker ps`, against dockerd
   reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
@@ -111,6 +113,7 @@ const BENCHES: &[(&str, Bench)] = &[
     ("rate", |order| Box::pin(rate::run(order))),
     ("failover", |order| Box::pin(failover::run(order))),
     ("loss", |order| Box::pin(loss::run(order))),
+    ("outage", |order| Box::pin(outage::run(order))),
     ("run", |order| Box::pin(run::run(order))),
     ("api", |order| Box::pin(client::api(order))),
     ("reach", |order| Box::pin(client::reach(order))),
