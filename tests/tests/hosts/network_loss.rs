@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
-use swarm_tests::hosts::{Hosts, Said, poll, until, until_in};
+use swarm_tests::hosts::{Hosts, poll, until, until_in};
 
 use crate::network_update::SERVER;
 use crate::probe::{Probe, addr, problems, up};
@@ -16,13 +16,14 @@ const REQUESTS: usize = 45;
 /// Returns a command that sends requests at the same time. Their limit is half of what the tunnel needs to give up a peer.
 fn requests(url: &str) -> String {
     let flags = "-ksSf --no-progress-meter --noproxy '*' -m 14 --http1.1 --parallel --parallel-immediate";
-    format!("curl {flags} {url}/?[1-{REQUESTS}]")
+    format!("curl {flags} {url}/?[1-{REQUESTS}] 2>&1")
 }
 
 /// Returns the number of tasks that have answered; none unless all requests were answered.
-fn servers(result: &Said) -> Option<usize> {
-    let names: Vec<_> = result.out.lines().filter_map(|line| line.split(' ').next()).collect();
-    (result.code == 0 && names.len() == REQUESTS).then(|| BTreeSet::from_iter(names).len())
+fn servers(output: &str) -> Option<usize> {
+    let names: Vec<_> =
+        output.lines().map(|line| Some(line.split_once(" sees ")?.0)).collect::<Option<_>>()?;
+    (names.len() == REQUESTS).then(|| BTreeSet::from_iter(names).len())
 }
 
 /// Starts a server on each of the three nodes, and returns those on `nodes`.
@@ -44,12 +45,12 @@ fn no_request_fails_when_the_only_manager_loses_power() {
     let flags = "-p 8080:80 --domain app.test --network secret --network clear --network idle";
     let [client, lost] = start(&hosts, flags, ["w1", "m1"]);
     let by_name =
-        |name: &str| client.on_its_network(&requests(&client.names(name).first().unwrap().to_string()));
+        |name: &str| client.on_its_network(&requests(&client.names(name).first().unwrap().to_string())).out;
     let domain = format!("--resolve app.test:443:{} https://app.test", addr(&hosts, "w2"));
-    let paths: [&(dyn Fn() -> Said + Sync); 4] = [
-        &|| hosts.sh("client", &requests(&format!("{}:8080", addr(&hosts, "w1")))),
+    let paths: [&(dyn Fn() -> String + Sync); 4] = [
+        &|| hosts.sh("client", &requests(&format!("{}:8080", addr(&hosts, "w1")))).out,
         // The proxy keeps its connections to the lost task from the requests before.
-        &|| hosts.sh("client", &requests(&domain)),
+        &|| hosts.sh("client", &requests(&domain)).out,
         &|| by_name("web.secret"),
         &|| by_name("web.clear"),
     ];

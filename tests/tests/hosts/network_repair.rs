@@ -90,7 +90,7 @@ fn an_unmounted_sandbox_is_replaced() {
     let sandbox = place(&hosts, &task, At::Sandbox).display().to_string();
     assert_eq!(hosts.sh("w1", &format!("umount -l {sandbox}")).code, 0);
     let has_device = || hosts.sh("w1", &format!("nsenter --net={sandbox} ip link show vx0")).code == 0;
-    until_in(SAID * 2, "the next audit has replaced the sandbox", has_device);
+    until_in(Duration::from_secs(90), "the next audit has replaced the sandbox", has_device);
     until("the other node answers", || task.page(&web.addrs()[0].to_string()).is_some());
     end(hosts);
 }
