@@ -10,7 +10,8 @@ use swarm_tests::hosts::{Hosts, TaskRow, until};
 
 #[test]
 fn nodes_of_this_kernel_talk_and_heal() {
-    let hosts = Hosts::patient(1, 1);
+    let mut hosts = Hosts::patient(1, 1);
+    hosts.expect_log(&["4790/udp is not responding"]);
     assert_eq!(hosts.ok("m1", "info --format {{.CgroupVersion}}").trim(), "2");
     hosts.ok("m1", "network create net");
     hosts.ok(
@@ -39,6 +40,8 @@ fn nodes_of_this_kernel_talk_and_heal() {
     }
     assert_eq!(hosts.until_running("m1", "web", 2).len(), 2);
     assert_eq!(pids(), before, "containers outlive their daemon");
+    all_answer(&hosts, &tasks);
+    a_closed_tunnel_is_avoided(&hosts);
     all_answer(&hosts, &tasks);
     hosts.ok(
         "m1",
@@ -73,6 +76,18 @@ fn all_answer(h: &Hosts, tasks: &[TaskRow]) {
     }
 }
 
+fn a_closed_tunnel_is_avoided(h: &Hosts) {
+    let rule = |verb: &str| {
+        let result = h.sh("w1", &format!("/bin/ip rule {verb} ipproto 17 dport 4790 blackhole"));
+        assert_eq!(result.code, 0, "{result}");
+    };
+    rule("add");
+    let entry = h.cluster.hosts().iter().find(|host| host.name == "m1").unwrap().address;
+    let pages = (0..20).map(|_| h.inside("client").run(|| page((entry, 8080).into())).expect("an answer"));
+    assert_eq!(pages.collect::<std::collections::BTreeSet<_>>().len(), 1, "only the task on m1 is reachable");
+    rule("del");
+}
+
 fn address_of(h: &Hosts, task: &TaskRow) -> SocketAddr {
     let inspected = h.inspect("m1", &format!("task inspect {}", task.id));
     let on = inspected["NetworksAttachments"].as_array().unwrap().iter();
@@ -83,7 +98,7 @@ fn address_of(h: &Hosts, task: &TaskRow) -> SocketAddr {
 }
 
 fn page(from: SocketAddr) -> Option<String> {
-    let mut stream = TcpStream::connect_timeout(&from, std::time::Duration::from_secs(5)).ok()?;
+    let mut stream = TcpStream::connect_timeout(&from, std::time::Duration::from_secs(12)).ok()?;
     stream.write_all(b"GET /who HTTP/1.0\r\n\r\n").ok()?;
     let mut text = String::new();
     stream.read_to_string(&mut text).ok()?;
