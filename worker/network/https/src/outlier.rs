@@ -28,7 +28,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 const RETRANSMISSION: Duration = Duration::from_secs(1);
 /// Pause between two checks of an ejected task.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Checks after which requests try the task again. The address of an external login service may be out of use by then.
+/// Checks after which requests try the task again. The address of an external login service may be obsolete by then.
 const MOST_CHECKS: usize = 300;
 
 /// The tasks that are left to try for a request, in order.
