@@ -112,7 +112,7 @@ fn going_to_production_and_upgrading() {
     let (mail_server, recipients) = start_mail_server(&reader.hosts);
     let mut guide = Guide::page("production.md");
     guide.replace(STORAGE, &start_storage(&reader));
-    guide.replace("smtps://USER:PASSWORD@mail.example.com", &mail_server);
+    guide.replace("smtp://USER:PASSWORD@mail.example.com:587", &mail_server);
     reader.follow(guide);
     assert_eq!(recipients.recv_timeout(PATIENCE).unwrap(), "<ops@example.com>");
 

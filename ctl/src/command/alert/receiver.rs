@@ -11,7 +11,7 @@ use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  swarmctl alert send-to https://hooks.slack.com/services/…\n  \
-                        swarmctl alert send-to mailto:ops@example.com --smtp smtps://USER:PASSWORD@mail.example.com\n  \
+                        swarmctl alert send-to mailto:ops@example.com --smtp smtp://USER:PASSWORD@mail.example.com:587\n  \
                         swarmctl alert send-to --as heartbeat https://hc-ping.com/…")]
 pub(crate) struct Args {
     /// Receiver name; replaces an existing receiver with that name [default: the format]
@@ -21,7 +21,7 @@ pub(crate) struct Args {
     /// detected from the address]
     #[arg(long = "as", value_name = "FORMAT", value_parser = format)]
     format: Option<MessageFormat>,
-    /// SMTP server and credentials: smtps://USER:PASSWORD@HOST
+    /// SMTP server and credentials: smtp://USER:PASSWORD@HOST:587 (STARTTLS), or smtps:// for port 465
     #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
     smtp: String,
     /// Remove the receiver with this name
@@ -69,7 +69,7 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
         let name = name.unwrap_or_else(|| format.clone());
         if format == MessageFormat::Mail.as_str() && smtp.is_empty() {
             return Err(Failure::Usage(
-                "email requires an SMTP server: use --smtp smtps://USER:PASSWORD@HOST".into(),
+                "email requires an SMTP server: use --smtp smtp://USER:PASSWORD@HOST:587".into(),
             ));
         }
         request.put_receiver = Some(AlertReceiver { name, format, url, smtp });

@@ -40,7 +40,9 @@ struct Server {
 
 impl Server {
     fn read(url: &str) -> Result<Server, String> {
-        let invalid = || "invalid mail server address: expected smtps://USER:PASSWORD@HOST:PORT".to_owned();
+        let invalid = || {
+            "invalid mail server address: expected smtp://USER:PASSWORD@HOST:587 or smtps://USER:PASSWORD@HOST:465".to_owned()
+        };
         let (scheme, rest) = url.split_once("://").ok_or_else(invalid)?;
         let is_tls = scheme == "smtps";
         let rest = rest.trim_end_matches('/');
@@ -118,7 +120,8 @@ pub(super) async fn send(smtp: &str, to: &str, text: &Text, ending: Ending) -> R
     refusals.pop().map_or(Ok(()), Err)
 }
 
-/// Connects to the server and greets it. The session is encrypted, unless the server cannot do that and needs no password.
+/// Connects to the server and greets it. The session is encrypted, unless it has no password and the server either offers no
+/// TLS or is on this host.
 async fn connect(
     server: &Server,
     tls: impl FnOnce() -> Result<ClientConfig, rustls::Error>,
@@ -139,7 +142,13 @@ async fn connect(
         // Discards what else has arrived without encryption.
         drop(plain);
         // A new session waits for a greeting, which the server does not repeat.
-        return greet(socket.tls(tls(), b"220 \r\n").await?).await;
+        return match socket.tls(tls(), b"220 \r\n").await {
+            // Local relays have self-signed certificates, and nobody can listen in on loopback.
+            Err(_) if server.login.is_none() && socket.is_local() => {
+                greet(socket.reconnect().await?.plain()?).await
+            }
+            transport => greet(transport?).await,
+        };
     }
     match server.login {
         Some(_) => Err("the mail server does not support encryption: refusing to send the password"

@@ -116,6 +116,40 @@ async fn the_password_is_sent_only_to_a_verified_server() {
 }
 
 #[tokio::test]
+async fn a_local_relay_needs_no_trusted_certificate() {
+    let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
+    let key = rustls_pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = config.with_single_cert(vec![own.cert.der().clone()], key.into()).unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = Server::read(&format!("smtp://{}", listener.local_addr().unwrap())).unwrap();
+    let relay = async {
+        let greeting: [&[u8]; 2] = [b"220 m1\r\n", b"250-m1\r\n250 STARTTLS\r\n"];
+        let mut first = listener.accept().await.unwrap().0;
+        converse(&mut first, &greeting).await;
+        first.write_all(b"220 ready\r\n").await.unwrap();
+        tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config)).accept(first).await.unwrap_err();
+        converse(listener.accept().await.unwrap().0, &greeting).await
+    };
+    let client = async { drop(connect(&server, ClientConfig::with_platform_verifier).await.unwrap()) };
+    let ((), second) = tokio::join!(client, relay);
+    assert!(second.starts_with("EHLO ") && !second.contains("STARTTLS"), "{second}");
+}
+
+#[tokio::test]
+async fn tls_to_a_starttls_port_names_the_other_scheme() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (url, text) = (format!("smtps://{}", listener.local_addr().unwrap()), Text::default());
+    let server = async {
+        let mut stream = listener.accept().await.unwrap().0;
+        stream.write_all(b"220 mail\r\n").await.unwrap();
+        stream
+    };
+    let (sent, _open) = tokio::join!(send(&url, "ops@b.c", &text, Ending::new().0), server);
+    assert!(sent.unwrap_err().why.ends_with("use smtp://"));
+}
+
+#[tokio::test]
 async fn the_password_is_not_sent_without_encryption() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("smtp://u:p@{}", listener.local_addr().unwrap());

@@ -37,6 +37,18 @@ impl Socket {
         connected.await.map_err(|e| format!("connect to mail server {place}: {e}"))
     }
 
+    pub(super) fn is_local(&self) -> bool {
+        self.peer.ip().to_canonical().is_loopback()
+    }
+
+    /// Connects to the same address again. The name is not resolved, because it may now lead elsewhere.
+    pub(super) async fn reconnect(self) -> Result<Socket, String> {
+        drop(self.stream);
+        let connected = async { TcpStream::connect(self.peer).await?.into_std() };
+        let stream = connected.await.map_err(|e| format!("connect to mail server {}: {e}", self.peer))?;
+        Ok(Socket { stream, host: self.host, peer: self.peer, own: self.own })
+    }
+
     /// Returns a transport without encryption.
     pub(super) fn plain(&self) -> Result<Box<dyn AsyncTokioStream>, String> {
         Ok(Box::new(Transport { greeting: b"", stream: self.duplicate()?, peer: self.peer }))
@@ -52,13 +64,23 @@ impl Socket {
         let name =
             ServerName::try_from(self.host.clone()).map_err(|e| format!("name of the mail server: {e}"))?;
         let connected = TlsConnector::from(Arc::new(config)).connect(name, self.duplicate()?).await;
-        let stream = connected.map_err(|e| format!("TLS with the mail server: {e}"))?;
+        let stream = connected.map_err(|e| format!("TLS with the mail server: {e}{}", remedy(&e)))?;
         Ok(Box::new(Transport { greeting, stream, peer: self.peer }))
     }
 
     fn duplicate(&self) -> Result<TcpStream, String> {
         let stream = self.stream.try_clone().and_then(TcpStream::from_std);
         stream.map_err(|e| format!("connect to mail server {}: {e}", self.host))
+    }
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(_)) => ": if this port uses STARTTLS, as 587 does, use smtp://",
+        Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
+            ": add its CA to the system's certificates on each manager"
+        }
+        _ => "",
     }
 }
 
