@@ -11,8 +11,9 @@
 //! an address is assigned again only when all others of its subnet have been ([`Network::last_given`]), as in Docker
 //! Swarm: clients connect to addresses that they resolved long ago.
 //!
-//! A service whose network has no other address left gets those of its own ended tasks at once: clients that still
-//! connect to them reach the service that they resolved.
+//! A service that has as many addresses in quarantine as its network has free ones gets those of its own ended tasks at
+//! once, so that a crash loop cannot use up the network. Clients that still connect to them reach the service that they
+//! resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -73,6 +74,8 @@ struct Pool {
     network: Option<Arc<Network>>,
     used_v4: RangeSet,
     used_v6: RangeSet,
+    /// Sizes of both sets.
+    counts: [u128; 2],
     /// Number of further owners of an address that has more than one, such as an ended task and the task that has its
     /// address now.
     again: BTreeMap<IpAddr, u32>,
@@ -143,6 +146,7 @@ impl Pool {
             *self.again.entry(addr).or_default() += 1;
         } else {
             used.insert(number(addr));
+            self.counts[usize::from(addr.is_ipv6())] += 1;
         }
     }
     /// Removes an owner of an address. Returns true if the address is free now.
@@ -152,6 +156,8 @@ impl Pool {
             Some(more) => *more -= 1,
             None => {
                 self.used(addr).remove(number(addr));
+                let count = &mut self.counts[usize::from(addr.is_ipv6())];
+                *count = count.saturating_sub(1);
                 return true;
             }
         }
@@ -169,15 +175,23 @@ impl Pool {
         let next = self.next(subnet).and_then(|next| used.lowest_free(next.max(first), last));
         addr_of(next.or_else(|| used.lowest_free(first, last))?, &subnet.net)
     }
-    /// Does the same for addresses without an owner that tasks of `service` had last.
-    fn next_left_by(&self, service: ServiceId, subnet: &Subnet) -> Option<IpAddr> {
-        let left = self.left.get(&Some(service))?;
+    /// Returns the lowest address without an owner that tasks of `service` had last. Taking turns would renew every
+    /// quarantine for ever.
+    fn lowest_left_by(&self, service: ServiceId, subnet: &Subnet) -> Option<IpAddr> {
         let (first, last) = range(subnet);
         let (first, last) = (addr_of(first, &subnet.net)?, addr_of(last, &subnet.net)?);
-        let next = self.next(subnet).and_then(|next| addr_of(next, &subnet.net));
-        let next = next.filter(|next| (first..=last).contains(next)).unwrap_or(first);
-        let mut from_next = left.range(next..=last).chain(left.range(first..next));
-        from_next.find(|(addr, had)| self.is_released(addr, **had)).map(|(addr, _)| *addr)
+        let mut left = self.left.get(&Some(service))?.range(first..).take_while(|(addr, _)| **addr <= last);
+        left.find(|(addr, had)| self.is_released(addr, **had)).map(|(addr, _)| *addr)
+    }
+    /// Returns the address for a task of `service`. `families`: number of subnets of the network.
+    fn next_for(&self, service: ServiceId, subnet: &Subnet, families: usize) -> Option<IpAddr> {
+        let (first, last) = range(subnet);
+        let used = self.counts[usize::from(subnet.net.addr().is_ipv6())];
+        // Too low by the used addresses outside of the range, which only makes the reuse begin earlier.
+        let free = last.saturating_add(1).saturating_sub(first).saturating_sub(used);
+        let left = self.left.get(&Some(service)).map_or(0, BTreeMap::len).div_ceil(families);
+        let own = (left as u128 >= free).then(|| self.lowest_left_by(service, subnet));
+        own.flatten().or_else(|| self.next_free(subnet))
     }
     /// True if all recorded owners of the address have released it; `left` is the number of those that have.
     fn is_released(&self, addr: &IpAddr, left: u32) -> bool {
@@ -329,14 +343,17 @@ impl Addresses {
     }
 
     /// Returns a free address for each subnet of the network, without marking it as used. `service` may get the
-    /// addresses of its own ended tasks if no others are left.
+    /// addresses of its own ended tasks if few others are left.
     ///
     /// # Errors
     /// Returns the first subnet without a free address.
     pub fn free(&self, network: &Network, service: Option<&ServiceId>) -> Result<Vec<IpAddr>, IpNet> {
         let free = |subnet: &Subnet| {
-            let left = || self.pools.get(&network.id)?.next_left_by(*service?, subnet);
-            self.free_of(network, subnet).or_else(left).ok_or(subnet.net)
+            let addr = match self.pools.get(&network.id).zip(service) {
+                Some((pool, service)) => pool.next_for(*service, subnet, network.subnets.len()),
+                None => self.free_of(network, subnet),
+            };
+            addr.ok_or(subnet.net)
         };
         network.subnets.iter().map(free).collect()
     }

@@ -1,5 +1,6 @@
 //! Invariants of addresses and ports, and common cases.
 
+mod crash_loop;
 mod ports;
 mod standalone;
 
