@@ -11,6 +11,7 @@
 
 mod console;
 mod create;
+mod directory_watch;
 mod disk_quota;
 mod error;
 mod exec;

@@ -16,26 +16,6 @@ fn descriptor(result: libc::c_long) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Returns a file descriptor that becomes readable when one of the watched directories changes.
-pub(crate) fn inotify() -> io::Result<OwnedFd> {
-    // SAFETY: no memory is passed.
-    descriptor(libc::c_long::from(unsafe { libc::inotify_init1(libc::IN_CLOEXEC | libc::IN_NONBLOCK) }))
-}
-
-/// Watches a directory for files that are written, created or moved, and for its own removal.
-pub(crate) fn inotify_watch(inotify: BorrowedFd<'_>, dir: &Path) -> io::Result<()> {
-    let mask = libc::IN_MODIFY
-        | libc::IN_CREATE
-        | libc::IN_MOVED_TO
-        | libc::IN_MOVED_FROM
-        | libc::IN_MOVE_SELF
-        | libc::IN_DELETE_SELF;
-    let dir = CString::new(dir.as_os_str().as_bytes()).map_err(|_| io::ErrorKind::InvalidInput)?;
-    // SAFETY: the descriptor is open and the path is a C string.
-    let result = unsafe { libc::inotify_add_watch(inotify.as_raw_fd(), dir.as_ptr(), mask) };
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
-}
-
 /// Writes the cached data of a file to the disk. Later changes, also through memory mappings, then change its times.
 pub(crate) fn write_back(file: BorrowedFd<'_>) -> io::Result<()> {
     let all =

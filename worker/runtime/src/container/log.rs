@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
-use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,10 +15,9 @@ use futures::Stream;
 use swarm_sys::file::if_exists;
 use swarm_types::time::Timestamp;
 use swarm_worker_shim::log as format;
-use tokio::io::unix::AsyncFd;
 
+use super::directory_watch::DirectoryWatch;
 use super::{Containers, LogError, LogStream, State};
-use crate::sys;
 
 /// Selection of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,8 +74,8 @@ impl Containers {
         }
         let bundle = self.bundle(id);
         let changes = options.follow.then(|| {
-            // The kernel limits the inotify instances of each user: without one, the follower checks at intervals.
-            watch(&[bundle.dir(), &bundle.log()]).map_or(Changes::NotTold, Changes::Told)
+            // The kernel limits the watches of each user: without one, the follower checks at intervals.
+            [bundle.dir(), &bundle.log()].map(|dir| DirectoryWatch::new(dir).ok())
         });
         let dir = bundle.log();
         let opened = tokio::task::spawn_blocking(move || Reader::open(dir, options));
@@ -90,19 +88,8 @@ impl Containers {
     }
 }
 
-/// Source of a follower's wake-ups: inotify, or only a timer.
-enum Changes {
-    Told(AsyncFd<OwnedFd>),
-    NotTold,
-}
-
-fn watch(dirs: &[&Path]) -> io::Result<AsyncFd<OwnedFd>> {
-    let inotify = sys::inotify()?;
-    for dir in dirs {
-        sys::inotify_watch(inotify.as_fd(), dir)?;
-    }
-    swarm_sys::fd::watch_readable(inotify)
-}
+/// Watches of a container's directory and of its log.
+type Changes = [Option<DirectoryWatch>; 2];
 
 struct Follower {
     containers: Containers,
@@ -128,7 +115,7 @@ impl Follower {
             // Checked before the last read, which then includes all lines written before the end. Lines written after
             // that read cause an event, which ends the wait.
             self.done = self.changes.is_none() || !self.may_write_more();
-            if let (false, Some(changes)) = (self.done, &self.changes) {
+            if let (false, Some(changes)) = (self.done, &mut self.changes) {
                 wait_for_change(changes).await;
             }
         }
@@ -140,14 +127,13 @@ impl Follower {
     }
 }
 
-async fn wait_for_change(changes: &Changes) {
-    let Changes::Told(changes) = changes else { return tokio::time::sleep(LOOK_AGAIN).await };
-    let Ok(ready) = tokio::time::timeout(LOOK_AGAIN, changes.readable()).await else { return };
-    let Ok(mut ready) = ready else { return };
-    let mut events = [0u8; 4096];
-    // The content of the events does not matter: the reader checks all files.
-    while nix::unistd::read(changes, &mut events).is_ok_and(|n| n > 0) {}
-    ready.clear_ready();
+async fn wait_for_change(changes: &mut Changes) {
+    let [Some(bundle), Some(log)] = changes else { return tokio::time::sleep(LOOK_AGAIN).await };
+    tokio::select! {
+        () = bundle.changed() => {}
+        () = log.changed() => {}
+        () = tokio::time::sleep(LOOK_AGAIN) => {}
+    }
 }
 
 /// Reads the files in order, oldest first.
