@@ -74,9 +74,9 @@ pub(crate) fn clone(flags: libc::c_int, cgroup: Option<BorrowedFd<'_>>) -> io::R
     Ok(Some(Child { pid, pidfd }))
 }
 
-/// Calls `work` in a child process that shares memory and descriptors with this one, and has new namespaces according to
-/// `flags`. Returns its process id when it has ended; it sends no signal, and has to be reaped with `__WALL`.
-pub(crate) fn vfork(flags: libc::c_int, mut work: &mut dyn FnMut()) -> io::Result<i32> {
+/// Calls `work` in a child process that shares memory and descriptors with this one. Returns its process id when it
+/// has ended; it sends no signal, and has to be reaped with `__WALL`.
+pub(crate) fn vfork(mut work: &mut dyn FnMut()) -> io::Result<i32> {
     extern "C" fn run(work: *mut libc::c_void) -> libc::c_int {
         // SAFETY: the pointer is that to `work` of the caller, which is suspended.
         let work = unsafe { &mut *work.cast::<&mut dyn FnMut()>() };
@@ -85,11 +85,23 @@ pub(crate) fn vfork(flags: libc::c_int, mut work: &mut dyn FnMut()) -> io::Resul
     }
     let mut stack = vec![0_u128; 4096];
     let top = stack.as_mut_ptr_range().end;
-    let flags = flags | libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_FILES;
+    let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_FILES;
     // SAFETY: this thread is suspended until the child has ended, so the child alone uses its stack, `work` and this
     // thread's local data.
     let pid = unsafe { libc::clone(run, top.cast(), flags, (&raw mut work).cast()) };
     check(libc::c_long::from(pid)).map(|_| pid)
+}
+
+/// Sets the effective user of this thread. The C library's function would also signal the threads of a [`vfork`] parent.
+pub(crate) fn set_effective_user(uid: u32) -> io::Result<()> {
+    // SAFETY: no memory is passed.
+    check(unsafe { libc::syscall(libc::SYS_setresuid, u32::MAX, uid, u32::MAX) }).map(drop)
+}
+
+/// True if the user of this process may dump and trace it.
+pub(crate) fn is_dumpable() -> bool {
+    // SAFETY: no memory is passed.
+    unsafe { libc::prctl(libc::PR_GET_DUMPABLE) == 1 }
 }
 
 /// Opens the user namespace to which a namespace belongs.

@@ -12,6 +12,7 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::prctl::set_dumpable;
 use nix::sys::stat::Mode;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
@@ -29,12 +30,33 @@ impl Drop for Zombie {
     }
 }
 
+/// Calls `work` in a child process, which may change its credentials.
+fn in_child(work: &mut dyn FnMut()) -> io::Result<Zombie> {
+    // That change disables core dumps for the shared memory, and so for this process.
+    let was_dumpable = sys::is_dumpable();
+    let child = Zombie(sys::vfork(work)?);
+    if was_dumpable {
+        set_dumpable(true)?;
+    }
+    Ok(child)
+}
+
 /// Creates a user namespace with these ids for users and for groups.
+///
+/// Its owner is its own root. The kernel charges inotify instances and similar resources to the owner as well, so with the
+/// host's root, one container could use up those of the host and of all others.
 ///
 /// # Errors
 /// The kernel has no user namespaces, or has reached `user.max_user_namespaces`.
 pub fn create(ids: &IdMap) -> io::Result<File> {
-    let child = Zombie(sys::vfork(libc::CLONE_NEWUSER, &mut || {})?);
+    let mut made = Err(Errno::ECHILD.into());
+    let child = in_child(&mut || {
+        // Some hosts allow user namespaces only to a process with capabilities, which the change of the user disables.
+        made = sys::set_effective_user(ids.range.root())
+            .and_then(|()| sys::set_capabilities(u64::MAX))
+            .and_then(|()| Ok(unshare(CloneFlags::CLONE_NEWUSER)?));
+    })?;
+    made?;
     let map = ids.text();
     for name in ["uid_map", "gid_map"] {
         fs::write(format!("/proc/{}/{name}", child.0), &map)?;
@@ -61,7 +83,7 @@ pub fn create_network(user_namespace: &File) -> io::Result<File> {
             .and_then(|()| unshare(CloneFlags::CLONE_NEWNET))
             .and_then(|()| open(c"/proc/self/ns/net", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty()));
     };
-    drop(Zombie(sys::vfork(0, &mut make)?));
+    drop(in_child(&mut make)?);
     Ok(File::from(made?))
 }
 
@@ -97,5 +119,30 @@ mod tests {
         let owner = File::from(sys::owner_of_namespace(network.as_fd()).unwrap());
         assert_eq!(owner.metadata().unwrap().ino(), users.metadata().unwrap().ino());
         assert!(!is_own(&owner).unwrap());
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_container_cannot_use_up_the_inotify_instances_of_others() {
+        use nix::sys::inotify::{InitFlags, Inotify};
+        // Ranges that no other test has.
+        let [greedy, other] = [4000, 4001].map(|n| create(&IdRange::nth(n).unwrap().into()).unwrap());
+        let (_, files) = nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).unwrap();
+        nix::sys::resource::setrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE, files, files).unwrap();
+        let limit = fs::read_to_string("/proc/sys/fs/inotify/max_user_instances").unwrap();
+        let limit: usize = limit.trim().parse().unwrap();
+        let take = |namespace: &File, count: usize| {
+            let mut taken = Vec::with_capacity(count);
+            let child = in_child(&mut || {
+                if setns(namespace, CloneFlags::CLONE_NEWUSER).is_ok() {
+                    taken.extend((0..count).map_while(|_| Inotify::init(InitFlags::IN_CLOEXEC).ok()));
+                }
+            });
+            drop(child.unwrap());
+            taken
+        };
+        let all = take(&greedy, limit + 1);
+        assert_eq!((all.len(), take(&other, 1).len()), (limit, 1));
+        Inotify::init(InitFlags::IN_CLOEXEC).expect("the host has its own");
     }
 }
