@@ -1,6 +1,6 @@
 //! User namespaces of containers: which container gets one, and with which ids.
 //!
-//! The supervisor finds further obstacles when it starts a container: mounts that cannot map owners.
+//! The supervisor finds further obstacles when it starts a container: mounts and kernels that cannot map owners.
 
 mod core_sysctl;
 mod file_owner;
@@ -21,7 +21,7 @@ pub(crate) use core_sysctl::hidden_core_sysctl;
 pub(crate) use file_owner::{LayerOwners, in_bind};
 pub(crate) use group::Groups;
 pub(crate) use image_ids::{extra_ids, ids_in_variables, mounts_accounts};
-pub(crate) use obstacle::{Linux, obstacle};
+pub(crate) use obstacle::obstacle;
 pub(crate) use ranges::{OF_BUILDS, OF_CONTAINERS, Ranges};
 pub(crate) use tun::allow_tun;
 

@@ -3,7 +3,7 @@
 use swarm_worker_shim::config::{ContainerConfig, Network, UserNamespace};
 
 use super::Builder;
-use crate::user_namespace::{Groups, Linux};
+use crate::user_namespace::Groups;
 
 impl Builder {
     /// True if user namespaces are on for this node, whose state folder contains the builder's.
@@ -13,9 +13,6 @@ impl Builder {
 
     /// Gives a build a range of ids, if this node can.
     pub(super) fn take_range(&self, build: &str) {
-        if !Linux::running().maps_layers() {
-            return;
-        }
         match self.ranges.take(build, &Groups::default()) {
             Ok(Some(_)) => {}
             Ok(None) => tracing::warn!(build, "a build has no user namespace: all ID ranges are in use"),

@@ -20,8 +20,7 @@ use super::volumes::VolumeMounts;
 use super::{RuntimeExecutor, blocking};
 use crate::image::Image;
 use crate::user_namespace::{
-    Groups, Linux, extra_ids, hidden_core_sysctl, ids_in_variables, in_bind, mounts_accounts, network_in,
-    obstacle,
+    Groups, extra_ids, hidden_core_sysctl, ids_in_variables, in_bind, mounts_accounts, network_in, obstacle,
 };
 
 /// Time limit for the search for owners in bind mounts, whose disk may be slow.
@@ -65,7 +64,7 @@ impl RuntimeExecutor {
         // Other steps report a container that does not run.
         let others: Vec<_> = joined(&task.spec).filter_map(|other| self.running_config(other)).collect();
         let namespaces: Vec<_> = others.iter().map(|(_, config)| config.user_namespace.clone()).collect();
-        let found = obstacle(&task.spec, &namespaces, Linux::running());
+        let found = obstacle(&task.spec, &namespaces);
         if let Some(why) = found.or_else(|| hidden_core_sysctl(&task.spec.container)) {
             return ruled_out(why);
         }

@@ -12,31 +12,9 @@ const CAPABILITIES: [&str; 4] =
 /// Beginnings of the sysctls that the kernel hides in the network namespace of a user namespace.
 const HIDDEN_SYSCTLS: [&str; 4] = ["net.core.xfrm_", "net.ipv4.route.", "net.ipv4.vs.", "net.ipv6.route."];
 
-/// Major and minor version of the kernel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Linux(u32, u32);
-
-impl Linux {
-    /// Returns the version of the running kernel.
-    pub(crate) fn running() -> Self {
-        let name = nix::sys::utsname::uname();
-        name.map_or(Self(0, 0), |name| Self::parse(&name.release().to_string_lossy()))
-    }
-
-    fn parse(release: &str) -> Self {
-        let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|n| n.parse::<u32>().unwrap_or(0));
-        Self(numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
-    }
-
-    /// True if overlayfs accepts idmapped mounts as layers.
-    pub(crate) fn maps_layers(self) -> bool {
-        self >= Self(5, 19)
-    }
-}
-
 /// Returns the reason why a container cannot have a user namespace. `joined`: those of the containers whose network, PID or
 /// IPC namespace it joins.
-pub(crate) fn obstacle(spec: &TaskSpec, joined: &[UserNamespace], linux: Linux) -> Option<String> {
+pub(crate) fn obstacle(spec: &TaskSpec, joined: &[UserNamespace]) -> Option<String> {
     let (container, isolation) = (&spec.container, &spec.standalone.isolation);
     let privileges = &container.privileges;
     let has_devices = !(privileges.devices.is_empty()
@@ -57,7 +35,6 @@ pub(crate) fn obstacle(spec: &TaskSpec, joined: &[UserNamespace], linux: Linux) 
             joined.windows(2).any(|two| two[0] != two[1]),
             "it shares namespaces with containers that have different ones",
         ),
-        (!linux.maps_layers(), "the node's kernel is older than Linux 5.19"),
     ];
     let found = cases.into_iter().find(|(applies, _)| *applies).map(|(_, why)| why.to_owned());
     found
@@ -117,8 +94,6 @@ mod tests {
 
     use super::*;
 
-    const NEW: Linux = Linux(6, 1);
-
     fn at_m(kind: MountKind, source: &str) -> Mount {
         Mount { kind, source: source.into(), target: "/m".into(), read_only: false }
     }
@@ -138,7 +113,7 @@ mod tests {
     fn why(change: impl FnOnce(&mut ContainerSpec)) -> String {
         let mut spec = TaskSpec::default();
         change(&mut spec.container);
-        obstacle(&spec, &[], NEW).unwrap_or_default()
+        obstacle(&spec, &[]).unwrap_or_default()
     }
 
     #[test]
@@ -188,23 +163,15 @@ mod tests {
         }
         let mut spec = TaskSpec::default();
         spec.standalone.isolation.cdi_devices.push("example.test/gpu=0".into());
-        assert_eq!(obstacle(&spec, &[], NEW).unwrap(), "it uses devices of the host");
+        assert_eq!(obstacle(&spec, &[]).unwrap(), "it uses devices of the host");
     }
 
     #[test]
     fn joined_containers_must_have_the_same_one() {
         let [a, b] = [0, 1].map(|number| UserNamespace::Range(IdRange::nth(number).unwrap()));
-        let joining =
-            |joined: &[UserNamespace]| obstacle(&TaskSpec::default(), joined, NEW).unwrap_or_default();
+        let joining = |joined: &[UserNamespace]| obstacle(&TaskSpec::default(), joined).unwrap_or_default();
         assert_eq!(joining(&[a.clone(), a.clone()]), "");
         assert_eq!(joining(&[a, b]), "it shares namespaces with containers that have different ones");
         assert_eq!(joining(&[UserNamespace::Host]), "it shares a namespace with a container that has none");
-    }
-
-    #[test]
-    fn kernels_before_5_19_cannot_map_layers() {
-        let on = |release: &str| obstacle(&TaskSpec::default(), &[], Linux::parse(release));
-        assert_eq!(on("5.15.0-91-generic").unwrap(), "the node's kernel is older than Linux 5.19");
-        assert_eq!((on("5.19.0"), on("6.1-rc2"), on("10.0.1")), (None, None, None));
     }
 }
