@@ -197,7 +197,7 @@ impl Controllers {
             // Children lack the files that their parent lacks: some kernels do not account for swap.
             let above = within(&hierarchy.mount, parent);
             let writes = match hierarchy.is_cpuset() {
-                true => cpuset::writes(&above, limits),
+                true => cpuset::writes(&above, limits).or_else(|| cpuset::unrestricted(&above, limits)),
                 false => Some(writes(hierarchy, limits, |name| above.join(name).exists())),
             };
             let Some(writes) = writes else { continue };

@@ -1,7 +1,7 @@
 //! Processors and memory nodes that a container may use (`--cpuset-cpus`, `--cpuset-mems`).
 //!
 //! Version 1 has a hierarchy for them. A new group there can hold no process until both of its files are filled, so only
-//! containers with such a limit have a group in it.
+//! containers with such a limit, or one on memory or CPU time, have a group in it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -102,6 +102,14 @@ pub(super) fn writes(parent: &Path, limits: &Limits) -> Option<Vec<(String, Stri
     Some(wanted.map(|(file, own)| (file.to_owned(), value(file, own))).into())
 }
 
+/// Returns the values for a group that restricts nothing, if a container has other limits: without this hierarchy, a JVM
+/// ignores all of them.
+pub(super) fn unrestricted(parent: &Path, limits: &Limits) -> Option<Vec<(String, String)>> {
+    let all = (limits.memory_bytes > 0 || limits.nano_cpus > 0)
+        .then(|| [CPUS, MEMORY_NODES].map(|file| (file.to_owned(), read(&parent.join(file)))))?;
+    all.iter().all(|(_, value)| !value.is_empty()).then(|| all.into())
+}
+
 /// Creates the group of a container that runs, and moves its processes there.
 pub(super) fn enter(group: &Group, processes: impl Fn() -> BTreeSet<i32>) -> io::Result<()> {
     fs::create_dir(&group.dir)?;
@@ -155,6 +163,9 @@ mod tests {
         assert_eq!(writes(&parent, &limits), Some(expected.into()));
         assert_eq!(writes(&parent, &Limits::default()), None);
         let controllers = Controllers { hierarchies: vec![hierarchy] };
+        let (plan, _) =
+            controllers.plan("/swarmd/containers", "jvm", &Limits { memory_bytes: 1, ..Limits::default() });
+        assert_eq!((plan.views.len(), plan.groups[0].writes[0].1.as_str()), (1, "0-3"));
         assert_eq!(controllers.check_cpuset("/swarmd/containers", &limits), Ok(()));
         let refused =
             controllers.check_cpuset("/swarmd/containers", &Limits { cpus: "3-4".into(), ..limits });
