@@ -12,6 +12,7 @@ use anyhow::Context;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use swarm_sys::error::chain;
+use swarm_types::task::resources::unenforced;
 use swarm_worker_network_node::missing_features;
 use swarm_worker_runtime::cgroup::Controllers;
 use swarm_worker_runtime::volume::missing_for_pool;
@@ -19,6 +20,8 @@ use swarm_worker_runtime::volume::missing_for_pool;
 /// Folder that exists everywhere, and is covered by an empty file system during the check.
 const SCRATCH: &str = "/tmp";
 const TUN: &str = "/dev/net/tun";
+/// ID map of the host's user namespace.
+const ALL_USERS: [&str; 3] = ["0", "0", "4294967295"];
 const NEXT: &str =
     "this check does not start a container: to test everything that swarmd needs, run `swarmd --self-test`";
 
@@ -27,6 +30,18 @@ pub(crate) fn main() -> ExitCode {
     // Before the check covers a directory that may contain them.
     if let Some(warning) = ca_certificates() {
         eprintln!("warning: {warning}");
+    }
+    if fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| !map.split_whitespace().eq(ALL_USERS)) {
+        eprintln!(
+            "swarmd cannot run in an unprivileged container (a user namespace), which may not create devices or configure \
+             networks fully. Use a virtual machine, or install swarmd on the host."
+        );
+        return ExitCode::FAILURE;
+    }
+    if let Ok(found) = Controllers::probe() {
+        for controller in ["cpu", "memory", "pids"].into_iter().filter(|name| !found.has(name)) {
+            eprintln!("warning: {}", unenforced(controller, "this host"));
+        }
     }
     let missing = match missing() {
         Ok(missing) => missing,

@@ -5,6 +5,7 @@ mod finding;
 mod gather;
 mod image;
 mod level;
+mod limit;
 mod open_port;
 mod screen;
 mod service;
@@ -69,6 +70,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     } else if let Some(client) = client.filter(|_| !cluster.has_outage()) {
         super::service::rebalance::print_warnings(&client).await;
         super::task::user_namespace::print_all(&client).await;
+        limit::print(&client, &cluster).await;
         super::volume::unchosen::print(&client).await?;
         super::domain::closing::print(&client).await?;
     }

@@ -162,3 +162,13 @@ fn the_host_check_warns_of_missing_ca_certificates() {
     );
     assert!(String::from_utf8_lossy(&output.stdout).contains("run `swarmd --self-test`"), "{output:?}");
 }
+
+#[test]
+fn the_host_check_names_an_unprivileged_container() {
+    let output = Command::new("unshare").arg("-Ur").arg(swarmd()).arg("--check-host").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && text.contains("unprivileged container") && !text.contains("kernel"),
+        "{text}"
+    );
+}

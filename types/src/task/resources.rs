@@ -44,6 +44,25 @@ pub struct Limits {
     pub pids: u64,
 }
 
+impl Limits {
+    /// True if a limit needs this cgroup controller.
+    pub fn needs(&self, controller: &str) -> bool {
+        let limits = [("cpu", self.nano_cpus), ("memory", self.memory_bytes), ("pids", self.pids)];
+        limits.iter().any(|(name, limit)| *name == controller && *limit > 0)
+    }
+}
+
+/// Returns the warning that `hosts` lack a cgroup controller.
+pub fn unenforced(controller: &str, hosts: &str) -> String {
+    let remedy = match controller {
+        "memory" => "; add cgroup_enable=memory to the kernel command line, and reboot",
+        _ => "",
+    };
+    format!(
+        "{controller} limits have no effect on {hosts}: the {controller} cgroup controller is not available{remedy}"
+    )
+}
+
 /// Resource limits and reservations of a task's spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Requirements {

@@ -141,7 +141,7 @@ pub trait Executor: Send + Sync + 'static {
     }
 
     /// Returns a warning for each of these limits that this node cannot enforce.
-    fn unsupported(&self, _: &KernelLimits) -> Vec<String> {
+    fn unsupported(&self, _: Limits, _: &KernelLimits) -> Vec<String> {
         Vec::new()
     }
 

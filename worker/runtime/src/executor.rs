@@ -75,7 +75,7 @@ use swarm_types::id::{DataId, NodeId, TaskId};
 use swarm_types::node::NodeDescription;
 use swarm_types::standalone::kernel_limits::KernelLimits;
 use swarm_types::standalone::settings::StandaloneSettings;
-use swarm_types::task::resources::Limits;
+use swarm_types::task::resources::{Limits, unenforced};
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_worker_agent::executor::{
     ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, LeaseService, LogLine,
@@ -194,9 +194,11 @@ impl Executor for RuntimeExecutor {
         self.containers.usage.forget(task.as_str());
         Ok(())
     }
-    fn unsupported(&self, limits: &KernelLimits) -> Vec<String> {
+    fn unsupported(&self, limits: Limits, others: &KernelLimits) -> Vec<String> {
+        let missing = self.description.missing_controllers.iter().filter(|name| limits.needs(name));
         // Errors are reported by `make_files`.
-        self.containers.standalone.kernel_limits(limits).map(|(_, warnings)| warnings).unwrap_or_default()
+        let (_, others) = self.containers.standalone.kernel_limits(others).unwrap_or_default();
+        missing.map(|name| unenforced(name, "this host")).chain(others).collect()
     }
     fn health(&self, task: TaskId) -> Option<HealthStatus> {
         self.health.last(task).0

@@ -7,6 +7,7 @@
 //! Never:   chooses a port or an address: the allocator does.
 //! Start:   [`admit`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_types::container::ContainerNetwork;
@@ -16,11 +17,13 @@ use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::site::overlap;
 use swarm_types::network::{Network, NetworkDriver};
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::resources::unenforced;
 
 use super::encryption::{cannot_encrypt, encrypts};
 use super::{Denied, outbound, resolve};
 use crate::allocator::{endpoint, port};
 use crate::domain::{self, certificate, label_domain};
+use crate::scheduler::filter::fits_forever;
 use crate::store::{Draft, Key, View};
 
 /// Checks the networks and ports of a service, replaces names of networks with ids, and completes the template
@@ -220,9 +223,22 @@ pub fn change_warnings(draft: &Draft) -> Vec<String> {
     [domain::access::all_warnings(draft), crate::volume::writers::warnings(draft)].concat()
 }
 
-/// Returns warnings about a service's networks, ports and mounts; they do not deny it.
+/// Returns a warning for each limit of a service that a node for its tasks cannot enforce.
+fn unenforced_limits(view: &View, spec: &ServiceSpec) -> Vec<String> {
+    let mut hosts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in view.nodes() {
+        for controller in &node.description.missing_controllers {
+            if spec.task.resources.limits.needs(controller) && fits_forever(&spec.task, node) {
+                hosts.entry(controller).or_default().push(node.display_name());
+            }
+        }
+    }
+    hosts.iter().map(|(controller, names)| unenforced(controller, &names.join(", "))).collect()
+}
+
+/// Returns warnings about a service's limits, networks, ports and mounts; they do not deny it.
 pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut warnings = unenforced_limits(view, spec);
     let fixed = spec.endpoint.ports.iter().find(|p| p.mode == PublishMode::Host && p.published != 0);
     let nodes = u64::try_from(view.nodes().count()).unwrap_or(u64::MAX);
     if let (Some(port), Mode::Replicated { replicas }) = (fixed, spec.mode)
@@ -261,4 +277,24 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
         );
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::testing::service;
+
+    use super::*;
+    use crate::testbed::Testbed;
+
+    #[test]
+    fn a_limit_without_its_controller_is_a_warning() {
+        let mut world = Testbed::new(&["a", "pi"]);
+        world.edit_node("pi", |node| {
+            node.description.missing_controllers = vec!["memory".into(), "pids".into()]
+        });
+        let spec = service("web").with(|_, task| task.resources.limits.memory_bytes = 32 << 20).build();
+        let mut found = warnings(&world.view(), &spec);
+        found.retain(|warning| warning.contains("no effect"));
+        assert_eq!(found, [unenforced("memory", "pi")]);
+    }
 }

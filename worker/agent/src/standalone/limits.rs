@@ -11,7 +11,8 @@ use crate::executor::ExecError;
 impl StandaloneContainers {
     /// Returns a warning for each limit of a new container that this node cannot enforce.
     pub fn unsupported(&self, container: &Container) -> Vec<String> {
-        self.shared.executor.unsupported(&container.task.spec.standalone.kernel_limits)
+        let spec = &container.task.spec;
+        self.shared.executor.unsupported(spec.resources.limits, &spec.standalone.kernel_limits)
     }
 
     /// Changes the limits of a container, immediately if it runs. An empty value or 0 keeps the old limit.
