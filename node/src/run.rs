@@ -52,8 +52,8 @@ pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
     let executor = agent_runtime.block_on(crate::executor::open(args, &hostname, clock.clone()))?;
     // Dropped first: its tasks use timers and sockets of the agent's runtime.
     let runtime = runtime("swarmd")?;
-    let agent_runtime = agent_runtime.handle().clone();
-    runtime.block_on(async move {
+    let agent_handle = agent_runtime.handle().clone();
+    let ended = runtime.block_on(async move {
         let stop = CancellationToken::new();
         let settings = Settings {
             state_dir: args.state_dir.clone(),
@@ -62,7 +62,7 @@ pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
             docker_socket: args.docker_socket.clone(),
             hostname,
             metrics,
-            agent_runtime,
+            agent_runtime: agent_handle,
         };
         let mut signals = JoinSet::new();
         let stopping = stop.clone();
@@ -74,7 +74,11 @@ pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
         let ended = run(settings, executor.clone(), clock, stop).await;
         shutdown::stop_containers(&executor).await;
         ended
-    })
+    });
+    drop(runtime);
+    // A thread may wait for a file server, or measure a large volume.
+    agent_runtime.shutdown_timeout(std::time::Duration::from_secs(10));
+    ended
 }
 
 fn runtime(thread_name: &str) -> anyhow::Result<Runtime> {

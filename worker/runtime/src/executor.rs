@@ -22,7 +22,7 @@
 //! | `exec.rs`, `attach.rs` | programs of users in a container; clients of its main program |
 //! | `logs.rs`, `log_target.rs` | output of a container, and the log drivers |
 //! | `config.rs` | plan, image and links as the configuration for `swarmd-shim` |
-//! | `describe.rs`, `exit.rs`, `path_check.rs` | the machine; results of containers; paths that may not answer |
+//! | `describe.rs`, `exit.rs` | the machine; results of containers |
 //! | `security_label.rs` | AppArmor profile and SELinux labels |
 //! | `work.rs` | number and duration of operations, for metrics |
 //!
@@ -49,7 +49,6 @@ mod logs;
 mod make_files;
 mod networks;
 mod open;
-mod path_check;
 mod prepare;
 mod recover;
 mod remove;
@@ -95,12 +94,12 @@ use images::NodeImages;
 use lease::NodeLeases;
 use networks::NodeNetworks;
 pub use open::{ExecutorError, Settings};
-use path_check::PathChecks;
 pub use sockets::viewer_socket;
 pub use swarm_worker_core::image_collection::Rules;
 use volumes::NodeVolumes;
 
 use crate::limits::container_limits;
+use crate::path_check::PathChecks;
 use crate::user_namespace::{LayerOwners, Ranges};
 
 /// Runs the containers of tasks on this machine.

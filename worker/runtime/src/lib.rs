@@ -17,6 +17,7 @@ mod hosts_file;
 mod kernel_text;
 mod limits;
 mod machine;
+mod path_check;
 mod resolv_conf;
 mod sys;
 #[cfg(test)]

@@ -47,7 +47,7 @@ use swarm_worker_shim::record::{Durability, read};
 
 pub(crate) use copy::Arriving;
 pub use generation::Outdated;
-use mount::{Mounting, is_mounted};
+use mount::Mounting;
 use pool::Pool;
 pub(crate) use pool::Watch;
 pub use pool::missing_for_pool;
@@ -57,6 +57,8 @@ pub use retire::Reason;
 use snapshot::Reusable;
 pub use turn::Turn;
 use turn::Turns;
+
+use crate::path_check::PathChecks;
 
 const MAKING: &str = ".making-";
 /// Size in bytes of the reserved space for a volume's record.
@@ -73,6 +75,7 @@ pub struct Volumes {
     turns: Turns,
     reusable: Reusable,
     mounting: Mounting,
+    paths: Arc<PathChecks>,
     pool: Arc<Pool>,
     /// Locked while a record is changed.
     changes: Arc<Mutex<()>>,
@@ -156,6 +159,7 @@ impl Volumes {
         let pool = Arc::new(Pool::open(&dir));
         let volumes = Volumes {
             dir,
+            paths: Arc::new(PathChecks::new(program.clone())),
             program,
             clock,
             made: Arc::default(),
@@ -195,17 +199,10 @@ impl Volumes {
         if record.kept_until_ms > 0 || record.displaced.is_some() {
             self.commit_change(name, |record| (record.kept_until_ms, record.displaced) = (0, None))?;
         }
-        let data = place.join(DATA_DIR);
-        if !record.options.is_empty() {
-            // Otherwise, each of several tasks that start at the same time would mount it.
-            let _one_at_a_time = self.mounting.turn(name).await;
-            if !is_mounted(&data).map_err(|source| disk("read", name, source))? {
-                self.mount(name, &record.options, &data).await?;
-            }
-        }
+        self.ensure_mounted(name).await?;
         // Releases up to 0.3.0 empty a volume that has this marker.
         file::remove_if_exists(&place.join("new")).map_err(|source| disk("change", name, source))?;
-        Ok(data)
+        Ok(self.data(name))
     }
 
     /// Creates a volume, which is mounted when a container uses it. Returns the options of the volume with this name, which

@@ -27,6 +27,8 @@
 /// First argument of `swarmd-shim` to check if a path exists, in a separate process, because a path on a file
 /// server may block the caller. Exit code 0: it exists.
 pub const LOOK: &str = "--look";
+/// Exit code of [`LOOK`] for a path on a mount that has lost its server for good.
+pub const STALE: u8 = 3;
 
 pub mod bundle;
 pub mod capability;

@@ -8,7 +8,8 @@ mod self_test_probe;
 
 use std::process::ExitCode;
 
-use swarm_worker_shim::{LOOK, enter, keep, mount, remount, supervise, thaw, tunnel};
+use nix::errno::Errno;
+use swarm_worker_shim::{LOOK, STALE, enter, keep, mount, remount, supervise, thaw, tunnel};
 
 fn main() -> ExitCode {
     if let Err(e) = swarm_sys::lookup::use_own_modules() {
@@ -28,8 +29,7 @@ fn main() -> ExitCode {
         return keep::main();
     }
     if argument == LOOK {
-        let there = std::env::args_os().nth(2).is_some_and(|path| std::path::Path::new(&path).exists());
-        return if there { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+        return look(std::env::args_os().nth(2).unwrap_or_default().as_ref());
     }
     if argument == mount::ARGUMENT {
         return mount::main();
@@ -48,4 +48,14 @@ fn main() -> ExitCode {
         return enter::main(std::path::Path::new(&bundle));
     }
     supervise::main(std::path::Path::new(&argument))
+}
+
+fn look(path: &std::path::Path) -> ExitCode {
+    // Clients cache attributes, so only `statfs` is sure to reach the server. Not every file system implements it.
+    let errors = [nix::sys::stat::stat(path).err(), nix::sys::statfs::statfs(path).err()];
+    match errors {
+        _ if errors.iter().any(|e| matches!(e, Some(Errno::ESTALE | Errno::ENOTCONN))) => STALE.into(),
+        [None, _] => ExitCode::SUCCESS,
+        [Some(_), _] => ExitCode::FAILURE,
+    }
 }

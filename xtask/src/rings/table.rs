@@ -73,6 +73,7 @@ const SLOW: &[(&str, &[&str])] = &[
         "image_build_debian::",
         "image_build_projects::",
         "volume_orders::",
+        "volume_share::a_hung",
     ]),
     ("sim", &["schedule::no_due_run"]),
     ("swarm_ctl", &["command::completion::tests::bash_", "command::effect::each_flag"]),

@@ -10,6 +10,7 @@ use super::config::{config, image_config};
 use super::work::Operation;
 use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
 use crate::container::State;
+use crate::path_check::PathState;
 use crate::user_namespace::allow_tun;
 
 impl RuntimeExecutor {
@@ -73,20 +74,25 @@ impl RuntimeExecutor {
         for mount in &plan.mounts {
             let MountKind::Bind { make_source, .. } = mount.kind else { continue };
             let source = &mount.source;
-            match self.paths.exists(source.as_ref()).await.map_err(temporary)? {
-                Some(true) => {}
-                Some(false) if make_source => {
+            match self.paths.state(source.as_ref()).await.map_err(temporary)? {
+                PathState::Present => {}
+                PathState::Missing if make_source => {
                     tokio::fs::create_dir_all(source).await.map_err(|e| {
                         ExecError::Fatal(format!("create the bind source path {source}: {e}"))
                     })?;
                 }
-                Some(false) => {
+                PathState::Missing => {
                     let why = format!(
                         "invalid mount config for type \"bind\": bind source path does not exist: {source}"
                     );
                     return Err(ExecError::Missing(Missing::BindSource, why));
                 }
-                None => {
+                PathState::Stale => {
+                    let why =
+                        format!("bind source path is on a stale mount: {source}: mount it again on the host");
+                    return Err(ExecError::Missing(Missing::BindSource, why));
+                }
+                PathState::Hung => {
                     return Err(ExecError::Temporary(format!(
                         "bind source path is not responding: {source}"
                     )));

@@ -25,7 +25,8 @@ impl RuntimeExecutor {
         self.etc_files.keep_only(&ids).map_err(temporary)?;
         self.data.keep_only(&ids).map_err(temporary)?;
         self.ranges.keep_only(&ids).map_err(temporary)?;
-        self.volumes.keep_only(&ids)?;
+        let owners = ids.clone();
+        self.volumes.blocking(move |volumes| volumes.keep_only(&owners)).await?;
         for owner in self.images.store.leases().into_keys().filter(|o| !ids.contains(o)) {
             self.images.store.release(&owner).map_err(temporary)?;
         }

@@ -18,7 +18,7 @@ impl RuntimeExecutor {
         self.etc_files.remove(&id).map_err(temporary)?;
         self.images.store.release(&id).map_err(temporary)?;
         self.data.remove(&id).map_err(temporary)?;
-        self.volumes.remove_of(&id)?;
+        self.volumes.blocking(move |volumes| volumes.remove_of(&id)).await?;
         self.health.forget(task);
         Ok(())
     }

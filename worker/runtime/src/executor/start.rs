@@ -48,6 +48,9 @@ impl RuntimeExecutor {
                 .await_console(&id)
                 .map_err(|e| ExecError::Temporary(format!("record the attached client: {e}")))?;
         }
+        if containers.state(&id).map_err(temporary)? == Some(State::Created) {
+            self.volumes.ensure_mounted(&id).await?;
+        }
         self.leases.until_granted(task.id).await?;
         let turn = self.volumes.hold_for_start(&id).await?;
         let started = self.containers.work.time(Operation::Start, containers.start(&id)).await;

@@ -33,7 +33,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 
 use super::containers::NodeContainers;
-use super::{fatal, temporary};
+use super::{blocking, fatal, temporary};
 use crate::volume::saved::Saving;
 use crate::volume::{Outdated, Reason, Record, VolumeError, Volumes, Watch};
 use crate::walk::size;
@@ -95,11 +95,29 @@ impl NodeVolumes {
     ) -> Result<VolumeMounts, ExecError> {
         let mut new = named(TaskId::new(id), &plan.mounts, wanted);
         new.retain(|mount| {
-            matches!(mount.kind, MountKind::Volume(_)) && !self.store.data(&mount.source).exists()
+            matches!(mount.kind, MountKind::Volume(_)) && !self.store.exists(&mount.source).unwrap_or(true)
         });
         let mounts = self.prepare(id, plan, wanted).await?;
         new.iter().try_for_each(|mount| self.store.mark_local(&mount.source)).map_err(temporary)?;
         Ok(mounts)
+    }
+
+    /// Checks the mounts of a container's volumes again. One may have been detached since `prepare`, and the container
+    /// would then write to this node's disk.
+    pub(super) async fn ensure_mounted(&self, id: &str) -> Result<(), ExecError> {
+        for (name, _) in self.of_container(id) {
+            self.store.ensure_mounted(&name).await.map_err(temporary)?;
+        }
+        Ok(())
+    }
+
+    /// Runs work that reads, deletes or unmounts volumes outside of the async threads.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T, ExecError> + Send + 'static,
+    ) -> Result<T, ExecError> {
+        let volumes = self.clone();
+        blocking(move || work(&volumes)).await
     }
 
     /// Moves this node's copy of an earlier volume of the same name out of the way.
@@ -108,7 +126,16 @@ impl NodeVolumes {
             return Ok(());
         }
         // The leader's order to remove it may arrive at the same time.
-        let _removing = self.store.removing.lock().await;
+        let removing = Arc::clone(&self.store.removing).lock_owned().await;
+        let (name, mount) = (name.to_owned(), mount.clone());
+        self.blocking(move |volumes| {
+            let _removing = removing;
+            volumes.displace(&name, &mount)
+        })
+        .await
+    }
+
+    fn displace(&self, name: &str, mount: &VolumeMount) -> Result<(), ExecError> {
         let _turn = self.store.hold_for_copy(name).map_err(temporary)?;
         // Another container may have done it meanwhile.
         let Some(why) = self.store.outdated(name, mount).map_err(temporary)? else { return Ok(()) };
@@ -182,7 +209,11 @@ impl NodeVolumes {
                 generation: record.generation.unwrap_or(0),
                 kept_until: Timestamp(record.kept_until_ms),
                 // Files on a file server are not counted, as it may not answer.
-                size_bytes: if measures && record.options.is_empty() { size(&data) } else { 0 },
+                size_bytes: if measures && error.is_empty() && record.options.is_empty() {
+                    size(&data)
+                } else {
+                    0
+                },
                 created: record.created(),
                 written: Timestamp(record.written_at_ms),
                 path: data,
@@ -273,7 +304,7 @@ impl VolumeService for NodeVolumes {
         only: Option<String>,
         measures: bool,
     ) -> BoxFuture<'_, Result<Vec<VolumeInfo>, ExecError>> {
-        Box::pin(async move { self.list(only.as_deref(), measures) })
+        Box::pin(self.blocking(move |volumes| volumes.list(only.as_deref(), measures)))
     }
     fn create(&self, volume: VolumeSpec) -> Result<(), Refusal> {
         let name = &volume.annotations.name;
@@ -295,8 +326,12 @@ impl VolumeService for NodeVolumes {
     }
     fn remove(&self, volume: RemoveVolume) -> BoxFuture<'_, Result<(), ExecError>> {
         Box::pin(async move {
-            let _turn = self.store.removing.lock().await;
-            self.remove(&volume)
+            let removing = Arc::clone(&self.store.removing).lock_owned().await;
+            self.blocking(move |volumes| {
+                let _removing = removing;
+                volumes.remove(&volume)
+            })
+            .await
         })
     }
     fn keep(&self, task: TaskId) -> Result<(), ExecError> {

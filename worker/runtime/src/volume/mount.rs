@@ -1,4 +1,7 @@
 //! Mounts volumes whose data is elsewhere: on a file server, in memory, or in another directory.
+//!
+//! Any call on such a mount may block for as long as its server is away, so the daemon makes none: other processes mount and
+//! check it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +12,10 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MntFlags, umount2};
+use swarm_sys::file::if_exists;
 use swarm_sys::lock;
 use swarm_types::rights::redact;
 use swarm_worker_shim::mount::ARGUMENT;
@@ -17,10 +23,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::OwnedMutexGuard;
 
-use super::{VolumeError, Volumes};
+use super::{VolumeError, Volumes, disk};
+use crate::path_check::PathState;
 
 /// Time limit for mounting a volume from a file server.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Time for which an unmount is awaited.
+const DETACH_LIMIT: Duration = Duration::from_secs(5);
 
 type Turn = Arc<tokio::sync::Mutex<()>>;
 
@@ -30,7 +39,7 @@ pub(super) struct Mounting(Arc<Mutex<BTreeMap<String, Turn>>>);
 
 impl Mounting {
     /// Waits until no other task mounts the volume.
-    pub(super) async fn turn(&self, name: &str) -> OwnedMutexGuard<()> {
+    async fn turn(&self, name: &str) -> OwnedMutexGuard<()> {
         let turn = {
             let mut turns = lock(&self.0);
             turns.retain(|_, turn| Arc::strong_count(turn) > 1);
@@ -41,14 +50,53 @@ impl Mounting {
 }
 
 impl Volumes {
-    pub(super) async fn mount(
+    /// Mounts the file system of a volume, if it has one, and checks that it responds. A stale mount is replaced; running
+    /// containers keep their own.
+    pub(crate) async fn ensure_mounted(&self, name: &str) -> Result<(), VolumeError> {
+        let failed = |source| disk("read", name, source);
+        let (options, data) = (self.record(name).map_err(failed)?.options, self.data(name));
+        if options.is_empty() {
+            return Ok(());
+        }
+        let fail = |why: &str| failure(name, device(&options), why.into());
+        let is_stale = || async {
+            match self.paths.state(&data).await.map_err(failed)? {
+                PathState::Hung => Err(fail("its file server is not responding")),
+                state => Ok(state == PathState::Stale),
+            }
+        };
+        // Before the lock, so that tasks wait for a hung server together, not one after the other.
+        let was_stale = is_mount_point(&data).map_err(failed)? && is_stale().await?;
+        let mut one_at_a_time = self.mounting.turn(name).await;
+        if was_stale && is_stale().await? {
+            tracing::info!(volume.name = name, "replacing the stale mount of a volume");
+            let path = data.clone();
+            // The lock is held until the end, even if the task is cancelled.
+            let detached = tokio::task::spawn_blocking(move || unmount(&path).map(|()| one_at_a_time));
+            let detached = detached.await.unwrap_or_else(|e| Err(e.into()));
+            one_at_a_time = detached.map_err(|source| disk("unmount", name, source))?;
+        }
+        if is_mount_point(&data).map_err(failed)? {
+            return Ok(());
+        }
+        self.mount(name, &options, &data).await?;
+        drop(one_at_a_time);
+        // A bind mount succeeds without its server.
+        if is_stale().await? {
+            Err(fail("stale file handle: mount the source again on the host"))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn mount(
         &self,
         name: &str,
         options: &BTreeMap<String, String>,
         target: &Path,
     ) -> Result<(), VolumeError> {
         let option = |key: &str| options.get(key).map(String::as_str).unwrap_or_default();
-        let device = if option("device").is_empty() { option("type") } else { option("device") };
+        let device = device(options);
         let fail = |why: String| failure(name, device, why);
         let mut command = Command::new(&self.program);
         command
@@ -77,12 +125,17 @@ impl Volumes {
     }
 }
 
+fn device(options: &BTreeMap<String, String>) -> &str {
+    let device = options.get("device").filter(|device| !device.is_empty());
+    device.or(options.get("type")).map_or("", String::as_str)
+}
+
 /// Returns the error of a mount. Viewers read it in the status of the task, and the device may contain a password.
 fn failure(name: &str, device: &str, why: String) -> VolumeError {
     VolumeError::Mount { name: name.to_owned(), device: redact::volume_option("device", device), why }
 }
 
-/// True if a file system is mounted at `path`: its device differs from the parent's, or it is listed as a mount point.
+/// True if a local file system is mounted at `path`: its device differs from the parent's, or it is listed as a mount point.
 pub(super) fn is_mounted(path: &Path) -> io::Result<bool> {
     let parent = path.parent().unwrap_or(path);
     if fs::metadata(path)?.dev() != fs::metadata(parent)?.dev() {
@@ -93,10 +146,28 @@ pub(super) fn is_mounted(path: &Path) -> io::Result<bool> {
     Ok(mounts.lines().filter_map(|line| line.split(' ').nth(4)).any(|at| Path::new(at) == path))
 }
 
+/// True if `path` is a mount point. The mounted file system gets no request.
+fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let Some(parent) = if_exists(fs::File::open(path.parent().unwrap_or(path)))? else { return Ok(false) };
+    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC);
+    match openat2(&parent, path.file_name().unwrap_or_default(), how.resolve(ResolveFlag::RESOLVE_NO_XDEV)) {
+        Err(Errno::EXDEV) => Ok(true),
+        Ok(_) | Err(Errno::ENOENT) => Ok(false),
+        Err(e) => Err(e.into()),
+    }
+}
+
 /// Unmounts what is mounted at `path`. Earlier releases may have mounted a volume several times.
 pub(super) fn unmount(path: &Path) -> io::Result<()> {
-    while is_mounted(path)? {
-        umount2(path, MntFlags::MNT_DETACH)?;
+    while is_mount_point(path)? {
+        // The kernel detaches the mount at once. After the last one of a file system, the call then waits for its server.
+        let (target, (done, result)) = (path.to_owned(), std::sync::mpsc::channel());
+        std::thread::Builder::new().spawn(move || done.send(umount2(&target, MntFlags::MNT_DETACH)))?;
+        match result.recv_timeout(DETACH_LIMIT) {
+            Ok(result) => result?,
+            Err(_) if is_mount_point(path)? => return Err(io::ErrorKind::TimedOut.into()),
+            Err(_) => {}
+        }
     }
     Ok(())
 }

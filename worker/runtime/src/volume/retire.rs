@@ -210,9 +210,6 @@ fn discard(dir: &Path) -> io::Result<()> {
 }
 
 fn unmount_and_remove(dir: &Path) -> io::Result<()> {
-    let data = dir.join(DATA_DIR);
-    if data.exists() {
-        unmount(&data)?;
-    }
+    unmount(&dir.join(DATA_DIR))?;
     tree::remove_if_exists(dir)
 }

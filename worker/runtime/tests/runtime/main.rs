@@ -25,3 +25,4 @@ mod image_build_projects;
 mod shutdown;
 mod support;
 mod volume_orders;
+mod volume_share;

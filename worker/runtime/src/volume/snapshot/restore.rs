@@ -25,7 +25,7 @@ impl Volumes {
     /// Returns the bytes of a volume's files that it does not share with one of its snapshots.
     pub(crate) fn changed_bytes(&self, snapshot: &Pinned) -> Result<u64, VolumeError> {
         let name = &snapshot.about().volume;
-        let count = || match self.exists(name)? {
+        let count = || match self.exists(name)? && self.record(name)?.options.is_empty() {
             true => count_changes(snapshot, &self.data(name)),
             false => Ok(0),
         };

@@ -8,30 +8,40 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_worker_shim::LOOK;
+use swarm_worker_shim::{LOOK, STALE};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
 /// Time limit for a check.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// Result of a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PathState {
+    Present,
+    Missing,
+    /// Its file system must be mounted again.
+    Stale,
+    /// Its file server does not respond.
+    Hung,
+}
+
 /// Process that checks a path, if one is running.
 type Check = Arc<Mutex<Option<Child>>>;
 
 /// Checks of paths: for each path, only one process at a time, for any number of tasks.
-pub(super) struct PathChecks {
+pub(crate) struct PathChecks {
     program: PathBuf,
     checks: std::sync::Mutex<BTreeMap<PathBuf, Check>>,
 }
 
 impl PathChecks {
     /// Creates the checks; `program` is the path of `swarmd-shim`.
-    pub(super) fn new(program: PathBuf) -> Self {
+    pub(crate) fn new(program: PathBuf) -> Self {
         Self { program, checks: std::sync::Mutex::default() }
     }
 
-    /// Returns true if `path` exists, and none if its file server does not answer.
-    pub(super) async fn exists(&self, path: &Path) -> io::Result<Option<bool>> {
+    pub(crate) async fn state(&self, path: &Path) -> io::Result<PathState> {
         let check = self.check(path);
         let checked = tokio::time::timeout(PATIENCE, async {
             let mut check = check.lock().await;
@@ -43,12 +53,13 @@ impl PathChecks {
             let answer = child.wait().await?;
             *check = None;
             match answer.code() {
-                Some(0) => Ok(true),
-                Some(1) => Ok(false),
+                Some(0) => Ok(PathState::Present),
+                Some(1) => Ok(PathState::Missing),
+                Some(code) if code == i32::from(STALE) => Ok(PathState::Stale),
                 _ => Err(io::Error::other(format!("the check of {} ended with {answer}", path.display()))),
             }
         });
-        checked.await.ok().transpose()
+        checked.await.unwrap_or(Ok(PathState::Hung))
     }
 
     fn start(&self, path: &Path) -> io::Result<Child> {
@@ -87,13 +98,13 @@ mod tests {
         std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         let checks = PathChecks::new(program);
         tokio::time::pause();
-        assert_eq!(checks.exists(dir.path()).await.unwrap(), None);
-        assert_eq!(checks.exists(dir.path()).await.unwrap(), None);
+        assert_eq!(checks.state(dir.path()).await.unwrap(), PathState::Hung);
+        assert_eq!(checks.state(dir.path()).await.unwrap(), PathState::Hung);
         tokio::time::resume();
         std::fs::write(dir.path().join("answer"), "").unwrap();
-        assert_eq!(checks.exists(dir.path()).await.unwrap(), Some(true));
+        assert_eq!(checks.state(dir.path()).await.unwrap(), PathState::Present);
         assert_eq!(std::fs::read_to_string(&runs).unwrap().lines().count(), 1);
-        assert_eq!(checks.exists(Path::new("/does/not/exist")).await.unwrap(), Some(false));
+        assert_eq!(checks.state(Path::new("/does/not/exist")).await.unwrap(), PathState::Missing);
         assert!(checks.checks.lock().unwrap().len() <= 2);
     }
 }
