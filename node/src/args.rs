@@ -49,8 +49,8 @@ pub(crate) struct Args {
     /// Registry to try first for Docker Hub images; can be repeated.
     #[arg(long = "registry-mirror", value_name = "URL")]
     pub(crate) registry_mirrors: Vec<String>,
-    /// Disk usage above which pulled images that no container or service needs are removed, least recently used
-    /// first; 100 disables this
+    /// Usage of disk space or inodes above which unused pulled images, files of stopped tasks and the build cache are
+    /// removed; 100 disables this
     #[arg(long, value_name = "PERCENT", default_value_t = 85, value_parser = clap::value_parser!(u8).range(1..=100),
           env = "SWARMD_IMAGE_DISK_LIMIT")]
     pub(crate) image_disk_limit: u8,

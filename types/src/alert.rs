@@ -50,6 +50,8 @@ kinds! {
     HeartbeatsLate = 633 "heartbeats-late",
     /// The disk of a node is almost full.
     DiskFull = 5 "disk-full",
+    /// A node cannot free enough disk space, so new tasks avoid it.
+    DiskPressure = 1070 "disk-pressure",
     /// The disk of a node is full within hours if it goes on like this.
     DiskFullSoon = 6 "disk-full-soon",
     /// The disk of a node can hold few more files.

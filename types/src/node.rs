@@ -134,6 +134,8 @@ pub struct NodeDescription {
     pub is_shutting_down: bool,
     /// Error of the disk with the node's state; empty if it works. The node takes no new tasks meanwhile.
     pub disk_error: String,
+    /// Shortage of that disk, and what uses it; empty if it has room. The node takes only tasks that fit nowhere else.
+    pub disk_pressure: String,
 }
 
 impl NodeDescription {

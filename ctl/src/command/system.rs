@@ -39,7 +39,7 @@ pub(crate) enum SystemCommand {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Shows totals for all nodes; `--node NODE` shows one. `swarmctl image prune -a --build-cache` frees disk space."
+    after_help = "Shows totals for all nodes; `--node NODE` shows one. `swarmctl image prune -a --build-cache --stopped-tasks` frees disk space."
 )]
 pub(crate) struct Args {
     #[command(flatten)]

@@ -5,6 +5,7 @@
 //! mounts disappear only when the host itself is killed.
 
 use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -117,8 +118,11 @@ pub(crate) fn start_daemon(
     // An environment variable instead of a flag, because daemons of earlier releases, which lack the flag, are started
     // here too.
     command.env("SWARMD_DOCKER_SOCKET", place.docker_socket(&host.name));
-    // The disk is shared with the rest of this machine, so its use must not make the daemon remove images.
-    command.env("SWARMD_IMAGE_DISK_LIMIT", "100");
+    // If the disk is shared with the rest of this machine, its use must not make the daemon remove images.
+    let device = |path: &Path| path.metadata().ok().map(|about| about.dev());
+    if device(&dir) == dir.parent().and_then(device) {
+        command.env("SWARMD_IMAGE_DISK_LIMIT", "100");
+    }
     command.envs(record.daemon_env.iter().map(|(key, value)| (key, value)));
     boot.daemon = Some(spawn(command, &pid_file, &log)?);
     boot.save(place, &host.name)

@@ -3,9 +3,9 @@
 mod connection;
 mod others;
 mod port;
+mod prune;
 mod volumes;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures::StreamExt;
 use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_gateway_model::filter::prune::PruneFilter;
 use swarm_gateway_model::{name, platform, request};
 use swarm_proto::v1;
 use swarm_types::container;
@@ -24,6 +23,7 @@ use swarm_types::task::resources::Limits;
 use v1::wait_container_request::Until;
 
 pub(crate) use connection::{connect, disconnect};
+pub(crate) use prune::prune;
 
 use super::container::{Found, all, find};
 use crate::call::Call;
@@ -373,28 +373,4 @@ fn wait_for_task(daemon: Arc<Daemon>, mut found: Found) -> Reply {
         Ok(Bytes::from(format!("{}\n", json!({"StatusCode": code, "Error": null}))))
     };
     reply::stream("application/json", futures::stream::once(ended))
-}
-
-/// Removes the standalone containers that are not running.
-pub(crate) async fn prune(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
-    let filter = PruneFilter::new(call.filters()?, daemon.now())?;
-    let all = all(daemon, false).await?;
-    let is_old = |found: &Found| {
-        let state = found.standalone.as_ref().map(|standalone| standalone.state);
-        matches!(state, Some("exited" | "created"))
-            && filter.fits(&found.task.meta, &found.task.spec.container.labels)
-    };
-    let old: Vec<Found> = all.into_iter().filter(is_old).collect();
-    let sizes = if old.is_empty() { BTreeMap::new() } else { super::container::sizes(daemon).await? };
-    let (mut removed, mut bytes) = (Vec::new(), 0);
-    for found in old {
-        let container_id = found.container.container_id;
-        let request = v1::RemoveContainerRequest { container_id: container_id.clone(), ..Default::default() };
-        if daemon.standalone().remove_container(request).await.is_ok() {
-            removed.push(container_id);
-            bytes += sizes.get(found.task.id.as_str()).copied().unwrap_or_default();
-        }
-    }
-    super::event::pruned(daemon, "container", bytes);
-    Ok(reply::json(&json!({"ContainersDeleted": removed, "SpaceReclaimed": bytes})))
 }

@@ -255,11 +255,12 @@ async fn a_prune_names_the_freed_bytes() {
     let usage = v1::GetDiskUsageResponse { container_bytes: [(id, 4096)].into(), ..Default::default() };
     let services = node(container)
         .answer("NodeApi/GetDiskUsage", usage)
-        .answer("Standalone/RemoveContainer", v1::RemoveContainerResponse::default());
+        .answer("Standalone/RemoveContainer", v1::RemoveContainerResponse::default())
+        .answer("NodeApi/PruneImages", v1::PruneImagesResponse { reclaimed_bytes: 4, ..Default::default() });
     let pruned = World::new(services).post("/containers/prune", "").await.json();
     assert_eq!(
         (&pruned["SpaceReclaimed"], pruned["ContainersDeleted"].as_array().map(Vec::len)),
-        (&json!(4096), Some(1))
+        (&json!(4100), Some(1))
     );
 }
 

@@ -298,6 +298,9 @@ impl Leader {
             SessionInput::Heartbeat { session } => {
                 self.sessions.seen(node, session, self.now);
             }
+            SessionInput::DiskPressure { session, text } => {
+                self.due |= self.sessions.set_disk_pressure(&node, session, text);
+            }
             SessionInput::Ended { session, goodbye } => {
                 if self.sessions.ended(node, session, goodbye) {
                     self.assignments.ended(&node, session);

@@ -93,6 +93,7 @@ impl From<&NodeDescription> for v1::NodeDescription {
             allows_host_access: d.allows_host_access,
             is_shutting_down: d.is_shutting_down,
             disk_error: d.disk_error.clone(),
+            disk_pressure: d.disk_pressure.clone(),
             generic: d.generic.clone(),
             metrics_addr: d.metrics_addr.map(|addr| addr.to_string()).unwrap_or_default(),
         }
@@ -115,6 +116,7 @@ impl TryFrom<v1::NodeDescription> for NodeDescription {
             allows_host_access: d.allows_host_access,
             is_shutting_down: d.is_shutting_down,
             disk_error: d.disk_error,
+            disk_pressure: d.disk_pressure,
             generic: d.generic,
             metrics_addr: socket_addr(&d.metrics_addr, "metrics_addr")?,
             network: d.network.map(TryFrom::try_from).transpose()?.unwrap_or_default(),

@@ -2146,6 +2146,9 @@ pub struct NodeDescription {
     /// Error of the disk with the node's state; empty: it works.
     #[prost(string, tag = "630")]
     pub disk_error: ::prost::alloc::string::String,
+    /// Shortage of that disk, and what uses it; empty: it has room. The node takes only tasks that fit nowhere else.
+    #[prost(string, tag = "1070")]
+    pub disk_pressure: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NetworkDescription {
@@ -13457,6 +13460,10 @@ pub struct PruneImagesRequest {
     /// Of the build cache, the steps that builds have used last stay, as many as fit into this size; 0: none.
     #[prost(uint64, tag = "8")]
     pub keep_cache_bytes: u64,
+    /// First removes the writable layers of stopped tasks, which then no longer hold their images. Their logs stay. The label
+    /// filters apply to their containers, and `until_ms` to their end.
+    #[prost(bool, tag = "1070")]
+    pub stopped_tasks: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PruneImagesResponse {
@@ -18773,6 +18780,12 @@ pub struct SessionRequest {
     /// `swarm-command` of `Serve`. False: releases 80a0fc7 and 207b6d1, which have commands for some of the calls.
     #[prost(bool, tag = "2")]
     pub answers_calls: bool,
+    /// Random id of this run of the agent. While another instance of the node responds, the call fails with ALREADY_EXISTS.
+    #[prost(string, tag = "1070")]
+    pub instance: ::prost::alloc::string::String,
+    /// This instance has had that error. It is refused again, and only calls so that the leader reports it.
+    #[prost(bool, tag = "1071")]
+    pub is_copy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SessionMessage {
@@ -19101,6 +19114,9 @@ pub struct UpdateNetworkStatusResponse {}
 pub struct HeartbeatRequest {
     #[prost(string, tag = "1")]
     pub session_id: ::prost::alloc::string::String,
+    /// As in NodeDescription; absent: unchanged.
+    #[prost(string, optional, tag = "1070")]
+    pub disk_pressure: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatResponse {

@@ -96,7 +96,11 @@ impl FakeNode {
         let (mut tasks, mut heart) = (JoinSet::new(), dispatcher.clone());
         let session_id = session.clone();
         tasks.spawn(async move {
-            while heart.heartbeat(v1::HeartbeatRequest { session_id: session_id.clone() }).await.is_ok() {
+            while heart
+                .heartbeat(v1::HeartbeatRequest { session_id: session_id.clone(), disk_pressure: None })
+                .await
+                .is_ok()
+            {
                 tokio::time::sleep(HEARTBEAT).await;
             }
         });

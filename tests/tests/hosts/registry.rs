@@ -1,5 +1,6 @@
 //! Login, push, pull and deploys with a registry like those on the internet.
 
+mod full_disk;
 mod tags;
 
 use std::fs;

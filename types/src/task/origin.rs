@@ -89,6 +89,8 @@ pub enum Criterion {
     Tasks = 6,
     /// The nodes were equal, so the order of their ids decided.
     NodeId = 7,
+    /// The next node was under disk pressure.
+    Disk = 8,
 }
 
 impl Criterion {
@@ -102,6 +104,7 @@ impl Criterion {
             Criterion::TasksOfService,
             Criterion::Tasks,
             Criterion::NodeId,
+            Criterion::Disk,
         ];
         all.into_iter().find(|criterion| *criterion as u32 == number).unwrap_or_default()
     }
@@ -114,7 +117,7 @@ mod tests {
     #[test]
     fn numbers_are_read_back_and_later_ones_are_unknown() {
         (0..=8).for_each(|number| assert_eq!(Cause::from_number(number) as u32, number));
-        (0..=7).for_each(|number| assert_eq!(Criterion::from_number(number) as u32, number));
+        (0..=8).for_each(|number| assert_eq!(Criterion::from_number(number) as u32, number));
         assert_eq!(
             (Cause::from_number(99), Criterion::from_number(99)),
             (Cause::Unknown, Criterion::Unknown)

@@ -233,6 +233,11 @@ pub trait Executor: Send + Sync + 'static {
         watch::channel(String::new()).1
     }
 
+    /// Returns the disk pressure as in [`describe`](Self::describe), and its changes.
+    fn disk_pressure(&self) -> watch::Receiver<String> {
+        watch::channel(String::new()).1
+    }
+
     /// Maintains the machine for as long as the daemon runs. Never returns.
     fn keep_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())

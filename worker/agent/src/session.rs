@@ -174,6 +174,8 @@ impl Session {
             // rejected, the manager would only send it again.
             .max_decoding_message_size(usize::MAX)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        // Before the description is read, so that no change is missed.
+        let pressure = self.executor.disk_pressure();
         let (registered, stream) = self.register(client.clone()).await?;
         let session: SessionId =
             registered.session_id.parse().map_err(|e| self.malformed(format!("session_id: {e}")))?;
@@ -186,8 +188,14 @@ impl Session {
         if let Some(cluster) = registered.cluster {
             self.cluster_changed(&mut live, cluster).await?;
         }
-        let heart =
-            heart(live.client.clone(), session, self.addr.clone(), period, self.patient_until.clone());
+        let heart = heart(
+            live.client.clone(),
+            session,
+            self.addr.clone(),
+            period,
+            self.patient_until.clone(),
+            pressure,
+        );
         live.parts.spawn(async move { Part::Heart(heart.await) });
         let (addr, extension) = (self.addr.clone(), self.extension.clone());
         let renewals = Renewals { client: live.client.clone(), session, addr, extension };

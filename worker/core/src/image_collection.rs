@@ -19,6 +19,14 @@ pub struct Rules {
     pub max_age: Option<Duration>,
 }
 
+impl Rules {
+    /// Returns the rules after a pull has run out of space. Its unpacked size is unknown, so all that is unused goes.
+    #[must_use]
+    pub fn after_failed_pull(self) -> Rules {
+        Rules { disk_percent: if self.disk_percent < 100 { 0 } else { 100 }, ..self }
+    }
+}
+
 /// Percent of the disk freed below the limit, so that not every pull removes another image.
 const MARGIN_PERCENT: u64 = 5;
 
@@ -34,19 +42,28 @@ pub struct Unused {
 }
 
 /// Size and usage of the disk with the images.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Disk {
     pub total_bytes: u64,
     pub used_bytes: u64,
+    /// Number of inodes; 0 if the file system has no fixed number.
+    pub total_files: u64,
+    pub used_files: u64,
 }
 
 impl Disk {
-    /// Returns the number of bytes to free if usage is above the limit.
+    /// Returns the number of bytes to free if usage is above the limit. If only that of inodes is, this is 1: the
+    /// caller removes one image at a time, and measures again.
     pub fn excess(self, rules: Rules) -> Option<u64> {
         let limit = u64::from(rules.disk_percent.min(100));
         let bytes = |percent: u64| self.total_bytes / 100 * percent;
-        let is_over = limit < 100 && self.used_bytes > bytes(limit);
-        is_over.then(|| self.used_bytes - bytes(limit.saturating_sub(MARGIN_PERCENT)))
+        match limit {
+            100 => None,
+            _ if self.used_bytes > bytes(limit) => {
+                Some(self.used_bytes - bytes(limit.saturating_sub(MARGIN_PERCENT)))
+            }
+            _ => (self.used_files > self.total_files / 100 * limit).then_some(1),
+        }
     }
 }
 
@@ -83,7 +100,7 @@ mod tests {
     #[test]
     fn a_full_disk_loses_what_was_unused_longest() {
         let all = vec![image("a", 30, 40), image("b", 10, 40), image("c", 20, 40)];
-        let disk = |used_bytes| Disk { total_bytes: 1000, used_bytes };
+        let disk = |used_bytes| Disk { total_bytes: 1000, used_bytes, ..Disk::default() };
         let removed = |used, rules| ids(&to_remove(all.clone(), disk(used), rules, Timestamp(100)));
         assert_eq!(removed(800, RULES), "");
         assert_eq!(removed(801, RULES), "bc", "to 75 percent");
@@ -91,6 +108,10 @@ mod tests {
         assert_eq!(removed(1000, Rules { disk_percent: 100, ..RULES }), "");
         let old = Rules { max_age: Some(Duration::from_millis(75)), ..RULES };
         assert_eq!(removed(0, old), "bc");
+        assert_eq!(removed(500, RULES.after_failed_pull()), "bca");
+        assert_eq!(removed(500, Rules { disk_percent: 100, ..RULES }.after_failed_pull()), "");
+        let few_inodes = Disk { total_files: 100, used_files: 81, ..disk(500) };
+        assert_eq!(ids(&to_remove(all.clone(), few_inodes, RULES, Timestamp(100))), "b");
     }
 
     proptest! {
@@ -98,7 +119,7 @@ mod tests {
         #[test]
         fn no_more_than_needed(images in prop::collection::vec((0u64..50, 0u64..100), 0..8), used in 0u64..1000) {
             let all: Vec<_> = images.iter().enumerate().map(|(n, (t, b))| image(&n.to_string(), *t, *b)).collect();
-            let disk = Disk { total_bytes: 1000, used_bytes: used };
+            let disk = Disk { total_bytes: 1000, used_bytes: used, ..Disk::default() };
             let gone = to_remove(all.clone(), disk, RULES, Timestamp(100));
             let kept = all.iter().filter(|image| !gone.contains(image));
             let newest = gone.iter().map(|image| image.last_used).max().unwrap_or_default();

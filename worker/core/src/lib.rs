@@ -20,6 +20,7 @@ pub mod writer;
 pub mod networks;
 
 pub mod container;
+pub mod disk_pressure;
 pub mod health;
 pub mod image_collection;
 pub mod image_config;

@@ -132,6 +132,8 @@ pub struct Builder {
     /// Locked while the directory of secrets is mounted.
     secrets: Mutex<()>,
     next: AtomicU64,
+    /// Each running build holds a read lock.
+    running: tokio::sync::RwLock<()>,
     /// Networks for the steps; none: they have that of the node.
     networks: OnceLock<Arc<dyn TaskNetworks>>,
     /// Ids of the builds' user namespaces.
@@ -172,6 +174,7 @@ impl Builder {
             networks,
             ranges,
             others: RwLock::default(),
+            running: tokio::sync::RwLock::default(),
         })
     }
 
@@ -223,6 +226,15 @@ impl Builder {
         self.caches().into_iter().map(clear).sum()
     }
 
+    /// Removes the whole build cache, unless a build runs, and returns the freed bytes. Blocks on the disk.
+    pub(crate) fn clear_if_idle(&self) -> Result<u64, StoreError> {
+        let Ok(_idle) = self.running.try_write() else { return Ok(0) };
+        let (files, layers) = (self.clear_caches(), self.images.layer_bytes());
+        self.images.clear_build_cache(swarm_types::time::Timestamp::ZERO, 0)?;
+        self.images.collect()?;
+        Ok(files + layers.saturating_sub(self.images.layer_bytes()))
+    }
+
     /// Returns the size of the caches of `RUN --mount=type=cache` and of the files of contexts, in bytes.
     pub(crate) fn cache_bytes(&self) -> u64 {
         self.caches().iter().map(|dir| size(dir)).sum()
@@ -237,6 +249,7 @@ impl Builder {
         let (events, receiver) = mpsc::channel(64);
         let builder = Arc::clone(self);
         let work = async move {
+            let _running = builder.running.read().await;
             let (id, sends_files) = (builder.next_id(), build.sends_files);
             let has_user_namespace = build.user_namespaces && !build.host_userns;
             let mut process = match Process::start(&builder, &id, build, events.clone()) {

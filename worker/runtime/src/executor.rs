@@ -23,6 +23,7 @@
 //! | `logs.rs`, `log_target.rs` | output of a container, and the log drivers |
 //! | `config.rs` | plan, image and links as the configuration for `swarmd-shim` |
 //! | `describe.rs`, `exit.rs` | the machine; results of containers |
+//! | `disk_check.rs`, `disk_pressure.rs` | a disk that fails; one that is full |
 //! | `security_label.rs` | AppArmor profile and SELinux labels |
 //! | `work.rs` | number and duration of operations, for metrics |
 //!
@@ -36,6 +37,7 @@ mod containers;
 mod data;
 mod describe;
 mod disk_check;
+mod disk_pressure;
 mod etc_files;
 mod exec;
 mod exit;
@@ -88,6 +90,7 @@ use containers::NodeContainers;
 use data::DataFiles;
 pub use describe::machine_resources;
 use disk_check::DiskCheck;
+use disk_pressure::DiskPressure;
 use etc_files::EtcFiles;
 use health::HealthChecks;
 use images::NodeImages;
@@ -121,6 +124,7 @@ pub struct RuntimeExecutor {
     etc_files: EtcFiles,
     paths: PathChecks,
     disk: DiskCheck,
+    pressure: DiskPressure,
     /// Ids of the containers' user namespaces.
     ranges: Ranges,
     layer_owners: LayerOwners,
@@ -150,7 +154,10 @@ impl Executor for RuntimeExecutor {
         Box::pin(self.make_files(task))
     }
     fn prepare<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), ExecError>> {
-        Box::pin(self.prepare(task).inspect_err(|_| self.disk.request()))
+        Box::pin(self.prepare(task).inspect_err(|error| {
+            self.disk.request();
+            self.pressure.note_failure(error);
+        }))
     }
     fn start<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<ContainerStatus, ExecError>> {
         Box::pin(self.start(task))
@@ -235,11 +242,15 @@ impl Executor for RuntimeExecutor {
         Box::pin(async {
             let network = self.networks.service.status().borrow().description.clone();
             let disk_error = self.disk.error().borrow().clone();
-            NodeDescription { network, disk_error, ..self.description.clone() }
+            let disk_pressure = self.pressure.report().borrow().clone();
+            NodeDescription { network, disk_error, disk_pressure, ..self.description.clone() }
         })
     }
     fn disk_error(&self) -> watch::Receiver<String> {
         self.disk.error()
+    }
+    fn disk_pressure(&self) -> watch::Receiver<String> {
+        self.pressure.report()
     }
     fn machine_state(&self) -> Result<MachineState, ExecError> {
         self.images.machine_state()
@@ -265,7 +276,7 @@ impl Executor for RuntimeExecutor {
     fn keep_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.renew_sockets().await;
-            tokio::join!(self.images.collect(), self.disk.run());
+            tokio::join!(self.pressure.run(), self.disk.run());
         })
     }
 }

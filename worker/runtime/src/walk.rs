@@ -23,12 +23,16 @@ pub(crate) struct Walk {
 
 /// Returns the disk usage in bytes below a directory. Each file counts once, and unreadable ones do not count.
 pub(crate) fn size(dir: &Path) -> u64 {
+    usage(dir).0
+}
+
+/// Returns the [`size`] of a directory, and the number of inodes below it.
+pub(crate) fn usage(dir: &Path) -> (u64, u64) {
     let mut seen = BTreeSet::new();
     let files = Walk::new(dir).into_iter().flatten().flatten().map(|entry| entry.about);
     files
         .filter(|about| seen.insert((about.dev(), about.ino())))
-        .map(|about| about.blocks().saturating_mul(512))
-        .sum()
+        .fold((0, 0), |(bytes, count), about| (bytes + about.blocks().saturating_mul(512), count + 1))
 }
 
 /// A file, directory or link.

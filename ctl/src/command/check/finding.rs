@@ -320,13 +320,18 @@ fn disks(cluster: &Cluster) -> Vec<Finding> {
         let free = machine.free_disk_bytes;
         free < LEAST_FREE || (free < PLENTY_FREE && free < machine.disk_bytes / 10)
     };
-    let full = machines(cluster).filter(|(_, machine)| is_full(machine));
+    let full = machines(cluster)
+        .filter(|(facts, machine)| is_full(machine) || !facts.node.description.disk_pressure.is_empty());
     let found = full.map(|(facts, machine)| {
         let name = facts.node.display_name();
         let (free, all) = (human::size(machine.free_disk_bytes), human::size(machine.disk_bytes));
         let remedy =
             format!("swarmctl system df --node {name} shows disk usage; swarmctl image prune -a frees space");
-        wrong("disks", name, format!("{free} of {all} free"), remedy)
+        let found = match facts.node.description.disk_pressure.as_str() {
+            "" => format!("{free} of {all} free"),
+            pressure => format!("full, so new tasks avoid the node: {pressure}"),
+        };
+        wrong("disks", name, found, remedy)
     });
     let nodes = cluster.nodes.iter().map(|facts| &facts.node);
     let failing = nodes.filter(|node| !node.description.disk_error.is_empty()).map(|node| {

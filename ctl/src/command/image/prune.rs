@@ -25,6 +25,9 @@ pub(crate) struct Args {
     /// Also remove the build cache
     #[arg(long)]
     build_cache: bool,
+    /// Also remove the files that stopped tasks have written; their logs and volumes are kept
+    #[arg(long)]
+    stopped_tasks: bool,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
@@ -43,8 +46,13 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if !args.force && !confirmed(&format!("WARNING! This will remove {what} from the nodes."))? {
         return Err(Failure::Refused("image prune has been cancelled".into()));
     }
-    let request =
-        PruneImagesRequest { all, keep: needed(client).await?, build_cache: args.build_cache, ..wanted };
+    let request = PruneImagesRequest {
+        all,
+        keep: needed(client).await?,
+        build_cache: args.build_cache,
+        stopped_tasks: args.stopped_tasks,
+        ..wanted
+    };
     let nodes = chosen(client, &args.nodes).await?;
     let prunes = nodes.iter().map(|node| {
         let request = request.clone();

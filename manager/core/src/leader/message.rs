@@ -65,6 +65,13 @@ pub enum SessionInput {
         /// Id of the session.
         session: SessionId,
     },
+    /// The disk pressure of the node has changed.
+    DiskPressure {
+        /// Id of the session.
+        session: SessionId,
+        /// New value of [`NodeDescription::disk_pressure`].
+        text: String,
+    },
     /// The session ended.
     Ended {
         /// Id of the session.

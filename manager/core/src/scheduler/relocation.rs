@@ -55,7 +55,7 @@ impl<'a> Relocation<'a> {
             infos,
             service,
             branches: Branches::new(&spec.placement.spread, &service.id, infos),
-            fitting: scores.filter(|score| score.recent_failures == 0).collect(),
+            fitting: scores.filter(|score| score.recent_failures == 0 && !score.is_disk_full).collect(),
             best: BTreeMap::new(),
         }
     }

@@ -148,6 +148,10 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
         let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
         self.shared.leader.record_heartbeat(node, session, self.shared.now());
+        if let Some(text) = request.into_inner().disk_pressure {
+            limits::disk_pressure(&text).map_err(|e| too_large("heartbeat", &e))?;
+            self.shared.leader.send(Input::Session(node, SessionInput::DiskPressure { session, text }));
+        }
         Ok(Response::new(v1::HeartbeatResponse { period_ms: self.shared.heartbeat_period_ms() }))
     }
 

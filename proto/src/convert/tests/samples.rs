@@ -471,6 +471,7 @@ pub(super) fn full_node() -> Node {
     (node.description.container_level, node.description.allows_host_access) = (1, true);
     node.description.is_shutting_down = true;
     node.description.disk_error = "I/O error".into();
+    node.description.disk_pressure = "0 MB of 40 MB free".into();
     node.description.host_reserve.memory_bytes = 1 << 29;
     node.outdated_tags = [("web:1".into(), "sha256:aa".into())].into();
     node.description.generic = [("gpu".into(), 4)].into();

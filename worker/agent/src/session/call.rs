@@ -38,28 +38,31 @@ pub(super) fn refused(call: &'static str, addr: &str, status: Status) -> Session
     }
 }
 
-/// Sends heartbeats until one fails, and returns the error.
+/// Sends heartbeats until one fails, and returns the error. They carry changes of the disk pressure, because a new
+/// registration would interrupt the calls that free space, such as the move of a volume.
 pub(super) async fn heart(
     mut client: DispatcherClient<Channel>,
     session: SessionId,
     addr: String,
     mut period_watch: watch::Receiver<Duration>,
     patient_until: watch::Receiver<Instant>,
+    mut pressure: watch::Receiver<String>,
 ) -> SessionError {
     let call = "heartbeat";
     let mut every = *period_watch.borrow_and_update();
     let mut next = Instant::now() + every;
     loop {
-        tokio::select! {
-            () = tokio::time::sleep_until(next) => {}
+        let disk_pressure = tokio::select! {
+            () = tokio::time::sleep_until(next) => None,
+            Ok(()) = pressure.changed() => Some(pressure.borrow_and_update().clone()),
             Ok(()) = period_watch.changed() => {
                 every = *period_watch.borrow_and_update();
                 next = next.min(Instant::now() + every);
                 continue;
             }
-        }
+        };
         next = Instant::now() + every;
-        let request = v1::HeartbeatRequest { session_id: session.to_string() };
+        let request = v1::HeartbeatRequest { session_id: session.to_string(), disk_pressure };
         let patience = limit((every * 2).max(MIN_HEARTBEAT_TIMEOUT), &patient_until);
         match timeout(patience, client.heartbeat(request)).await {
             Ok(Ok(answer)) => {

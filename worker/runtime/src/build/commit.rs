@@ -33,6 +33,7 @@ impl Builder {
         let container = commit.task.as_str();
         let missing = || BuildError::Refused(format!("No such container: {container}"));
         let config = containers.config(container).ok_or_else(missing)?;
+        containers.check_layer(container).map_err(|e| BuildError::Refused(e.to_string()))?;
         let image = self.images.leases().remove(container).ok_or_else(missing)?;
         let job = Job::here(self)?;
         let mut state = job.base(image.as_str()).await?;

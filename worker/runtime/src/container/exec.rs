@@ -13,6 +13,9 @@ pub enum EnterError {
     /// The container does not exist, or does not run.
     #[error("container {0} is not running")]
     NotRunning(String),
+    /// The writable layer of the container was removed.
+    #[error("the files of the stopped task {0} were removed to free disk space")]
+    NoFiles(String),
     /// The program `swarmd-shim` cannot be started.
     #[error("start a process in container {0}")]
     Start(String, #[source] std::io::Error),
@@ -35,6 +38,7 @@ impl Containers {
         if !is_there {
             return Err(EnterError::NotRunning(id.to_owned()));
         }
+        self.check_layer(id)?;
         let text = serde_json::to_string(program).expect("plain data serializes");
         let start = |source| EnterError::Start(id.to_owned(), source);
         let shim = self.shared.program.sealed().map_err(start)?;

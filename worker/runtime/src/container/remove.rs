@@ -9,7 +9,7 @@ use swarm_sys::tree;
 use swarm_worker_shim::bundle::Bundle;
 
 use super::create::{REMOVING, check_id};
-use super::{Containers, RemoveError, SignalError, State, WaitError, disk_quota};
+use super::{Containers, EnterError, RemoveError, SignalError, State, WaitError, disk_quota};
 
 impl Containers {
     /// Removes a container with its files and control groups, and kills it if it runs. Succeeds if it does not exist.
@@ -31,6 +31,22 @@ impl Containers {
                 .map_err(|source| RemoveError::Bundle { path: place.dir().to_owned(), source })
         });
         done.await.expect("removing does not panic and is not aborted")
+    }
+
+    /// Removes the writable layer of a container that has ended for good, and returns its size. Its log and result stay.
+    pub(crate) async fn remove_layer(&self, id: &str) -> io::Result<u64> {
+        let (turn, layer) = (self.turn(id).await, self.changes_dir(id));
+        let removed = tokio::task::spawn_blocking(move || {
+            let (_turn, bytes) = (turn, crate::walk::size(&layer));
+            tree::remove_if_exists(&layer).map(|()| bytes)
+        });
+        removed.await?
+    }
+
+    /// Fails for a container whose writable layer was removed.
+    pub(crate) fn check_layer(&self, id: &str) -> Result<(), EnterError> {
+        let is_removed = self.has(id) && !self.changes_dir(id).exists();
+        if is_removed { Err(EnterError::NoFiles(id.to_owned())) } else { Ok(()) }
     }
 
     /// Makes sure that the container and its supervisor have ended.

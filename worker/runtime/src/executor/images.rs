@@ -32,8 +32,10 @@ use super::containers::NodeContainers;
 use super::{blocking, fatal, temporary};
 use crate::build::Builder;
 use crate::image::{self, ErrorClass, Image, ImageStore, PushError, Reference, RemoveError};
+pub(super) use collection::Collector;
 use collection::since_1970;
 use fetch::Fetcher;
+pub(super) use registry::is_no_space;
 use registry::{login, of_registry};
 
 /// Size in bytes of the pieces of an archive.
@@ -42,12 +44,11 @@ const PIECE: usize = 256 << 10;
 /// Images of this node, with all that gets, builds and removes them.
 pub(super) struct NodeImages {
     pub(super) store: ImageStore,
-    fetcher: Fetcher,
+    fetcher: Arc<Fetcher>,
     builder: Arc<Builder>,
     /// Containers that commits read, and whose disk usage is measured.
     containers: NodeContainers,
-    /// Rules for the removal of unused images.
-    rules: Rules,
+    pub(super) collector: Arc<Collector>,
     clock: Arc<dyn Clock>,
     suspects: suspect::Suspects,
 }
@@ -60,13 +61,22 @@ impl NodeImages {
         rules: Rules,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let fetcher = Fetcher::new(store.clone());
+        let (fetcher, builder) = (Arc::new(Fetcher::new(store.clone())), Arc::new(builder));
+        let collector = Arc::new(Collector {
+            store: store.clone(),
+            fetcher: Arc::clone(&fetcher),
+            builder: Arc::clone(&builder),
+            tasks: containers.tasks.clone(),
+            rules,
+            clock: Arc::clone(&clock),
+            turn: tokio::sync::Mutex::default(),
+        });
         NodeImages {
             store,
             fetcher,
-            builder: Arc::new(builder),
+            builder,
             containers,
-            rules,
+            collector,
             clock,
             suspects: suspect::Suspects::default(),
         }
@@ -91,7 +101,7 @@ impl NodeImages {
     pub(super) async fn get(&self, reference: &str, no_pull: bool) -> Result<Image, ExecError> {
         let image = match self.store.resolve(reference) {
             Some(image) => image,
-            None => self.fetcher.get(reference, no_pull).await?,
+            None => self.collector.with_room(|| self.fetcher.get(reference, no_pull)).await?,
         };
         self.store.update_implied_tag(reference, &image.id).await;
         Ok(image)
@@ -102,6 +112,15 @@ impl NodeImages {
         let image = self.store.leased(id);
         image.iter().flat_map(|image| &image.config.volumes).take(IMAGE_VOLUMES).cloned().collect()
     }
+}
+
+async fn pull(
+    collector: Arc<Collector>,
+    reference: String,
+    auth: Option<RegistryAuth>,
+    progress: image::Progress<'_>,
+) -> Result<ImageInfo, ExecError> {
+    collector.with_room(|| registry::pull(&collector.store, reference.clone(), auth.clone(), progress)).await
 }
 
 fn info(image: &Image) -> ImageInfo {
@@ -131,11 +150,15 @@ fn missing(image: &str) -> ExecError {
 impl ImageService for NodeImages {
     fn load(&self, archive: ArchiveStream) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {
         Box::pin(async move {
-            let loaded =
-                self.store.load_archive(StreamReader::new(archive)).await.map_err(|e| match e.class() {
-                    ErrorClass::Temporary => temporary(e),
-                    ErrorClass::Fatal => fatal(e),
-                })?;
+            let loaded = self.store.load_archive(StreamReader::new(archive)).await;
+            if loaded.as_ref().is_err_and(|e| e.is_disk_full()) {
+                // For the user's next attempt: the archive cannot be read again.
+                self.collector.collect(self.collector.rules.after_failed_pull()).await;
+            }
+            let loaded = loaded.map_err(|e| match e.class() {
+                ErrorClass::Temporary => temporary(e),
+                ErrorClass::Fatal => fatal(e),
+            })?;
             let found = loaded.into_iter();
             let found = found.filter_map(|l| Some((self.store.resolve(&l.id.to_string())?, l.names)));
             // Only the names in the archive are returned: the image may have had others before.
@@ -152,7 +175,7 @@ impl ImageService for NodeImages {
         reference: String,
         auth: Option<RegistryAuth>,
     ) -> BoxFuture<'_, Result<ImageInfo, ExecError>> {
-        Box::pin(registry::pull(&self.store, reference, auth, &|_| {}))
+        Box::pin(pull(Arc::clone(&self.collector), reference, auth, &|_| {}))
     }
 
     fn get_for_task(&self, reference: String, no_pull: bool) -> BoxFuture<'_, Result<ImageInfo, ExecError>> {
@@ -164,7 +187,8 @@ impl ImageService for NodeImages {
         reference: String,
         auth: Option<RegistryAuth>,
     ) -> BoxStream<'static, Result<PullStep, ExecError>> {
-        registry::follow_pull(self.store.clone(), reference, auth)
+        let collector = Arc::clone(&self.collector);
+        registry::follow_pull(|progress| Box::pin(pull(collector, reference, auth, progress)))
     }
 
     fn look(&self, reference: String, auth: Option<RegistryAuth>) -> BoxFuture<'_, Result<Known, ExecError>> {
@@ -309,15 +333,33 @@ impl ImageService for NodeImages {
         })
     }
 
-    fn prune(&self, wanted: PruneImagesRequest) -> BoxFuture<'_, Result<PruneImagesResponse, ExecError>> {
+    fn prune(&self, mut wanted: PruneImagesRequest) -> BoxFuture<'_, Result<PruneImagesResponse, ExecError>> {
         let (images, builder) = (self.store.clone(), Arc::clone(&self.builder));
-        Box::pin(blocking(move || disk::prune(&images, &builder, &wanted)))
+        Box::pin(async move {
+            let layers = match wanted.stopped_tasks {
+                true => {
+                    self.collector
+                        .remove_layers(&|labels, ended| disk::matches(&wanted, labels, ended))
+                        .await?
+                }
+                false => 0,
+            };
+            if !wanted.only_build_cache {
+                // Clients of a worker cannot list the services.
+                wanted.keep.extend(self.collector.needed().await.unwrap_or_default());
+            }
+            let pruned = blocking(move || disk::prune(&images, &builder, &wanted)).await?;
+            Ok(PruneImagesResponse { reclaimed_bytes: pruned.reclaimed_bytes + layers, ..pruned })
+        })
     }
 
     fn disk_usage(&self) -> BoxFuture<'_, Result<GetDiskUsageResponse, ExecError>> {
         let (images, builder) = (self.store.clone(), Arc::clone(&self.builder));
         let containers = self.containers.clone();
-        Box::pin(blocking(move || disk::usage(&images, &builder, &containers)))
+        Box::pin(async move {
+            let needed = self.collector.needed().await.unwrap_or_default();
+            blocking(move || disk::usage(&images, &builder, &containers, &needed)).await
+        })
     }
 
     fn build(

@@ -20,6 +20,7 @@ use super::attach::Starts;
 use super::containers::{self, NodeContainers};
 use super::data::DataFiles;
 use super::describe;
+use super::disk_pressure::{Contents, DiskPressure};
 use super::etc_files::EtcFiles;
 use super::health::HealthChecks;
 use super::images::NodeImages;
@@ -126,8 +127,11 @@ impl RuntimeExecutor {
             cgroup_parent: builder.cgroup_parent().to_owned(),
             next: Arc::default(),
         };
+        let contents =
+            Contents { dir: settings.dir.clone(), containers: containers.clone(), volumes: volumes.clone() };
         let volumes = NodeVolumes::new(volumes, containers.clone(), saving, watch);
-        let images = NodeImages::new(images, builder, containers.clone(), settings.image_rules, clock);
+        let images =
+            NodeImages::new(images, builder, containers.clone(), settings.image_rules, clock.clone());
         close_folders(&settings.dir)?;
         let data = DataFiles::new(settings.dir.join("secrets"));
         let dir = settings.dir.join("files");
@@ -137,6 +141,7 @@ impl RuntimeExecutor {
         let ranges = Ranges::open(settings.dir.join("id-ranges"), OF_CONTAINERS);
         let layer_owners = LayerOwners::open(settings.dir.join("layer-owners"));
         Ok(RuntimeExecutor {
+            pressure: DiskPressure::new(Arc::clone(&images.collector), contents, clock),
             disk: super::DiskCheck::new(&settings.dir),
             settings,
             description,

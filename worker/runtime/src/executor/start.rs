@@ -10,6 +10,7 @@ use crate::container::{StartError, State};
 
 impl RuntimeExecutor {
     pub(super) async fn start(&self, task: &Task) -> Result<ContainerStatus, ExecError> {
+        Box::pin(self.pressure.make_room()).await;
         // The container mostly exists; it is created again if it was removed after a loss of power.
         let mut started = match self.prepare(task).await {
             Ok(()) => self.run(task).await,

@@ -141,7 +141,11 @@ impl ImageStore {
             None => 0,
         };
         state.build_cache.keep(until, keep_bytes, size);
-        self.write_build_cache(&state.build_cache)
+        match self.write_build_cache(&state.build_cache) {
+            // The former file names layers that are about to go. Their steps run again.
+            Err(e) if e.is_disk_full() => Ok(()),
+            written => written,
+        }
     }
 
     fn write_build_cache(&self, cache: &BuildCache) -> Result<(), StoreError> {

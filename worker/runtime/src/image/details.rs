@@ -38,12 +38,17 @@ impl ImageStore {
         Ok(Some((self.image(&state, &id), config, layers.collect())))
     }
 
-    /// Returns the disk usage of images, and that of cached build steps that no image uses.
-    pub fn usage(&self) -> (Usage, Usage) {
+    /// Returns the disk usage of images, and that of cached build steps that no image uses. `kept`: IDs of images that
+    /// are not reclaimable, although no container uses them.
+    pub fn usage(&self, kept: &BTreeSet<String>) -> (Usage, Usage) {
         let state = self.inner.state();
         let used: BTreeSet<&Digest> = state.leases.values().map(|lease| &lease.image).collect();
         let layers_of = |only_used: bool| -> BTreeSet<&Digest> {
-            let images = state.index.images.iter().filter(|(id, _)| !only_used || used.contains(id));
+            let images = state
+                .index
+                .images
+                .iter()
+                .filter(|(id, _)| !only_used || used.contains(id) || kept.contains(id.as_str()));
             images.flat_map(|(_, record)| &record.layers).collect()
         };
         let (all, in_use) = (layers_of(false), layers_of(true));

@@ -12,13 +12,25 @@ use nix::sys::time::TimeSpec;
 use super::digest::Digest;
 use super::store::{Image, ImageStore};
 
+/// True if a pull brings the image back, with all its names: a user may have tagged it for another repository.
+fn can_be_pulled(image: &Image) -> bool {
+    let is_pulled = |tag: &String| {
+        let repository = tag.rsplit_once(':').map(|(repository, _)| repository);
+        image.repo_digests.iter().any(|digest| digest.split('@').next() == repository)
+    };
+    !image.is_built
+        && !image.is_loaded
+        && !image.repo_digests.is_empty()
+        && image.repo_tags.iter().all(is_pulled)
+}
+
 impl ImageStore {
     /// Returns the images that a registry has and no container uses, with the time of their last use.
     pub(crate) fn unused(&self) -> Vec<(Image, SystemTime)> {
         let state = self.inner.state();
         let is_held = |id: &Digest| state.leases.values().any(|lease| lease.image == *id);
-        let ids = state.index.images.keys().filter(|id| !state.index.built.contains(id) && !is_held(id));
-        let images = ids.map(|id| self.image(&state, id)).filter(|image| !image.repo_digests.is_empty());
+        let ids = state.index.images.keys().filter(|id| !is_held(id));
+        let images = ids.map(|id| self.image(&state, id)).filter(can_be_pulled);
         let with_time = |image: Image| {
             let file = fs::metadata(self.inner.blob_path(&image.id)).ok()?;
             Some((image, file.modified().ok()?))

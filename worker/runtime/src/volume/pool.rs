@@ -32,7 +32,7 @@ pub(super) use link::is_pooled;
 pub(crate) use watch::Watch;
 
 pub(super) const DIR: &str = "pool";
-const IMAGE: &str = "pool.img";
+pub(crate) const IMAGE: &str = "pool.img";
 /// Directory with a directory of snapshots for each volume.
 const SNAPSHOTS: &str = ".snapshots";
 /// Time after which a mount that has failed is tried again.

@@ -45,6 +45,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             AlertKind::QuorumAtRisk
             | AlertKind::QuorumLost
             | AlertKind::DiskErrors
+            | AlertKind::DiskPressure
             | AlertKind::ManagerAway
             | AlertKind::NodeDown
             | AlertKind::DaemonSilent

@@ -57,8 +57,7 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
         | AlertKind::NodeDown
-        | AlertKind::DiskFull
-        | AlertKind::FewFilesLeft
+        | AlertKind::DiskPressure
         | AlertKind::MemoryLow
         | AlertKind::ClockDiffers
         | AlertKind::CertificateEnds
@@ -76,7 +75,11 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
         | AlertKind::ServerErrors => 0,
-        AlertKind::ManagerAway | AlertKind::OutOfMemory | AlertKind::Unhealthy => 1,
+        AlertKind::ManagerAway
+        | AlertKind::OutOfMemory
+        | AlertKind::Unhealthy
+        | AlertKind::DiskFull
+        | AlertKind::FewFilesLeft => 1,
         AlertKind::DaemonSilent | AlertKind::DiskFullSoon | AlertKind::TasksRestart => 2,
         AlertKind::TasksMissing => 3,
     }
@@ -108,7 +111,8 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
             AlertKind::RunFailed,
         ]),
         AlertKind::Unhealthy => same(&[AlertKind::UpdateFailed, AlertKind::TasksMissing]),
-        AlertKind::DiskFullSoon => same(&[AlertKind::DiskFull]),
+        AlertKind::DiskFull | AlertKind::FewFilesLeft => same(&[AlertKind::DiskPressure]),
+        AlertKind::DiskFullSoon => same(&[AlertKind::DiskFull, AlertKind::DiskPressure]),
         AlertKind::DaemonSilent => same(&[AlertKind::ManagerAway]).into_iter().chain(quorum()).collect(),
         AlertKind::ManagerAway => {
             same(&[AlertKind::NodeDown, AlertKind::DaemonSilent]).into_iter().chain(quorum()).collect()
@@ -119,8 +123,7 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         | AlertKind::ControlLoopFailed
         | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
-        | AlertKind::DiskFull
-        | AlertKind::FewFilesLeft
+        | AlertKind::DiskPressure
         | AlertKind::MemoryLow
         | AlertKind::ClockDiffers
         | AlertKind::CertificateEnds

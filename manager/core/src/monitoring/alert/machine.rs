@@ -43,6 +43,10 @@ pub(super) fn conditions(
             format!("its disk is failing, so it accepts no new tasks: {error}"),
         );
     }
+    let pressure = &node.description.disk_pressure;
+    if !pressure.is_empty() {
+        add(AlertKind::DiskPressure, MINUTE, format!("its disk is full, so new tasks avoid it: {pressure}"));
+    }
     let Some(machine) = measured.machines.get(&node.id) else { return };
     let life = view.cluster().map_or(Duration::ZERO, |cluster| cluster.spec.cert_expiry);
     // Nodes of earlier releases do not report the life of their certificate.

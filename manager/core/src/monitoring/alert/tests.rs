@@ -592,6 +592,25 @@ fn late_heartbeats_are_an_alert_if_they_last() {
 }
 
 #[test]
+fn a_node_under_disk_pressure_is_one_alert_and_gets_only_tasks_that_fit_nowhere_else() {
+    use swarm_types::task::placement::Subject;
+    let mut trial = Trial::new();
+    trial.world.edit_node("w1", |node| {
+        node.description.disk_pressure = "0 MB free".into();
+        node.spec.annotations.labels.insert("zone".into(), "a".into());
+    });
+    trial.machine("w1").free_disk_bytes = 0;
+    let spec = |name| testing::service(name).replicas(5);
+    let spread =
+        spec("spread").with(|_, task| task.placement.spread = vec![Subject::NodeLabel("zone".into())]);
+    let apart = spec("apart").with(|_, task| task.placement.max_replicas_per_node = 1);
+    let services = [spec("any"), spread, apart].map(|spec| trial.world.service(spec.build()));
+    trial.pass(HOUR);
+    assert_eq!(services.map(|id| trial.world.spread(&id).contains("w1:0")), [true, true, false]);
+    assert_eq!(trial.sent(), ["disk-pressure w1: its disk is full, so new tasks avoid it: 0 MB free"]);
+}
+
+#[test]
 fn a_node_with_a_failing_disk_is_an_alert_and_keeps_only_its_tasks() {
     let mut trial = Trial::new();
     let spec = |name| testing::service(name).replicas(5).build();

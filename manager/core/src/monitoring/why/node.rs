@@ -69,6 +69,14 @@ fn state(view: &View, node: &Node) -> Finding {
         reasons.push(format!("its availability is {}", node.spec.availability.as_str()));
         steps.push(remedy::command(view, &node.id, &Step::Activate));
     }
+    let pressure = &node.description.disk_pressure;
+    if reasons.is_empty() && !pressure.is_empty() {
+        let text = format!("accepts only tasks that fit nowhere else, because its disk is full: {pressure}");
+        let mut finding = Finding::new(Topic::Waits, &name, text);
+        let steps = vec![format!("on {name}: remove or move data, or enlarge the disk")];
+        finding.remedies.push(Remedy { steps, effect: "it accepts all new tasks".to_owned() });
+        return finding;
+    }
     if reasons.is_empty() {
         let text = match view.cluster().is_some_and(|cluster| cluster.spec.auto_rebalance) {
             true => {

@@ -123,6 +123,7 @@ fn placement(view: &View, task: &Task) -> Option<Finding> {
         Criterion::OnlyNode => "no other node qualified".to_owned(),
         Criterion::Failures => best(format!("the next had {second} recent failures of this service")),
         Criterion::Preference => fewest("tasks of the service under its label of the placement preference"),
+        Criterion::Disk => best("the disk of the next was full".to_owned()),
         Criterion::Data => best("it had the data of the task".to_owned()),
         Criterion::TasksOfService => fewest("tasks of the service"),
         Criterion::Tasks => fewest("tasks"),

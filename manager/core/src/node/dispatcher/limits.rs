@@ -67,6 +67,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         metrics_addr: _,
         is_shutting_down: _,
         disk_error,
+        disk_pressure: pressure,
     } = sent;
     let labels = engine_labels.iter().flat_map(|(key, value)| [key, value]);
     Ok(name("hostname", hostname)?
@@ -75,10 +76,19 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         + name("engine_version", engine_version)?
         + name("engine_build", engine_build)?
         + name("disk_error", disk_error)?
+        + disk_pressure(pressure)?
         + texts("engine_labels", labels, TEXTS)?
         + texts("missing_controllers", missing_controllers, TEXTS)?
         + texts("generic", generic.keys(), TEXTS)?
         + network(ends)?)
+}
+
+/// Checks the disk pressure of a node's description.
+///
+/// # Errors
+/// Fails if it is too long.
+pub fn disk_pressure(sent: &String) -> Bytes {
+    texts("disk_pressure", [sent], TEXT)
 }
 
 /// Checks the network part of a node's description.

@@ -213,6 +213,13 @@ impl Sessions {
         }
     }
 
+    /// Updates the disk pressure of a node. Returns true if it must be written.
+    pub fn set_disk_pressure(&mut self, node: &NodeId, session: SessionId, text: String) -> bool {
+        let Some(live) = self.live.get_mut(node).filter(|live| live.session == session) else { return false };
+        live.description.disk_pressure = text;
+        self.dirty.insert(*node)
+    }
+
     /// Ends a session. If the node leaves the cluster (`goodbye`) or shuts down, it is Down at once; otherwise it may
     /// return until the time at which it would have been Down anyway. Returns false if the session was not the current one.
     pub fn ended(&mut self, node: NodeId, session: SessionId, goodbye: bool) -> bool {

@@ -13,7 +13,7 @@ use swarm_types::task::state::TaskState;
 
 use super::Model;
 use super::file::{File, Images, SERVICES, is_good};
-use super::world::{program, runs_once};
+use super::world::{has_room, program, runs_once};
 
 /// Result of the last deploy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -134,6 +134,15 @@ impl Model {
             let image = program(task);
             if event.before().is_none() {
                 self.check_new_task(before, task);
+            }
+            // `api` runs once on each node. Broken tasks try all nodes.
+            if before.task(&task.id).is_none_or(|old| old.node.is_empty())
+                && !image.contains("api")
+                && is_good(image)
+            {
+                let is_full =
+                    before.node(&task.node).is_some_and(|node| !node.description.disk_pressure.is_empty());
+                self.check(!is_full || !before.nodes().any(|node| has_room(node)), "tasks avoid a full disk");
             }
             if task.desired_state == TaskState::Running && task.status.state.consumes_resources() {
                 self.check_dependencies(image);

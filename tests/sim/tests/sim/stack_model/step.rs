@@ -15,7 +15,7 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::file::{File, is_good};
-use super::world::{NODES, program};
+use super::world::{NODES, has_room, program};
 use super::{Model, SETTLED};
 
 pub(super) type Step = (&'static str, fn(&mut Model));
@@ -46,6 +46,7 @@ pub(super) const ALL: &[Step] = &[
     ("crash", crash),
     ("drain", drain),
     ("lose a node", |model| set_state(model, spare_node(model), NodeState::Down)),
+    ("fill a disk", fill_disk),
     ("reboot", reboot),
     ("rebalance", rebalance),
     ("leader change", |model| model.world.elect()),
@@ -205,6 +206,10 @@ fn drain(model: &mut Model) {
     model.world.edit_node(spare_node(model), |node| node.spec.availability = Availability::Drain);
 }
 
+fn fill_disk(model: &mut Model) {
+    model.world.edit_node(spare_node(model), |node| node.description.disk_pressure = "full".into());
+}
+
 fn set_state(model: &mut Model, name: &str, state: NodeState) {
     let now = model.world.now;
     model.world.edit_node(name, |node| {
@@ -217,14 +222,17 @@ fn set_state(model: &mut Model, name: &str, state: NodeState) {
 pub(super) fn activate(model: &mut Model) {
     for name in NODES {
         set_state(model, name, NodeState::Ready);
-        model.world.edit_node(name, |node| node.spec.availability = Availability::Active);
+        model.world.edit_node(name, |node| {
+            node.spec.availability = Availability::Active;
+            node.description.disk_pressure.clear();
+        });
     }
 }
 
 /// True if `web` runs on as many nodes as it can.
 fn is_spread(model: &Model) -> bool {
     let nodes: BTreeSet<NodeId> = model.world.running("web").iter().map(|task| task.node).collect();
-    let active = model.world.view().nodes().filter(|node| node.takes_tasks()).count();
+    let active = model.world.view().nodes().filter(|node| has_room(node)).count();
     nodes.len() as u64 == model.replicas().min(active as u64)
 }
 

@@ -55,6 +55,10 @@ pub(super) fn runs_once(task: &Task) -> bool {
     task.spec.job || program(task).contains("migrate")
 }
 
+pub(super) fn has_room(node: &Node) -> bool {
+    node.takes_tasks() && node.description.disk_pressure.is_empty()
+}
+
 impl World {
     pub(super) fn new(fails_after: Duration) -> World {
         let mut world = World {

@@ -18,6 +18,7 @@ pub(super) fn list(containers: &Containers, task: TaskId) -> Result<Vec<ChangedF
     let config = containers.config(task.as_str());
     let config =
         config.ok_or_else(|| ExecError::Fatal(format!("task {task} has no container on this node")))?;
+    containers.check_layer(task.as_str()).map_err(super::super::fatal)?;
     let changes = changes(&containers.changes_dir(task.as_str()), &config.layers);
     Ok(without_mount_points(changes.map_err(temporary)?))
 }

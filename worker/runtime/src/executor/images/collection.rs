@@ -1,37 +1,32 @@
-//! Removes unused images when their disk gets full, or when they are old.
+//! [`Collector`]: frees disk space by removing unused images, the writable layers of ended tasks, and the build cache.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use nix::sys::statvfs::{Statvfs, statvfs};
-use swarm_sys::error::chain;
-use swarm_types::time::Timestamp;
+use swarm_types::meta::Labels;
+use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_agent::executor::{ExecError, MachineState};
-use swarm_worker_core::image_collection::{Disk, Unused, to_remove};
+use swarm_worker_core::image_collection::{Disk, Rules, Unused, to_remove};
 
 use super::super::{blocking, temporary};
 use super::NodeImages;
+use super::fetch::Fetcher;
+use super::registry::is_no_space;
+use crate::build::Builder;
+use crate::container::{Containers, State};
 use crate::image::ImageStore;
 use crate::machine::memory;
 
-/// Interval of the checks.
-const PERIOD: Duration = Duration::from_secs(60);
+/// Time limit for a manager to name the images of services.
+const MANAGER_LIMIT: Duration = Duration::from_secs(5);
 
 impl NodeImages {
-    /// Removes unused images at regular intervals. Never returns.
-    pub(in crate::executor) async fn collect(&self) {
-        loop {
-            tokio::time::sleep(PERIOD).await;
-            if let Err(error) = self.collect_once().await {
-                tracing::warn!(error = chain(&error), "unused images cannot be removed");
-            }
-        }
-    }
-
     /// Returns the time, and the usage of the memory and of the disk with the node's images.
     pub(in crate::executor) fn machine_state(&self) -> Result<MachineState, ExecError> {
         let stat = statvfs(self.store.root()).map_err(temporary)?;
-        let Disk { total_bytes, used_bytes } = usage(&stat);
+        let Disk { total_bytes, used_bytes, .. } = usage(&stat);
         let free_disk_bytes = total_bytes.saturating_sub(used_bytes);
         let (memory_bytes, free_memory_bytes) = memory();
         Ok(MachineState {
@@ -44,40 +39,115 @@ impl NodeImages {
             free_memory_bytes,
         })
     }
+}
 
-    /// Removes unused images once, and returns their IDs; none if no manager reports the images that services need.
-    async fn collect_once(&self) -> Result<Vec<String>, ExecError> {
-        let (images, rules, now) = (self.store.clone(), self.rules, self.clock.now());
+pub(in crate::executor) struct Collector {
+    pub(super) store: ImageStore,
+    pub(super) fetcher: Arc<Fetcher>,
+    pub(super) builder: Arc<Builder>,
+    pub(super) tasks: Containers,
+    pub(in crate::executor) rules: Rules,
+    pub(super) clock: Arc<dyn Clock>,
+    /// Held during a collection, so that the next one measures its result.
+    pub(super) turn: tokio::sync::Mutex<()>,
+}
+
+impl Collector {
+    pub(in crate::executor) async fn disk(&self) -> Result<Disk, ExecError> {
+        let store = self.store.clone();
+        blocking(move || disk(&store)).await
+    }
+
+    /// Removes old images, and frees space until the disk is within the limit. What is missed least goes first.
+    pub(in crate::executor) async fn collect(&self, rules: Rules) {
+        let _turn = self.turn.lock().await;
+        let is_over = || async { self.disk().await.is_ok_and(|disk| disk.excess(rules).is_some()) };
+        log("unused images", self.remove_images(rules).await);
+        if is_over().await {
+            log("files of stopped tasks", self.remove_layers(&|_, _| true).await);
+            log("images of stopped tasks", self.remove_images(rules).await);
+        }
+        if is_over().await {
+            let builder = Arc::clone(&self.builder);
+            log("build cache", blocking(move || builder.clear_if_idle().map_err(temporary)).await);
+        }
+    }
+
+    /// Runs a pull. If the disk has no space for it, frees what it can, and runs it once more.
+    pub(super) async fn with_room<T, F>(&self, pull: impl Fn() -> F) -> Result<T, ExecError>
+    where
+        F: Future<Output = Result<T, ExecError>>,
+    {
+        match Box::pin(pull()).await {
+            Err(e) if is_no_space(&e) => self.collect(self.rules.after_failed_pull()).await,
+            result => return result,
+        }
+        Box::pin(pull()).await
+    }
+
+    /// Removes the writable layers of ended tasks, releases their images, and returns the freed bytes. `may_go` gets the
+    /// labels of a container and the time of its end.
+    pub(super) async fn remove_layers(
+        &self,
+        may_go: &(dyn Fn(&Labels, Timestamp) -> bool + Sync),
+    ) -> Result<u64, ExecError> {
+        let (tasks, mut freed) = (self.tasks.clone(), 0);
+        for (id, state) in blocking(move || tasks.list().map_err(temporary)).await? {
+            let State::Exited(exit) = state else { continue };
+            if self
+                .tasks
+                .config(&id)
+                .is_some_and(|config| may_go(&config.labels, Timestamp(exit.finished_at_ms)))
+            {
+                freed += self.tasks.remove_layer(&id).await.map_err(temporary)?;
+                self.store.release(&id).map_err(temporary)?;
+            }
+        }
+        Ok(freed)
+    }
+
+    /// Returns the IDs of the images that services need; none if no manager responds.
+    pub(super) async fn needed(&self) -> Option<BTreeSet<String>> {
+        let names = tokio::time::timeout(MANAGER_LIMIT, self.fetcher.service_images()).await.ok()?.ok()?;
+        Some(names.iter().filter_map(|name| Some(self.store.resolve(name)?.id.to_string())).collect())
+    }
+
+    /// Removes unused images, and returns the freed bytes. Removes none without a manager: services may need them.
+    async fn remove_images(&self, rules: Rules) -> Result<u64, ExecError> {
+        let (images, now) = (self.store.clone(), self.clock.now());
         let choose = move |kept: &BTreeSet<String>| {
             let mut unused = unused(&images);
             unused.retain(|image| !kept.contains(&image.id));
-            Ok::<_, ExecError>(to_remove(unused, disk(&images)?, rules, now))
+            let chosen = to_remove(unused, disk(&images)?, rules, now);
+            Ok::<Vec<_>, ExecError>(chosen.into_iter().map(|image| image.id).collect())
         };
         let first = choose.clone();
         if blocking(move || first(&BTreeSet::new())).await?.is_empty() {
-            return Ok(Vec::new());
+            return Ok(0);
         }
-        let needed = match self.fetcher.service_images().await {
-            Ok(needed) => needed,
-            Err(error) => {
-                tracing::debug!(error = chain(&error), "unused images are kept: services may need them");
-                return Ok(Vec::new());
-            }
-        };
+        let Some(mut kept) = self.needed().await else { return Ok(0) };
         let images = self.store.clone();
-        let removed = blocking(move || {
-            let needed = needed.iter().filter_map(|name| images.resolve(name));
-            let goes = choose(&needed.map(|image| image.id.to_string()).collect())?;
-            let ids: BTreeSet<String> = goes.into_iter().map(|image| image.id).collect();
-            images.prune_if(&|image| ids.contains(image.id.as_str())).map_err(temporary)?;
-            Ok::<_, ExecError>(ids)
+        blocking(move || {
+            let before = images.layer_bytes();
+            // Images share layers, so a round may free less than their sizes.
+            while let ids = choose(&kept)?
+                && !ids.is_empty()
+            {
+                images.prune_if(&|image| ids.iter().any(|id| id == image.id.as_str())).map_err(temporary)?;
+                tracing::info!(images = ids.join(" "), "unused images removed");
+                kept.extend(ids);
+            }
+            Ok(before.saturating_sub(images.layer_bytes()))
         })
-        .await?;
-        if !removed.is_empty() {
-            let ids = removed.iter().map(String::as_str).collect::<Vec<_>>().join(" ");
-            tracing::info!(images = ids, "unused images removed");
-        }
-        Ok(removed.into_iter().collect())
+        .await
+    }
+}
+
+fn log(what: &str, freed: Result<u64, ExecError>) {
+    match freed {
+        Ok(0) => {}
+        Ok(bytes) => tracing::info!(what, bytes, "disk space freed"),
+        Err(error) => tracing::warn!(what, %error, "disk space cannot be freed"),
     }
 }
 
@@ -104,21 +174,23 @@ fn disk(images: &ImageStore) -> Result<Disk, ExecError> {
 fn usage(stat: &Statvfs) -> Disk {
     let used = stat.blocks().saturating_sub(stat.blocks_free());
     let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
-    Disk { total_bytes: bytes(used + stat.blocks_available()), used_bytes: bytes(used) }
+    Disk {
+        total_bytes: bytes(used + stat.blocks_available()),
+        used_bytes: bytes(used),
+        total_files: stat.files(),
+        used_files: stat.files().saturating_sub(stat.files_available()),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs::File;
-    use std::sync::Arc;
 
     use futures::future::BoxFuture;
-    use swarm_types::time::Clock;
     use swarm_worker_agent::executor::layer::{
         FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode,
     };
     use swarm_worker_agent::executor::{ArchiveStream, Executor, OtherNodes};
-    use swarm_worker_core::image_collection::Rules;
 
     use super::super::super::{RuntimeExecutor, Settings};
     use super::*;
@@ -180,7 +252,7 @@ mod tests {
         let executor = executor(dir.path());
         let registry = RealRegistry::start("").await;
         let mut names = Vec::new();
-        for name in ["needed:1", "held:1", "old:1", "new:1"] {
+        for name in ["needed:1", "held:1", "old:1", "tagged:1", "new:1"] {
             let layer = Tar::default().file("f", name).end();
             registry.push(name, &[layer], crate::image::Compression::Gzip, None).await;
             let reference = registry.reference(name);
@@ -196,18 +268,22 @@ mod tests {
                 - Duration::from_secs(hours * 3600);
             file.and_then(|file| file.set_modified(then)).unwrap();
         };
-        names[..3].iter().for_each(|name| age(name, 2));
+        executor.images.store.tag(&names[3], &crate::image::Reference::parse("own:1").unwrap()).unwrap();
+        let collect = || executor.images.collector.collect(executor.settings.image_rules);
+        names[..4].iter().for_each(|name| age(name, 2));
         let left =
             || names.iter().map(|name| executor.images.store.resolve(name).is_some()).collect::<Vec<_>>();
         executor.set_other_nodes(Arc::new(Managers(Err(()))));
-        assert_eq!(executor.images.collect_once().await.unwrap(), [""; 0], "what services need is not known");
+        collect().await;
+        assert_eq!(left(), [true; 5], "what services need is not known");
         executor.set_other_nodes(Arc::new(Managers(Ok(vec![names[0].clone()]))));
-        assert_eq!(executor.images.collect_once().await.unwrap().len(), 1);
-        assert_eq!(left(), [true, true, false, true]);
+        collect().await;
+        assert_eq!(left(), [true, true, false, true, true]);
         // The end of a container counts as use of its image.
         age(&names[1], 2);
         executor.images.store.release("task").unwrap();
-        assert_eq!(executor.images.collect_once().await.unwrap(), [""; 0]);
+        collect().await;
+        assert_eq!(left(), [true, true, false, true, true]);
         let own = &executor.settings.cgroup_parent;
         for group in ["containers", "standalone/containers", "standalone", "build/containers", "build", ""] {
             let group = format!("{own}/{group}");

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::executor::image::{
@@ -37,29 +38,35 @@ pub(super) fn prune(
     let kept: BTreeSet<String> = kept.map(|image| image.id.to_string()).collect();
     let may_go = |image: &image::Image| {
         let info = info(image);
-        let has_label = |label: &String| match label.split_once('=') {
-            Some((key, value)) => info.labels.get(key).is_some_and(|known| known == value),
-            None => info.labels.contains_key(label),
-        };
         !wanted.only_build_cache
             && (wanted.all || info.tags.is_empty())
             && !kept.contains(&info.id)
-            && (until.is_zero() || info.created < until)
-            && wanted.labels.iter().all(has_label)
-            && !wanted.without_labels.iter().any(has_label)
+            && matches(wanted, &info.labels, info.created)
     };
     let removed = images.prune_if(&may_go).map_err(temporary)?;
     let removed = removed.iter().map(ToString::to_string).collect();
     Ok(PruneImagesResponse { removed, reclaimed_bytes: before.saturating_sub(images.layer_bytes()) + caches })
 }
 
-/// Measures the disk usage. Blocks on the disk.
+/// True if an object with these labels and this time matches the filters of a prune.
+pub(super) fn matches(wanted: &PruneImagesRequest, labels: &Labels, time: Timestamp) -> bool {
+    let has_label = |label: &String| match label.split_once('=') {
+        Some((key, value)) => labels.get(key).is_some_and(|known| known == value),
+        None => labels.contains_key(label),
+    };
+    (wanted.until_ms == 0 || time.0 < wanted.until_ms)
+        && wanted.labels.iter().all(has_label)
+        && !wanted.without_labels.iter().any(has_label)
+}
+
+/// Measures the disk usage. `needed`: IDs of the images of services. Blocks on the disk.
 pub(super) fn usage(
     images: &ImageStore,
     builder: &Builder,
     containers: &NodeContainers,
+    needed: &BTreeSet<String>,
 ) -> Result<GetDiskUsageResponse, ExecError> {
-    let (images, mut build_cache) = images.usage();
+    let (images, mut build_cache) = images.usage(needed);
     let caches = builder.cache_bytes();
     build_cache.size += caches;
     build_cache.reclaimable += caches;

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use tokio_util::io::StreamReader;
 
 use super::super::{fatal, temporary};
-use super::registry::{login, refused};
+use super::registry::{is_no_space, login, no_space, refused};
 use super::transfer::Transfer;
 use crate::image::{Flights, Image, ImageStore, PullError, PullProgress, Pulled, Reference};
 
@@ -82,18 +82,14 @@ impl Fetcher {
     ) -> Result<Image, ExecError> {
         let others = || Box::pin(self.get_from_others(transfer, reference, name));
         if no_pull {
-            return others().await.map_err(|why| {
-                ExecError::Temporary(format!(
-                    "image {reference} is not on this node, and its service never pulls: {why}; add it with \
-                     swarmctl image load"
-                ))
-            });
+            return others().await.map_err(|why| never_pulled(reference, why));
         }
         let has_digest = name.digest().is_some();
         let mut why = None;
         if !has_digest {
             match others().await {
                 Ok(image) => return Ok(image),
+                Err(e) if is_no_space(&e) => return Err(e),
                 Err(e) => why = Some(e),
             }
         }
@@ -127,11 +123,17 @@ impl Fetcher {
             let missing = || ExecError::Fatal(format!("No such image: {reference}"));
             return self.images.resolve(reference).ok_or_else(missing);
         };
+        if e.is_disk_full() {
+            return Err(refused(reference, &e));
+        }
         if has_digest && why.is_none() {
             match others().await {
                 Ok(image) => return Ok(image),
                 Err(e) => why = Some(e),
             }
+        }
+        if let Some(full) = why.take_if(|why| is_no_space(why)) {
+            return Err(full);
         }
         let advice = if e.is_refusal() { login_advice(name) } else { String::new() };
         Err(self.explain(refused(reference, &e), advice, why, name))
@@ -159,7 +161,7 @@ impl Fetcher {
             done => return done,
         };
         // A public image can be pulled without the login, which may be outdated.
-        self.images.pull(name, None, note).await.map_err(|_| refused)
+        self.images.pull(name, None, note).await.map_err(|e| if e.is_disk_full() { e } else { refused })
     }
 
     async fn get_from_others(
@@ -178,7 +180,8 @@ impl Fetcher {
             return Ok(image);
         }
         let archive = others.fetch_image(reference.to_owned()).await?;
-        self.images.load_only(StreamReader::new(archive), name).await.map_err(temporary)?;
+        let loaded = self.images.load_only(StreamReader::new(archive), name).await;
+        loaded.map_err(|e| if e.is_disk_full() { no_space(reference, &e) } else { temporary(e) })?;
         let image = self.images.resolve(reference);
         let image = image.ok_or_else(|| ExecError::Temporary("received a different image".into()))?;
         tracing::info!(image.reference = reference, image.id = %image.id, "image fetched through the leader");
@@ -222,6 +225,15 @@ impl Fetcher {
             ExecError::Missing(what, text) => ExecError::Missing(what, text + &more),
         }
     }
+}
+
+fn never_pulled(reference: &str, why: ExecError) -> ExecError {
+    if is_no_space(&why) {
+        return why;
+    }
+    ExecError::Temporary(format!(
+        "image {reference} is not on this node, and its service never pulls: {why}; add it with swarmctl image load"
+    ))
 }
 
 /// Returns advice for a registry that requires another login.

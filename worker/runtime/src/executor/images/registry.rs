@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use swarm_sys::error::chain;
 use swarm_types::task::placement::Platform;
@@ -17,6 +18,7 @@ use crate::image::{self, ErrorClass, Image, ImageStore, Progress, PullError, Pul
 const LOOK: Duration = Duration::from_secs(30);
 /// Time limit for connecting if this node already has an image for the tag: the cluster may have no internet access.
 const CONNECT: Duration = Duration::from_secs(5);
+const NO_SPACE: &str = "not enough disk space for the image";
 
 pub(super) fn login(auth: RegistryAuth) -> image::RegistryAuth {
     image::RegistryAuth { username: auth.username, password: auth.password }
@@ -31,7 +33,22 @@ pub(super) fn of_registry(error: PullError) -> ExecError {
 
 /// Returns an error with Docker's message and the reason.
 pub(super) fn refused(reference: &str, error: &PullError) -> ExecError {
+    if error.is_disk_full() {
+        return no_space(reference, error);
+    }
     with_class(error, format!("No such image: {reference}: {}", chain(error)))
+}
+
+pub(super) fn no_space(reference: &str, error: &dyn std::error::Error) -> ExecError {
+    ExecError::Temporary(format!(
+        "{NO_SPACE} {reference}: {}: see `swarmctl system df`, and free space with `swarmctl image prune -a`",
+        chain(error)
+    ))
+}
+
+/// True for the errors of [`no_space`].
+pub(in crate::executor) fn is_no_space(error: &ExecError) -> bool {
+    matches!(error, ExecError::Temporary(text) if text.starts_with(NO_SPACE))
 }
 
 fn with_class(error: &PullError, text: String) -> ExecError {
@@ -60,11 +77,9 @@ pub(super) async fn pull(
     Ok(pulled)
 }
 
-/// Pulls an image, and yields the progress of each layer before the image.
+/// Runs a pull, and yields the progress of each layer before the image.
 pub(super) fn follow_pull(
-    store: ImageStore,
-    reference: String,
-    auth: Option<RegistryAuth>,
+    pull: impl for<'a> FnOnce(Progress<'a>) -> BoxFuture<'a, Result<ImageInfo, ExecError>> + Send + 'static,
 ) -> BoxStream<'static, Result<PullStep, ExecError>> {
     Box::pin(async_stream::stream! {
         let (reports, mut reported) = mpsc::unbounded_channel();
@@ -74,7 +89,7 @@ pub(super) fn follow_pull(
                 let _sent = reports.send(step);
             }
         };
-        let mut pulling = Box::pin(async move { pull(&store, reference, auth, &report).await });
+        let mut pulling = Box::pin(async move { pull(&report).await });
         let done = loop {
             tokio::select! {
                 biased;
@@ -195,7 +210,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = ImageStore::open_with(dir.path().join("s"), Settings::default()).unwrap();
         let tag = registry.reference("a:1").familiar();
-        let steps = |name: &str| follow_pull(store.clone(), name.to_owned(), None).collect::<Vec<_>>();
+        let steps = |name: &str| {
+            let (store, name) = (store.clone(), name.to_owned());
+            follow_pull(|progress| Box::pin(async move { pull(&store, name, None, progress).await }))
+                .collect::<Vec<_>>()
+        };
         let mut first = steps(&tag).await;
         assert!(matches!(first.pop(), Some(Ok(PullStep::Done(image))) if image.tags == [tag.clone()]));
         let reached = |all: &[Result<PullStep, ExecError>], wanted| {

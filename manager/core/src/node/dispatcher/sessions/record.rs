@@ -38,6 +38,8 @@ impl Sessions {
                 node.status.message = SHUTTING_DOWN.into();
             } else if !node.description.disk_error.is_empty() {
                 node.status.message = format!("its disk is failing: {}", node.description.disk_error);
+            } else if !node.description.disk_pressure.is_empty() {
+                node.status.message = "its disk is full".into();
             }
             node.status.addr.clone_from(&live.addr);
             Reason::NodeRegistered
