@@ -44,6 +44,8 @@ kinds! {
     ManagerAway = 2 "manager-away",
     /// A node is down.
     NodeDown = 3 "node-down",
+    /// A second machine has the identity of a node.
+    DuplicateNode = 1071 "duplicate-node",
     /// The daemon of a node is silent, but its host answers.
     DaemonSilent = 4 "daemon-silent",
     /// Many nodes are late, or the leader is, so that failed nodes are replaced later.

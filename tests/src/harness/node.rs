@@ -87,7 +87,11 @@ impl FakeNode {
     ) -> FakeNode {
         let channel = wire::with_certificate(addr, credentials, clock).await.expect("a connection");
         let mut dispatcher = DispatcherClient::new(channel);
-        let request = v1::SessionRequest { description: node.description.clone(), answers_calls: true };
+        let request = v1::SessionRequest {
+            description: node.description.clone(),
+            answers_calls: true,
+            ..Default::default()
+        };
         let mut messages = dispatcher.session(request).await.expect("a session").into_inner();
         let first = messages.message().await.expect("a message").and_then(|first| first.message);
         let Some(Message::Registered(registered)) = first else { panic!("registered, not {first:?}") };

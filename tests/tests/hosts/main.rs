@@ -5,6 +5,7 @@
 mod anonymous_volumes;
 mod certificates;
 mod churn;
+mod cloned_host;
 mod compare;
 mod compose;
 mod container;

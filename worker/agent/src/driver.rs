@@ -14,7 +14,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
 use swarm_worker_core::agent::{Agent as Core, Effect, Input, LostReason};
-use swarm_worker_core::observed::Found;
+use swarm_worker_core::observed::{Found, FoundState};
 use swarm_worker_core::step::{Op, Outcome};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
@@ -67,6 +67,9 @@ pub(crate) struct Driver {
     /// Queue of the current session. `session_number` distinguishes that session from ended ones.
     orders: Option<mpsc::Sender<Order>>,
     session_number: u64,
+    instance: u64,
+    /// True once a leader has refused this machine as a copy of the node.
+    is_copy: bool,
     patient_until: watch::Sender<Instant>,
     events_in: mpsc::Sender<Event>,
     events: mpsc::Receiver<Event>,
@@ -104,6 +107,8 @@ impl Driver {
             ops: BTreeMap::new(),
             orders: None,
             session_number: 0,
+            instance: seed.0,
+            is_copy: false,
             patient_until: watch::Sender::new(Instant::now()),
             events_in,
             events,
@@ -128,9 +133,13 @@ impl Driver {
             self.states.set(task.id, task.status.state);
             self.agent.tasks.put(task);
         }
+        let is_idle = found.values().all(|one| one.state != FoundState::Running);
         self.handle(Input::Restored { tasks, found });
-        if let Some(set) = networks {
-            self.handle(Input::NetworksRestored(Arc::new(set)));
+        let may_be_copy = is_idle && networks.as_ref().is_some_and(networks::is_of_another_address);
+        self.networks.stored = networks;
+        // The tunnel of a copy would take the original's traffic, so it waits for the first attempt to register.
+        if !may_be_copy {
+            self.restore_networks();
         }
     }
 
@@ -220,6 +229,11 @@ impl Driver {
 
     fn event(&mut self, event: Event) {
         match event {
+            // Leaders up to 0.4.0 accept a copy.
+            Event::Connected { .. } if self.is_copy => {
+                self.session_number += 1;
+                self.lost(LostReason::Duplicate);
+            }
             Event::Connected { session, term, addr, client } => {
                 self.other_nodes.set_session(Some(Link { session, addr: addr.clone(), client: *client }));
                 self.agent.status.send_modify(|status| {
@@ -227,6 +241,7 @@ impl Driver {
                     status.manager = Some(addr);
                     status.error = None;
                 });
+                self.restore_networks();
                 self.handle(Input::Connected(session, term));
                 // The shutdown began or was cancelled while this session was being opened.
                 if self.is_shutting_down != self.registers_shutdown {
@@ -289,7 +304,11 @@ impl Driver {
     fn session_ended(&mut self, error: &SessionError) {
         let was_connected = self.core.session().is_some();
         let text = error.to_string();
-        if error.is_refusal() {
+        if error.is_duplicate() {
+            if !std::mem::replace(&mut self.is_copy, true) {
+                error!(reason = text, "manager refused this machine");
+            }
+        } else if error.is_refusal() {
             if self.agent.status.borrow().error.as_ref() != Some(&text) {
                 warn!(reason = text, "manager rejected a message of this node, trying again");
             }
@@ -308,10 +327,16 @@ impl Driver {
                 });
                 LostReason::Redirected
             }
+            None if self.is_copy => LostReason::Duplicate,
             None if matches!(error, SessionError::CallTimeout { .. }) => LostReason::TimedOut,
             None => LostReason::Broken,
         };
-        self.agent.status.send_modify(|status| status.error = Some(text));
+        if matches!(reason, LostReason::TimedOut | LostReason::Broken) {
+            self.restore_networks();
+        }
+        if !self.is_copy || error.is_duplicate() {
+            self.agent.status.send_modify(|status| status.error = Some(text));
+        }
         if error.is_removal() && !self.leaving {
             warn!("this node was removed from the cluster, stopping its containers");
             self.agent.status.send_modify(|status| status.removed = true);
@@ -427,6 +452,7 @@ impl Driver {
         };
         let session = Session {
             node: self.agent.settings.node,
+            instance: (self.instance, self.is_copy),
             dialer: Arc::clone(&self.agent.dialer),
             executor: Arc::clone(&self.agent.executor),
             states: Arc::clone(&self.states),

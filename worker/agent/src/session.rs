@@ -42,6 +42,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Dependencies and queues of a session.
 pub(crate) struct Session {
     pub(crate) node: NodeId,
+    /// Id of this run of the agent, and true if a leader has refused it as a copy of the node.
+    pub(crate) instance: (u64, bool),
     pub(crate) dialer: Arc<dyn Dialer>,
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) states: Arc<TaskStates>,
@@ -138,6 +140,11 @@ impl SessionError {
         matches!(self, SessionError::Call { status, .. } if is_about_content(status))
     }
 
+    /// True if another machine with this node's identity is connected.
+    pub(crate) fn is_duplicate(&self) -> bool {
+        matches!(self, SessionError::Call { status, .. } if status.code() == Code::AlreadyExists)
+    }
+
     /// True if the node was removed from the cluster. This is final.
     pub(crate) fn is_removal(&self) -> bool {
         let refusal = |status: &Status| status.metadata().contains_key(REMOVED_METADATA);
@@ -210,7 +217,12 @@ impl Session {
     ) -> Result<(v1::Registered, Streaming<v1::SessionMessage>), SessionError> {
         let mut description = self.executor.describe().await;
         description.is_shutting_down = self.is_shutting_down;
-        let request = v1::SessionRequest { description: Some((&description).into()), answers_calls: true };
+        let request = v1::SessionRequest {
+            description: Some((&description).into()),
+            answers_calls: true,
+            instance: self.instance.0.to_string(),
+            is_copy: self.instance.1,
+        };
         let opened = async {
             let mut stream = client.session(request).await?.into_inner();
             let first = stream.message().await?;

@@ -71,6 +71,8 @@ pub enum LostReason {
     Redirected,
     /// The manager did not answer a call in time.
     TimedOut,
+    /// Another machine with this node's identity is connected: this one is a copy of it.
+    Duplicate,
     /// Any other reason.
     Broken,
 }
@@ -318,9 +320,13 @@ impl Agent {
         self.chain.reset();
         self.reporter.interrupted();
         self.networks.interrupted();
+        if reason == LostReason::Duplicate {
+            // With the same keys and addresses, its tunnel would take the original's traffic.
+            out.extend(self.networks.clear().map(|(turn, set)| Effect::ApplyNetworks(turn, set)));
+        }
         let after = match reason {
             LostReason::Redirected => self.backoff.redirected(),
-            LostReason::TimedOut | LostReason::Broken => self.backoff.failed(),
+            LostReason::TimedOut | LostReason::Duplicate | LostReason::Broken => self.backoff.failed(),
         };
         out.push(Effect::Connect { after });
         BTreeSet::new()

@@ -70,7 +70,7 @@ impl Networks {
         self.wanted(NetworkSet { version: 0, ..set.clone() })
     }
 
-    /// Removes all networks, because this node has left the cluster. Returns the empty set only once.
+    /// Removes all networks, because this node has left the cluster or is a copy. Returns the empty set only once.
     pub fn clear(&mut self) -> Option<(u64, Arc<NetworkSet>)> {
         let first = !std::mem::replace(&mut self.cleared, true);
         first.then(|| self.wanted(NetworkSet::default()))

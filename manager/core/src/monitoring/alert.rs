@@ -77,6 +77,8 @@ pub struct Measured {
     pub failed_loops: Option<(NodeId, Vec<String>)>,
     /// Signs that the leader or the network is overloaded.
     pub overload: Option<Overload>,
+    /// Nodes whose identity a second machine has, each with the address of that.
+    pub copies: BTreeMap<NodeId, String>,
 }
 
 /// State of the pool of volumes on a node.

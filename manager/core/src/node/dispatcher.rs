@@ -6,6 +6,7 @@
 //! Start:   [`Sessions`], [`Statuses`], [`Assignments`].
 
 mod assignments;
+pub mod duplicate;
 pub mod limits;
 mod networks;
 mod pace;

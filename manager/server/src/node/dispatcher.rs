@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
 use swarm_manager_core::leader::{Input, SessionInput};
+use swarm_manager_core::node::dispatcher::duplicate::{Claim, PROBE_PERIOD, Verdict};
 use swarm_manager_core::node::dispatcher::limits::{self, TooLarge};
 use swarm_proto::{CHUNK_BYTES, COMMAND_METADATA, v1};
 use swarm_types::id::{NodeId, SessionId, TaskId};
@@ -48,6 +49,33 @@ impl DispatcherApi {
             true => Ok((node, session)),
             false => Err(Status::not_found("there is no such session: register again")),
         }
+    }
+
+    /// Fails if another machine with the identity of the node is connected, and responds.
+    async fn admit(&self, node: NodeId, claim: &Claim) -> Result<(), Status> {
+        let (sessions, mut probe) = (&self.shared.sessions, None);
+        let is_known = sessions.duplicates().copies(self.shared.now()).contains_key(&node);
+        loop {
+            let is_connected = sessions.is_connected(&node);
+            let verdict = sessions.duplicates().judge(node, claim, is_connected, probe, self.shared.now());
+            match verdict {
+                Verdict::Admit => return Ok(()),
+                Verdict::Wait(next) => probe = Some(next),
+                Verdict::Refuse => break,
+            }
+            // The response to its next heartbeat restores the usual period. A rebooted host resets the connection.
+            let heartbeat_period_ms = PROBE_PERIOD.subsec_millis().into();
+            let hurry = v1::ClusterChanged { heartbeat_period_ms, ..self.shared.cluster_changed(&node) };
+            sessions.send_to_node(&node, Message::ClusterChanged(hurry));
+            tokio::time::sleep(PROBE_PERIOD).await;
+        }
+        if !is_known {
+            tracing::warn!(node.id = %node, addr = claim.addr, "refused a machine that is a copy of a running node");
+        }
+        Err(Status::already_exists(
+            "this machine is a copy of a running node: run `swarmctl leave --force` here and join again, or shut the \
+             original down and restart swarmd here",
+        ))
     }
 
     /// Returns the term in which this manager leads; an error if it does not.
@@ -103,12 +131,9 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
     async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<SessionStream>, Status> {
         let node = caller(&request)?;
         self.must_lead()?;
-        // The node stops all tasks that are not in the first message of a session. A former leader that was suspended
-        // must not send such a message, so a majority of the managers has to confirm this one first.
-        self.shared.barrier().await?;
-        let term = self.must_lead()?;
         let remote = request.extensions().get::<Peer>().and_then(|p| p.remote);
-        let v1::SessionRequest { description, answers_calls } = request.into_inner();
+        let addr = remote.map(|a| a.ip().to_canonical().to_string()).unwrap_or_default();
+        let v1::SessionRequest { description, answers_calls, instance, is_copy } = request.into_inner();
         let description = description.ok_or_else(|| Status::invalid_argument("description: missing"))?;
         let description: NodeDescription = description.try_into().map_err(malformed)?;
         if let Err(e) = limits::description(&description) {
@@ -118,13 +143,18 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
             }
             return Err(refused);
         }
+        let instance = instance.chars().take(64).collect();
+        self.admit(node, &Claim { instance, addr: addr.clone(), is_copy }).await?;
+        // The node stops all tasks that are not in the first message of a session. A former leader that was suspended
+        // must not send such a message, so a majority of the managers has to confirm this one first.
+        self.shared.barrier().await?;
+        let term = self.must_lead()?;
         let session = SessionId::new(self.shared.new_id());
         let (sender, messages) = mpsc::unbounded_channel();
         send(&sender, Message::Registered(self.shared.registered(&node, &session, term)));
         self.shared.sessions.open(node, session, sender.clone());
         self.shared.commands.connect(node, sender.clone(), answers_calls);
         let registration = Registration { shared: self.shared.clone(), node, session, sender };
-        let addr = remote.map(|a| a.ip().to_canonical().to_string()).unwrap_or_default();
         let description = Box::new(description);
         let registered = SessionInput::Registered { session, description, addr };
         self.shared.leader.send(Input::Session(node, registered));
@@ -148,6 +178,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
         let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
         self.shared.leader.record_heartbeat(node, session, self.shared.now());
+        self.shared.sessions.duplicates().record_heartbeat(&node);
         if let Some(text) = request.into_inner().disk_pressure {
             limits::disk_pressure(&text).map_err(|e| too_large("heartbeat", &e))?;
             self.shared.leader.send(Input::Session(node, SessionInput::DiskPressure { session, text }));

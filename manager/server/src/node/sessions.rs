@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use swarm_manager_core::node::dispatcher::duplicate::Duplicates;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, SessionId};
 use tokio::sync::mpsc;
@@ -21,6 +22,7 @@ pub(crate) struct Sessions {
     registered: Mutex<BTreeMap<NodeId, Instant>>,
     /// Nodes that were refused a session, with the reason.
     refused: Mutex<BTreeMap<NodeId, String>>,
+    duplicates: Mutex<Duplicates>,
 }
 
 impl Sessions {
@@ -52,6 +54,14 @@ impl Sessions {
     /// Returns the reason why a node was refused a session, if it was.
     pub(crate) fn refusal(&self, node: &NodeId) -> Option<String> {
         self.refused.lock().expect("no code panics while it holds the reasons").get(node).cloned()
+    }
+
+    pub(crate) fn duplicates(&self) -> MutexGuard<'_, Duplicates> {
+        self.duplicates.lock().expect("no code panics while it holds the agents")
+    }
+
+    pub(crate) fn is_connected(&self, node: &NodeId) -> bool {
+        self.lock().contains_key(node)
     }
 
     pub(crate) fn is_current(&self, node: &NodeId, session: &SessionId) -> bool {
@@ -96,6 +106,7 @@ impl Sessions {
     pub(crate) fn close_all(&self, why: &str) {
         self.registered.lock().expect("no code panics while it holds the nodes").clear();
         self.refused.lock().expect("no code panics while it holds the reasons").clear();
+        *self.duplicates() = Duplicates::default();
         for (_, sender) in std::mem::take(&mut *self.lock()).into_values() {
             send(&sender, Message::Close(why.into()));
         }

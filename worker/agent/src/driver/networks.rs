@@ -23,6 +23,8 @@ const PANIC_PAUSE: Duration = Duration::from_secs(1);
 /// Work on the network set: `wanted` and `unkept` are pending, `applying` and `keeping` are in progress.
 pub(super) struct Networks {
     file: PathBuf,
+    /// Set of the last daemon, until it is passed to the core.
+    pub(super) stored: Option<NetworkSet>,
     wanted: Option<(u64, Arc<NetworkSet>)>,
     applying: bool,
     unkept: Option<Arc<NetworkSet>>,
@@ -31,7 +33,7 @@ pub(super) struct Networks {
 
 impl Networks {
     pub(super) fn new(file: PathBuf) -> Self {
-        Self { file, wanted: None, applying: false, unkept: None, keeping: false }
+        Self { file, stored: None, wanted: None, applying: false, unkept: None, keeping: false }
     }
 
     /// True if the file is being written or has to be written: its folder cannot be removed yet.
@@ -40,7 +42,21 @@ impl Networks {
     }
 }
 
+/// True if this host does not have the address that the node had in the set.
+pub(super) fn is_of_another_address(set: &NetworkSet) -> bool {
+    set.own
+        .as_ref()
+        .and_then(|own| own.addr)
+        .is_some_and(|addr| std::net::UdpSocket::bind((addr, 0)).is_err())
+}
+
 impl Driver {
+    pub(super) fn restore_networks(&mut self) {
+        if let Some(set) = self.networks.stored.take().filter(|_| !self.leaving) {
+            self.handle(swarm_worker_core::agent::Input::NetworksRestored(Arc::new(set)));
+        }
+    }
+
     pub(super) fn want_networks(&mut self, turn: u64, set: Arc<NetworkSet>) {
         self.networks.wanted = Some((turn, Arc::clone(&set)));
         self.networks.unkept = Some(set);

@@ -148,7 +148,10 @@ impl Containers {
         }
         let bundle = self.bundle(id);
         let started: Option<record::Started> = record::read(&bundle.started())?;
-        if let Some(started) = started {
+        if state::supervisor(&bundle).is_some_and(record::Process::is_present) {
+            // It lives without this lock, so this is a copy of its bundle, and the processes belong to the original.
+            std::fs::write(bundle.lock(), "")?;
+        } else if let Some(started) = started {
             process::signal(started.init, libc::SIGKILL)?;
         }
         let oom_killed = self.config(id).is_some_and(|c| c.cgroup.oom_killed());

@@ -26,6 +26,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             AlertKind::DiskFull | AlertKind::DiskFullSoon | AlertKind::FewFilesLeft => {
                 format!("swarmctl system df --node {name} shows disk usage")
             }
+            AlertKind::DuplicateNode => "on the copy: swarmctl leave --force, then join again".to_owned(),
             AlertKind::MemoryLow => "swarmctl stats shows resource usage".to_owned(),
             AlertKind::HeartbeatsLate => "swarmctl stats shows the load; check the network to the leader".to_owned(),
             AlertKind::ClockDiffers => "timedatectl set-ntp true".to_owned(),

@@ -56,6 +56,7 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         | AlertKind::ControlLoopFailed
         | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
+        | AlertKind::DuplicateNode
         | AlertKind::NodeDown
         | AlertKind::DiskPressure
         | AlertKind::MemoryLow
@@ -123,6 +124,7 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         | AlertKind::ControlLoopFailed
         | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
+        | AlertKind::DuplicateNode
         | AlertKind::DiskPressure
         | AlertKind::MemoryLow
         | AlertKind::ClockDiffers

@@ -43,6 +43,13 @@ pub(super) fn conditions(
             format!("its disk is failing, so it accepts no new tasks: {error}"),
         );
     }
+    if let Some(addr) = measured.copies.get(&node.id) {
+        add(
+            AlertKind::DuplicateNode,
+            Duration::ZERO,
+            format!("the machine at {addr} is a copy of it, and is refused"),
+        );
+    }
     let pressure = &node.description.disk_pressure;
     if !pressure.is_empty() {
         add(AlertKind::DiskPressure, MINUTE, format!("its disk is full, so new tasks avoid it: {pressure}"));

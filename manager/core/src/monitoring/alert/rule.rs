@@ -123,6 +123,7 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
         | AlertKind::QuorumLost
         | AlertKind::HeartbeatsLate
         | AlertKind::DiskErrors
+        | AlertKind::DuplicateNode
         | AlertKind::DiskPressure
         | AlertKind::ManagerAway
         | AlertKind::NodeDown

@@ -31,6 +31,7 @@ pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
         backup_error: shared.backup_trouble.text(),
         failed_loops: shared.leader.failed_loops().map(|loops| (shared.node, loops)),
         overload: shared.leader.overload(),
+        copies: shared.sessions.duplicates().copies(shared.now()),
         ..Measured::default()
     };
     for (node, (answer, machine)) in machines(shared).await {
