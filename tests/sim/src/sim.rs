@@ -292,7 +292,7 @@ impl Sim {
             Body::Unreachable { raft_id } => {
                 self.raft_in(to, RaftIn::Unreachable(raft_id));
             }
-            Body::Register { conn, description } => self.register(to, from, conn, description),
+            request @ Body::Register { .. } => self.judge_agent(to, from, request),
             Body::Registered { conn, session, term, managers } => {
                 self.registered(to, conn, (session, term), managers);
             }

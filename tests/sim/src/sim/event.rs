@@ -1,6 +1,7 @@
 //! Events of the simulation, and the messages on its network.
 
 use bytes::Bytes;
+use swarm_manager_core::node::dispatcher::duplicate::Probe;
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network::set::{NetworkReport, NetworksMessage};
 use swarm_types::node::NodeDescription;
@@ -90,8 +91,8 @@ pub enum Body {
     SnapshotSent { to: u64, arrived: bool },
     /// A manager cannot be reached.
     Unreachable { raft_id: u64 },
-    /// An agent requests a session.
-    Register { conn: u64, description: Box<NodeDescription> },
+    /// An agent requests a session. `life` is its instance; with `probe`, the leader judges the request again.
+    Register { conn: u64, life: u64, probe: Option<Probe>, description: Box<NodeDescription> },
     /// The session was created.
     Registered { conn: u64, session: SessionId, term: u64, managers: Vec<Host> },
     /// Current managers.

@@ -209,6 +209,9 @@ impl Sim {
     pub fn heartbeat(&mut self, host: net::Host, from: net::Host, conn: u64, session: SessionId, n: u64) {
         if self.session_is_current(host, from, conn, session) {
             let node = self.hosts[from].node;
+            if let Some(leading) = self.running(host).and_then(|r| r.leading.as_mut()) {
+                leading.duplicates.record_heartbeat(&node);
+            }
             self.leader_in(host, Input::Session(node, SessionInput::Heartbeat { session }));
             self.send_stream(host, from, conn, Body::HeartbeatSeen { conn, n });
         }

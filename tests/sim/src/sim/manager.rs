@@ -72,6 +72,7 @@ pub struct Leading {
     /// Session of each node: its id, its connection and its host.
     pub sessions: BTreeMap<NodeId, (SessionId, u64, Host)>,
     role_step: bool,
+    pub duplicates: swarm_manager_core::node::dispatcher::duplicate::Duplicates,
     leases: Leases,
     /// Requests for leases, by the read that confirms the leader.
     renewals: BTreeMap<u64, standby::Renewal>,
@@ -129,7 +130,7 @@ impl Manager {
 }
 
 impl Sim {
-    fn running(&mut self, host: Host) -> Option<&mut Running> {
+    pub(in crate::sim) fn running(&mut self, host: Host) -> Option<&mut Running> {
         self.hosts[host].manager.as_mut()?.running.as_mut()
     }
 

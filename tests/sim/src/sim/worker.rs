@@ -31,7 +31,7 @@ const LONGEST_SLEEP_MS: u64 = 30_000;
 
 /// Connection to a manager.
 #[derive(Debug, Clone, Copy)]
-struct Conn {
+pub(super) struct Conn {
     id: u64,
     manager: Host,
     session: Option<SessionId>,
@@ -267,11 +267,16 @@ impl Sim {
         let life = self.hosts[host].life;
         let description = Box::new(self.hosts[host].worker.description.clone());
         let Some(current) = self.conn(host, conn) else { return };
-        self.send_stream(host, current.manager, conn, Body::Register { conn, description });
+        self.send_stream(
+            host,
+            current.manager,
+            conn,
+            Body::Register { conn, life, probe: None, description },
+        );
         self.after(DIAL_TIMEOUT_MS, What::Late { host, life, conn, wait: Wait::Registered });
     }
 
-    fn conn(&mut self, host: Host, conn: u64) -> Option<Conn> {
+    pub(super) fn conn(&mut self, host: Host, conn: u64) -> Option<Conn> {
         self.working(host)?.conn.filter(|c| c.id == conn)
     }
 

@@ -80,6 +80,7 @@ impl Sim {
         let leases = Leases::new(&running.store.view(), uptime);
         let inputs = VecDeque::from([Input::Tick]);
         running.leading = Some(Leading {
+            duplicates: Default::default(),
             core,
             term,
             inputs,

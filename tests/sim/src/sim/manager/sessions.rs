@@ -1,18 +1,37 @@
 //! Sessions of agents with the leader.
 
 use swarm_manager_core::leader::{Input, SessionInput};
+use swarm_manager_core::node::dispatcher::duplicate::{Claim, PROBE_PERIOD, Verdict};
 use swarm_types::id::SessionId;
 use swarm_types::node::NodeDescription;
+use swarm_types::time::Timestamp;
 
 use super::{Asking, SESSION};
 use crate::sim::Sim;
-use crate::sim::event::Body;
+use crate::sim::event::{Body, What};
 use crate::sim::host::addr_of;
 use crate::sim::net::Host;
 
 impl Sim {
-    /// An agent requests a session.
-    pub fn register(&mut self, host: Host, from: Host, conn: u64, description: Box<NodeDescription>) {
+    /// An agent requests a session. No host is a copy, so no fault may make the leader take a living agent for one.
+    pub fn judge_agent(&mut self, host: Host, from: Host, request: Body) {
+        let Body::Register { conn, life, probe, description } = request else { return };
+        let (node, now) = (self.hosts[from].node, Timestamp(self.now_ms));
+        let is_awaited = self.conn(from, conn).is_some();
+        let claim = Claim { instance: life.to_string(), addr: addr_of(from), is_copy: false };
+        let leading = self.running(host).and_then(|r| r.leading.as_mut());
+        match leading.map(|l| l.duplicates.judge(node, &claim, l.sessions.contains_key(&node), probe, now)) {
+            None | Some(Verdict::Admit) => self.register(host, from, conn, description),
+            Some(Verdict::Wait(probe)) if is_awaited => {
+                let body = Body::Register { conn, life, probe: Some(probe), description };
+                self.after(PROBE_PERIOD.subsec_millis().into(), What::Deliver { from, to: host, body });
+            }
+            Some(Verdict::Wait(_)) => {}
+            Some(Verdict::Refuse) => assert_ne!(self.hosts[from].life, life, "{node} is refused as a copy"),
+        }
+    }
+
+    fn register(&mut self, host: Host, from: Host, conn: u64, description: Box<NodeDescription>) {
         let hint = self.leader_hint(host).or_else(|| self.way_from(host)).filter(|h| *h != host);
         let leads =
             self.running(host).is_some_and(|r| r.leading.is_some() && r.core.read_index(conn | SESSION));
