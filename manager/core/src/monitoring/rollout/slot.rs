@@ -10,6 +10,7 @@ use std::sync::Arc;
 use swarm_types::service::Service;
 use swarm_types::service::rollout::{Cause, RolloutFailure};
 use swarm_types::task::Task;
+use swarm_types::task::origin;
 use swarm_types::task::policy::RestartCondition;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
@@ -146,7 +147,15 @@ fn state(current: &[&Task], has_old: bool, since: Since) -> Option<State> {
     let waits = status.state <= TaskState::Pending
         && !status.err.is_empty()
         && status.reason != TaskReason::WaitsForService;
-    Some(match repeated_failure(&ended).filter(|_| !runs(newest)) {
+    // A task history limit of 0 or 1 leaves no ended task, but the replacement still counts them.
+    let without_history = || {
+        let is_restart = newest.origin.cause == origin::Cause::TaskEnded && newest.meta.created_at > since.at;
+        (is_restart && newest.attempt.count >= MOST_ATTEMPTS && !current.iter().any(|task| has_ended(task)))
+            .then(|| {
+                failure(Cause::TasksFail, newest, newest.attempt.count, " keeps exiting and is restarted")
+            })
+    };
+    Some(match repeated_failure(&ended).or_else(without_history).filter(|_| !runs(newest)) {
         Some(failure) => State::Failed(failure),
         None if waits && is_active(newest) => State::Waits {
             failure: failure(Cause::NoNode, newest, 0, &format!(": {}", status.err)),

@@ -222,3 +222,15 @@ fn a_global_update_with_a_paused_node_and_a_pending_task_has_a_result() {
     assert_eq!(world.update_of(&id), "updating: update in progress");
     assert_eq!((world.running(&id, "image:1"), world.running(&id, "image:2")), (1, 1));
 }
+
+#[test]
+fn failing_tasks_are_a_result_without_a_task_history() {
+    let mut world = Testbed::new(&["w1"]);
+    let mut cluster = swarm_types::cluster::Cluster::default();
+    cluster.spec.task_history_limit = 0;
+    world.change(|draft| assert!(draft.put_cluster(cluster)));
+    world.broken.push("typo".into());
+    let id = world.service(web("typo", FailureAction::Pause));
+    world.settle(62 * SECOND);
+    assert!(matches!(rollout(&world, &id), Rollout::Failed(failure) if failure.cause == Cause::TasksFail));
+}
