@@ -124,6 +124,11 @@ impl Peers for Connector {
 }
 
 impl Dialer for Connector {
+    fn without_detour(&self) -> Option<Arc<dyn Dialer>> {
+        self.detour.as_ref()?;
+        Some(Connector::new(self.identity.clone(), None))
+    }
+
     fn certificate_end(&self) -> Timestamp {
         self.identity.own().expires
     }

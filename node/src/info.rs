@@ -91,7 +91,7 @@ pub(crate) fn of_active(info: &mut v1::InfoResponse, active: &Member, trouble: O
             "this manager is not participating in Raft: {why} To recover it, run `swarmctl node demote \
              {name}`, then `swarmctl node promote {name}` on another manager"
         );
-    } else if status.leader.is_none() {
+    } else if status.leader.is_none() && !agent.is_copy {
         info.warnings.push(format!(
             "the swarm has no leader: {quorum} (if the others are permanently lost: `swarmctl init --force-new-cluster`)"
         ));

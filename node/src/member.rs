@@ -333,8 +333,8 @@ impl Member {
     /// notified, and all state is deleted. Returns a warning if the other managers are left in a bad state.
     pub(crate) async fn leave(mut self, machine: &Machine) -> Result<Option<String>, MemberError> {
         let mut warning = None;
-        let removed = self.agent.status().borrow().removed;
-        if let Some(role) = self.manager.as_ref().filter(|_| !removed) {
+        let agent = self.agent.status().borrow().clone();
+        if let Some(role) = self.manager.as_ref().filter(|_| !agent.removed && !agent.is_copy) {
             let others = self.managers().into_iter().filter(|addr| *addr != self.record.advertise_addr);
             let others: Vec<String> = others.collect();
             warning = step_down(role, self.record.node(), &self.connector, &others).await;

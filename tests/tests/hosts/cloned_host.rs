@@ -1,8 +1,18 @@
-//! A copy of a running worker's disk boots as a second machine.
+//! A copy of a running node's disk boots as a second machine.
 
 use swarm_tests::hosts::{Hosts, until};
 
 use crate::network_update::SERVER;
+
+/// Boots `w2` from a copy of a host's state.
+fn boot_copy(h: &Hosts, original: &str) {
+    h.cluster.kill("w2").unwrap();
+    let [from, to] = [original, "w2"].map(|host| h.cluster.state_dir(host));
+    // Temporary files may vanish during the copy.
+    let copy = format!("rm -r {0}; cp -a {1} {0}; test -d {0}/containers", to.display(), from.display());
+    assert_eq!(h.sh("m1", &copy).code, 0);
+    h.cluster.start("w2").unwrap();
+}
 
 #[test]
 fn a_copy_is_refused_and_can_join_as_a_new_node() {
@@ -19,13 +29,7 @@ fn a_copy_is_refused_and_can_join_as_a_new_node() {
     until("the task serves", serves);
     let task = h.running("m1", "db").remove(0).id;
 
-    h.cluster.kill("w2").unwrap();
-    let [from, to] = ["w1", "w2"].map(|host| h.cluster.state_dir(host));
-    // Temporary files may vanish during the copy.
-    let copy =
-        format!("rm -r {0}; cp -a {1} {0}; test -d {0}/containers/{task}", to.display(), from.display());
-    assert_eq!(h.sh("m1", &copy).code, 0);
-    h.cluster.start("w2").unwrap();
+    boot_copy(&h, "w1");
     until("the copy is refused", || {
         assert!(serves());
         h.ctl("w2", "info").to_string().contains("is a copy of a running node")
@@ -57,4 +61,23 @@ fn a_copy_is_refused_and_can_join_as_a_new_node() {
     });
     assert!(serves() && h.running("m1", "db")[0].id == task);
     h.end();
+}
+
+#[test]
+fn a_copy_of_the_leader_is_refused() {
+    for managers in [1, 3] {
+        let mut h = Hosts::up(managers, 2);
+        h.expect_log(&["is a copy of", "node is down"]);
+        let leader = h.until_leader("m1", "");
+        h.ok("m1", "service create -q --name web --mode global --update-monitor 1s demo:1");
+        boot_copy(&h, &leader);
+        until("the copy is refused", || {
+            h.ctl("w2", "info").to_string().contains("is a copy of a running node")
+        });
+        assert_ne!(h.sh("w2", "ip link show sw-wg0").code, 0, "it has no tunnel");
+        let left = h.ctl("w2", "leave --force");
+        assert!(left.code == 0 && !left.err.contains("demote"), "{left}");
+        assert_eq!(h.node("m1", &leader).unwrap()["Status"], "Ready");
+        h.end();
+    }
 }

@@ -32,6 +32,11 @@ pub trait Dialer: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(refused)))
     }
 
+    /// Returns a dialer that takes every address literally, if this one leads the node's own advertised address to this host.
+    fn without_detour(&self) -> Option<std::sync::Arc<dyn Dialer>> {
+        None
+    }
+
     /// Returns the end of the certificate with which this node authenticates; zero if there is none.
     fn certificate_end(&self) -> Timestamp {
         Timestamp::ZERO

@@ -24,6 +24,7 @@ use tracing::{Instrument, debug, error, info, warn};
 
 use self::networks::Networks;
 use crate::agent::{Agent, HostShutdown, NETWORKS};
+use crate::dial::Dialer;
 use crate::executor::NetworkStatus;
 use crate::journal::{Journal, JournalError};
 use crate::managers::Managers;
@@ -134,13 +135,24 @@ impl Driver {
             self.agent.tasks.put(task);
         }
         let is_idle = found.values().all(|one| one.state != FoundState::Running);
-        self.handle(Input::Restored { tasks, found });
-        let may_be_copy = is_idle && networks.as_ref().is_some_and(networks::is_of_another_address);
-        self.networks.stored = networks;
-        // The tunnel of a copy would take the original's traffic, so it waits for the first attempt to register.
-        if !may_be_copy {
-            self.restore_networks();
+        let (doubted, networks) = match networks {
+            Some(set) if is_idle && networks::is_of_another_address(&set) => (Some(set), None),
+            set => (None, set),
+        };
+        // This machine may be a copy, whose tunnel would take the original's traffic. The last leader decides that first.
+        if let Some(leader) = self.managers.all().into_iter().next().filter(|_| doubted.is_some()) {
+            self.managers.named_leader(leader);
         }
+        self.networks.stored = doubted;
+        self.handle(Input::Restored { tasks, found });
+        if let Some(set) = networks {
+            self.handle(Input::NetworksRestored(Arc::new(set)));
+        }
+    }
+
+    /// Returns the dialer for a manager that may be a copy: its own advertised address then belongs to the original.
+    fn dialer_for_copy(&self) -> Option<Arc<dyn Dialer>> {
+        self.agent.dialer.without_detour().filter(|_| self.is_copy || self.networks.stored.is_some())
     }
 
     pub(crate) async fn run(&mut self, shutdown: CancellationToken) {
@@ -241,10 +253,12 @@ impl Driver {
                     status.manager = Some(addr);
                     status.error = None;
                 });
+                // Without the detour, a manager behind NAT has registered with the address of its router.
+                let lacks_detour = self.dialer_for_copy().is_some();
                 self.restore_networks();
                 self.handle(Input::Connected(session, term));
                 // The shutdown began or was cancelled while this session was being opened.
-                if self.is_shutting_down != self.registers_shutdown {
+                if self.is_shutting_down != self.registers_shutdown || lacks_detour {
                     self.register_again();
                 }
             }
@@ -307,6 +321,7 @@ impl Driver {
         if error.is_duplicate() {
             if !std::mem::replace(&mut self.is_copy, true) {
                 error!(reason = text, "manager refused this machine");
+                self.agent.status.send_modify(|status| status.is_copy = true);
             }
         } else if error.is_refusal() {
             if self.agent.status.borrow().error.as_ref() != Some(&text) {
@@ -453,7 +468,7 @@ impl Driver {
         let session = Session {
             node: self.agent.settings.node,
             instance: (self.instance, self.is_copy),
-            dialer: Arc::clone(&self.agent.dialer),
+            dialer: self.dialer_for_copy().unwrap_or_else(|| Arc::clone(&self.agent.dialer)),
             executor: Arc::clone(&self.agent.executor),
             states: Arc::clone(&self.states),
             patient_until: self.patient_until.subscribe(),

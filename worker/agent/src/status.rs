@@ -14,6 +14,8 @@ pub struct Status {
     pub error: Option<String>,
     /// True if this node was removed from the cluster: the agent stops its containers and then ends.
     pub removed: bool,
+    /// True if a leader has refused this machine as a copy of the node.
+    pub is_copy: bool,
     /// Address of every known manager, `host:port`; the leader first, if known.
     pub managers: Vec<String>,
     /// This node as the managers see it, with its role and availability.
