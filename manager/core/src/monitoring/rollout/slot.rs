@@ -147,13 +147,11 @@ fn state(current: &[&Task], has_old: bool, since: Since) -> Option<State> {
     let waits = status.state <= TaskState::Pending
         && !status.err.is_empty()
         && status.reason != TaskReason::WaitsForService;
-    // A task history limit of 0 or 1 leaves no ended task, but the replacement still counts them.
+    // A task history limit of 0 or 1 leaves no completed task, but the replacement still counts them.
     let without_history = || {
         let is_restart = newest.origin.cause == origin::Cause::TaskEnded && newest.meta.created_at > since.at;
-        (is_restart && newest.attempt.count >= MOST_ATTEMPTS && !current.iter().any(|task| has_ended(task)))
-            .then(|| {
-                failure(Cause::TasksFail, newest, newest.attempt.count, " keeps exiting and is restarted")
-            })
+        (is_restart && newest.attempt.count >= MOST_ATTEMPTS && current.iter().all(|task| task.is_live()))
+            .then(|| failure(Cause::TasksEnd, newest, newest.attempt.count, " exits with 0 and is restarted"))
     };
     Some(match repeated_failure(&ended).or_else(without_history).filter(|_| !runs(newest)) {
         Some(failure) => State::Failed(failure),

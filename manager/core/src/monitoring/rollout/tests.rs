@@ -224,13 +224,18 @@ fn a_global_update_with_a_paused_node_and_a_pending_task_has_a_result() {
 }
 
 #[test]
-fn failing_tasks_are_a_result_without_a_task_history() {
+fn tasks_that_keep_completing_are_a_result_without_a_task_history() {
     let mut world = Testbed::new(&["w1"]);
     let mut cluster = swarm_types::cluster::Cluster::default();
     cluster.spec.task_history_limit = 0;
     world.change(|draft| assert!(draft.put_cluster(cluster)));
-    world.broken.push("typo".into());
-    let id = world.service(web("typo", FailureAction::Pause));
-    world.settle(62 * SECOND);
-    assert!(matches!(rollout(&world, &id), Rollout::Failed(failure) if failure.cause == Cause::TasksFail));
+    let id = world.service(web("once", FailureAction::Pause));
+    for _ in 0..4 {
+        world.settle(6 * SECOND);
+        for task in world.view().tasks().filter(|task| task.status.state == TaskState::Running) {
+            world.set_task(task, TaskState::Complete);
+        }
+    }
+    world.settle(SECOND);
+    assert!(matches!(rollout(&world, &id), Rollout::Failed(failure) if failure.cause == Cause::TasksEnd));
 }
