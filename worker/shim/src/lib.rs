@@ -27,7 +27,7 @@
 /// First argument of `swarmd-shim` to check if a path exists, in a separate process, because a path on a file
 /// server may block the caller. Exit code 0: it exists.
 pub const LOOK: &str = "--look";
-/// Exit code of [`LOOK`] for a path on a mount that has lost its server for good.
+/// Exit code of [`LOOK`] for a path on a mount that has permanently lost its server.
 pub const STALE: u8 = 3;
 
 pub mod bundle;

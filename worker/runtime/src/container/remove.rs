@@ -33,7 +33,7 @@ impl Containers {
         done.await.expect("removing does not panic and is not aborted")
     }
 
-    /// Removes the writable layer of a container that has ended for good, and returns its size. Its log and result stay.
+    /// Removes the writable layer of a container that will not start again, and returns its size. Its log and result stay.
     pub(crate) async fn remove_layer(&self, id: &str) -> io::Result<u64> {
         let (turn, layer) = (self.turn(id).await, self.changes_dir(id));
         let removed = tokio::task::spawn_blocking(move || {
