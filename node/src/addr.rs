@@ -67,7 +67,8 @@ fn is_link_local(ip: &IpAddr) -> bool {
 
 /// `host:port` of a manager; the port is 2377 unless one is given.
 pub(crate) fn of_manager(text: &str) -> Option<String> {
-    if let Ok(ip) = text.parse::<IpAddr>() {
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    if let Ok(ip) = bare.parse::<IpAddr>() {
         return Some(SocketAddr::new(ip, LISTEN_PORT).to_string());
     }
     // A URL, such as `tcp://HOST:2377`, would be looked up as a name until the join times out.
@@ -163,13 +164,16 @@ pub(crate) fn data_path(text: &str, known: &[(String, IpAddr)]) -> Result<Option
     }
 }
 
-/// Handles an advertised address that does not belong to this machine, but to a router that forwards to it. From inside
+/// Handles an advertised address or port at which this machine does not listen, because a router forwards it. From inside
 /// the network it is often unreachable: returns it together with the address at which this machine reaches itself.
 pub(crate) fn detour(advertise: &str, listen: &str) -> Option<(String, String)> {
     let known = candidates().ok()?;
     let (advertised, listen) = (advertise.parse::<SocketAddr>().ok()?, listen.parse::<SocketAddr>().ok()?);
     if !is_elsewhere(advertised.ip(), &known) {
-        return None;
+        let ip = if listen.ip().is_unspecified() { advertised.ip() } else { listen.ip() };
+        let own = SocketAddr::new(ip, listen.port()).to_string();
+        return (advertised.port() != listen.port() && listen.port() != 0)
+            .then(|| (advertise.to_owned(), own));
     }
     let same = |ip: &&IpAddr| ip.is_ipv4() == advertised.is_ipv4();
     let own = known.iter().map(|(_, ip)| ip).find(same).or(known.first().map(|(_, ip)| ip));

@@ -32,7 +32,7 @@ impl Node {
         let mut others = true;
         let before = match &*phase {
             Phase::Member(active) => {
-                others = has_others(active)?;
+                others = has_others(active).await?;
                 Some(active.record.clone())
             }
             // Its address may still be that of the machine from which its folder was copied.
@@ -92,12 +92,14 @@ impl Node {
 
 /// Returns whether there are other managers, as far as is known. Fails if they have a leader: then lost managers can be
 /// removed in the usual way.
-fn has_others(active: &Member) -> Result<bool, Status> {
+async fn has_others(active: &Member) -> Result<bool, Status> {
     let Some(role) = &active.manager else { return Ok(true) };
     let status = role.manager.raft().status();
     let others = status.members.len() > 1;
-    match status.leader {
-        Some(leader) if others => Err(Status::failed_precondition(format!(
+    // The last known leader may have lost its quorum a moment ago.
+    let is_confirmed = others && status.leader.is_some() && role.manager.raft().read_barrier().await.is_ok();
+    match role.manager.raft().status().leader {
+        Some(leader) if is_confirmed => Err(Status::failed_precondition(format!(
             "The managers of this swarm still have a quorum ({} is the leader): remove the lost managers \
              with \"swarmctl node demote\" and \"swarmctl node rm\"",
             leader.address
