@@ -131,6 +131,11 @@ impl Value for Protocol {
 
 impl Value for PublishMode {
     fn read(node: &Node, context: &mut Context<'_>) -> Option<Self> {
+        // Docker Swarm takes any unknown mode for `ingress`. Only this one cannot be a mistyped `host`.
+        if node.as_text().is_some_and(|text| text.trim().eq_ignore_ascii_case("overlay")) {
+            context.warning(node.at, "`overlay` is not a port mode: the port is published in mode `ingress`");
+            return Some(PublishMode::Ingress);
+        }
         parse(node, context, "one of `ingress` `host`", port::mode)
     }
     fn write(&self) -> Option<Node> {

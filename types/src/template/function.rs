@@ -122,8 +122,9 @@ fn item<'a>(of: &Data<'a>, key: &Data<'a>, scope: &dyn Scope) -> Evaluated<Data<
             byte.map(|byte| Data::new(usize::from(*byte))).ok_or_else(|| beyond(n, text.len()))
         }
         // A missing key in a map of strings has an empty value.
+        // In a check every key exists, because the real values are not known.
         (Some(Value::Object(_)), Some(Value::Text(key))) => {
-            Ok(of.entry(key).unwrap_or_else(|| Data::new("")))
+            Ok(of.entry(key).unwrap_or_else(|| Data::new(if scope.is_check() { "xx" } else { "" })))
         }
         _ => {
             let (of, key) = (scope.shown(of), scope.shown(key));
