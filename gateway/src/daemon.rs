@@ -54,6 +54,8 @@ pub struct Daemon {
     pub(crate) image_configs: Arc<ImageConfigs>,
     /// Rights of the client. The services enforce them; with these, a request is refused before it begins.
     pub(crate) rights: Rights,
+    /// True if the client gets only this node's containers, also from a manager.
+    pub(crate) has_node_scope: bool,
     stale: bool,
 }
 
@@ -81,6 +83,7 @@ impl Daemon {
             restarts,
             image_configs,
             rights: Rights::default(),
+            has_node_scope: false,
             stale,
         }
     }
@@ -101,6 +104,12 @@ impl Daemon {
     #[must_use]
     pub fn with_rights(self, rights: Rights) -> Self {
         Daemon { rights, ..self }
+    }
+
+    /// Returns this client for a caller that gets only this node's containers, or those of all nodes from a manager.
+    #[must_use]
+    pub fn with_node_scope(self, has_node_scope: bool) -> Self {
+        Daemon { has_node_scope, ..self }
     }
 
     /// Returns a client for reads while the cluster has no leader. The manager answers from its own state.

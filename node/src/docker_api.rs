@@ -7,7 +7,9 @@ use anyhow::Context;
 use swarm_gateway::Daemon;
 use swarm_manager_server::call::access::calls_of;
 use swarm_manager_server::{Calls, Peer, serve_connection};
+use swarm_types::rights::Rights;
 use swarm_types::time::Clock;
+use swarm_worker_agent::task_containers::TaskContainers;
 use tokio::io::DuplexStream;
 use tokio::net::{TcpStream, UnixListener};
 use tokio_rustls::server::TlsStream;
@@ -20,21 +22,38 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// The server of Docker's API.
 pub(crate) struct DockerApi {
-    pub(crate) daemon: Arc<Daemon>,
+    daemon: Arc<Daemon>,
+    containers: Arc<TaskContainers>,
     /// The services of the local socket. Each call of a remote client is checked, see [`crate::api_router`].
     calls: Calls,
 }
 
 impl DockerApi {
-    pub(crate) fn new(settings: &Settings, clock: Arc<dyn Clock>, calls: Calls) -> anyhow::Result<DockerApi> {
+    pub(crate) fn new(
+        settings: &Settings,
+        clock: Arc<dyn Clock>,
+        calls: Calls,
+        containers: Arc<TaskContainers>,
+    ) -> anyhow::Result<DockerApi> {
         let seed = crate::entropy::seed().context("read random numbers")?;
         let own = calls_of(Peer::local(), calls.clone());
         let daemon = Arc::new(Daemon::at(settings.socket.clone(), own, seed, clock));
-        Ok(DockerApi { daemon, calls })
+        Ok(DockerApi { daemon, containers, calls })
+    }
+
+    /// Returns the server for the local sockets of admins.
+    pub(crate) fn local(&self) -> LocalDockerApi {
+        LocalDockerApi { daemon: self.daemon.clone(), containers: self.containers.clone() }
+    }
+
+    /// Returns the server for the local socket of viewers, whose services are `calls`.
+    pub(crate) fn for_viewers(&self, calls: Calls) -> LocalDockerApi {
+        let daemon = Arc::new(self.reached_by(Peer::local(), calls).with_rights(Rights::viewer()));
+        LocalDockerApi { daemon, ..self.local() }
     }
 
     /// Returns the server for a client whose requests become `calls` of `peer`.
-    pub(crate) fn reached_by(&self, peer: Peer, calls: Calls) -> Daemon {
+    fn reached_by(&self, peer: Peer, calls: Calls) -> Daemon {
         let own = calls_of(peer.clone(), calls.clone());
         let rights = peer.identity.as_ref().map(|identity| identity.rights.clone()).unwrap_or_default();
         self.daemon.reached_by(own, move || connect(peer.clone(), calls.clone())).with_rights(rights)
@@ -75,10 +94,24 @@ impl RemoteDockerApi {
     }
 }
 
-/// Returns the server for one client of a local socket, whose services are `calls`.
-pub(crate) fn for_local(daemon: &Daemon, calls: Calls) -> Arc<Daemon> {
-    let own = calls_of(Peer::local(), calls.clone());
-    Arc::new(daemon.reached_by(own, move || connect(Peer::local(), calls.clone())))
+/// The server of Docker's API on a local socket.
+#[derive(Clone)]
+pub(crate) struct LocalDockerApi {
+    daemon: Arc<Daemon>,
+    containers: Arc<TaskContainers>,
+}
+
+impl LocalDockerApi {
+    /// Returns the server for the client with this process id, whose services are `calls`.
+    pub(crate) async fn for_client(&self, pid: Option<i32>, calls: Calls) -> Arc<Daemon> {
+        let own = calls_of(Peer::local(), calls.clone());
+        let daemon = self.daemon.reached_by(own, move || connect(Peer::local(), calls.clone()));
+        let scoped = self.containers.with_node_scope().await;
+        // The control groups of a container are named after its task.
+        let groups = pid.filter(|_| !scoped.is_empty()).map(|pid| format!("/proc/{pid}/cgroup"));
+        let groups = groups.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
+        Arc::new(daemon.with_node_scope(scoped.iter().any(|task| groups.contains(task.as_str()))))
+    }
 }
 
 /// Opens an internal connection whose calls count as those of `peer`.

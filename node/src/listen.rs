@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use nix::sys::socket::{setsockopt, sockopt};
-use swarm_gateway::{Daemon, HasUnread};
+use swarm_gateway::HasUnread;
 use swarm_identity::handshake;
 use swarm_identity::tls::TlsIdentity;
 use swarm_manager_server::call::author::calls_of_local_user;
@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api_router::ManagerCalls;
 use crate::connection_limit::ConnectionLimit;
-use crate::docker_api::RemoteDockerApi;
+use crate::docker_api::{LocalDockerApi, RemoteDockerApi};
 use crate::revocation::Client;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -106,7 +106,7 @@ pub(crate) fn bind_local(path: &Path, group: &str) -> io::Result<UnixListener> {
 pub(crate) async fn serve_local(
     listener: UnixListener,
     calls: SharedCalls,
-    docker: Arc<Daemon>,
+    docker: LocalDockerApi,
     stop: CancellationToken,
 ) {
     let mut connections = JoinSet::new();
@@ -117,7 +117,7 @@ pub(crate) async fn serve_local(
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
                     let calls = calls.load().as_ref().clone();
-                    connections.spawn(local_connection(stream, calls, Arc::clone(&docker)));
+                    connections.spawn(local_connection(stream, calls, docker.clone()));
                 }
                 Err(e) => pause(&e).await,
             },
@@ -129,9 +129,10 @@ pub(crate) async fn serve_local(
 const HTTP2: &[u8; 3] = b"PRI";
 
 /// Serves a client of a local socket until it disconnects.
-async fn local_connection(stream: UnixStream, calls: Calls, docker: Arc<Daemon>) {
+async fn local_connection(stream: UnixStream, calls: Calls, docker: LocalDockerApi) {
     let user = crate::local_user::name(&stream).await;
     let calls = calls_of_local_user(user, calls);
+    let pid = stream.peer_cred().ok().and_then(|client| client.pid());
     let (mut from_client, to_client) = stream.into_split();
     let mut first = [0; HTTP2.len()];
     if from_client.read_exact(&mut first).await.is_err() {
@@ -140,7 +141,7 @@ async fn local_connection(stream: UnixStream, calls: Calls, docker: Arc<Daemon>)
     let has_unread = (first != *HTTP2).then(|| unread_check(to_client.as_ref()));
     let stream = tokio::io::join(io::Cursor::new(first).chain(from_client), to_client);
     if let Some(has_unread) = has_unread {
-        let docker = crate::docker_api::for_local(&docker, calls);
+        let docker = docker.for_client(pid, calls).await;
         // Boxed, because gRPC connections would reserve memory for it otherwise.
         Box::pin(swarm_gateway::serve_local_connection(stream, docker, has_unread)).await;
     } else if let Err(e) = serve_connection(stream, Peer::local(), calls).await {

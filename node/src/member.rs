@@ -39,6 +39,7 @@ use crate::worker_port::WorkerPort;
 
 /// Parts of a node that do not depend on its cluster.
 pub(crate) struct Machine {
+    pub(crate) task_containers: Arc<swarm_worker_agent::task_containers::TaskContainers>,
     pub(crate) state: StateDir,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) executor: Arc<dyn Executor>,
@@ -392,6 +393,7 @@ pub(crate) fn start_agent(
     let settings = AgentSettings { node: record.node(), state_dir, managers };
     let seed = entropy::seed()?;
     let (agent, handle) = Agent::new(settings, dialer, machine.executor.clone(), machine.clock.clone(), seed);
+    let agent = agent.with_containers(machine.task_containers.clone());
     let stop = stop.clone();
     // The task belongs to `Member`, which waits for it.
     let task = machine.agent_runtime.spawn(async move { agent.run(stop).await });

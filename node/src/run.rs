@@ -14,6 +14,7 @@ use swarm_types::time::Clock;
 use swarm_worker_agent::executor::Executor;
 use swarm_worker_agent::node_api;
 use swarm_worker_agent::standalone::StandaloneContainers;
+use swarm_worker_agent::task_containers::TaskContainers;
 use tokio::net::UnixListener;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -108,7 +109,16 @@ pub async fn run(
     let manager_calls = ManagerCalls::default();
     let remote = ApiRouter { local: None, manager: manager_calls.clone() };
     let remote_docker = RemoteDockerApi::default();
+    let containers = StandaloneContainers::open(
+        settings.state_dir.join("standalone").join("records"),
+        executor.clone(),
+        clock.clone(),
+        crate::entropy::seed().context("read random numbers")?,
+    );
+    let containers = containers.context("open the records of containers that users started")?;
+    let task_containers = TaskContainers::new(executor.clone(), containers.events().clone());
     let machine = Machine {
+        task_containers: task_containers.clone(),
         state,
         clock: clock.clone(),
         executor: executor.clone(),
@@ -120,29 +130,22 @@ pub async fn run(
         unlocked: Unlocked::default(),
     };
     let node = Node::new(machine, stop.clone());
-    let containers = StandaloneContainers::open(
-        settings.state_dir.join("standalone").join("records"),
-        executor.clone(),
-        clock.clone(),
-        crate::entropy::seed().context("read random numbers")?,
-    );
-    let containers = containers.context("open the records of containers that users started")?;
     let standalone = StandaloneApi { containers: containers.clone(), node: node.clone() };
     let own = Routes::new(LocalNodeServer::new(LocalApi(node.clone())))
         .add_service(StandaloneServer::new(standalone).max_decoding_message_size(MAX_MESSAGE_BYTES))
-        .add_service(node_api(executor.clone()));
+        .add_service(node_api(executor.clone(), task_containers.clone()));
     let own = Arc::new(calls(own.prepare()));
     manager_calls.set_own(&own);
     let local = calls(ApiRouter { local: Some(own.as_ref().clone()), manager: manager_calls });
     let listeners = open_sockets(&settings)?;
-    let docker = Arc::new(DockerApi::new(&settings, clock.clone(), local.clone())?);
+    let docker = Arc::new(DockerApi::new(&settings, clock.clone(), local.clone(), task_containers)?);
     remote_docker.set(&docker);
     let turn = node.first_turn().await;
     let mut parts = JoinSet::new();
     viewer_socket::open(&settings, local.clone(), &docker, &mut parts, stop.clone());
     let local = Arc::new(ArcSwap::from_pointee(local));
     for listener in listeners {
-        parts.spawn(serve_local(listener, local.clone(), docker.daemon.clone(), stop.clone()));
+        parts.spawn(serve_local(listener, local.clone(), docker.local(), stop.clone()));
     }
     parts.spawn_on(async move { executor.keep_up().await }, &settings.agent_runtime);
     let recorder = usage_recorder::record(node.clone(), containers.clone(), clock.clone());

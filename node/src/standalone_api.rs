@@ -9,10 +9,9 @@ use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::time::Timestamp;
+use swarm_worker_agent::event_log::{Event, Subject};
 use swarm_worker_agent::executor::image::ImageEvent;
-use swarm_worker_agent::standalone::{
-    Container, Event, Refusal, StandaloneContainers, Subject, Until, restart_in,
-};
+use swarm_worker_agent::standalone::{Container, StandaloneContainers, Until, restart_in};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tonic::{Request, Response, Status};
 
@@ -24,16 +23,6 @@ pub(crate) struct StandaloneApi {
     pub(crate) node: Arc<Node>,
 }
 
-fn refused(refusal: Refusal) -> Status {
-    match refusal {
-        Refusal::Missing(text) => Status::not_found(text),
-        Refusal::Conflict(text) => Status::aborted(text),
-        Refusal::Invalid(text) => Status::invalid_argument(text),
-        Refusal::Forbidden(text) => Status::permission_denied(text),
-        Refusal::Failed(text) => Status::internal(text),
-    }
-}
-
 fn malformed(error: Malformed) -> Status {
     Status::invalid_argument(error.to_string())
 }
@@ -42,6 +31,9 @@ fn event_out(event: Event) -> v1::ContainerEvent {
     let out = v1::ContainerEvent { at_ms: event.at.0, action: event.action.to_owned(), ..Default::default() };
     match event.subject {
         Subject::Container(container) => v1::ContainerEvent { container: Some((&*container).into()), ..out },
+        Subject::Signal(container, signal) => {
+            v1::ContainerEvent { container: Some((&*container).into()), signal, ..out }
+        }
         Subject::Network { network, container_id } => v1::ContainerEvent {
             network_id: network.id.to_string(),
             network_name: network.spec.annotations.name.clone(),
@@ -72,7 +64,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
             *userns = Userns::of_setting(self.node.has_user_namespaces());
         }
         let warnings = self.containers.unsupported(&container);
-        let container_id = self.containers.create(container).await.map_err(refused)?;
+        let container_id = self.containers.create(container).await?;
         Ok(Response::new(v1::CreateContainerResponse { container_id, warnings }))
     }
 
@@ -93,7 +85,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         request: Request<v1::StartContainerRequest>,
     ) -> Result<Response<v1::StartContainerResponse>, Status> {
         let v1::StartContainerRequest { container_id, is_restart } = request.into_inner();
-        let started = self.containers.start(&container_id).await.map_err(refused)?;
+        let started = self.containers.start(&container_id).await?;
         if is_restart {
             self.containers.send_restart(&container_id);
         }
@@ -107,7 +99,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         let v1::StopContainerRequest { container_id, grace_ms, signal } = request.into_inner();
         let signal = i32::try_from(signal).ok().filter(|signal| *signal > 0);
         let grace = grace_ms.map(Duration::from_millis);
-        let stopped = self.containers.stop(&container_id, signal, grace).await.map_err(refused)?;
+        let stopped = self.containers.stop(&container_id, signal, grace).await?;
         Ok(Response::new(v1::StopContainerResponse { unchanged: !stopped }))
     }
 
@@ -118,7 +110,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         let v1::SignalContainerRequest { container_id, signal } = request.into_inner();
         let signal = i32::try_from(signal)
             .map_err(|_| Status::invalid_argument(format!("invalid signal: {signal}")))?;
-        self.containers.signal(&container_id, signal).await.map_err(refused)?;
+        self.containers.signal(&container_id, signal).await?;
         Ok(Response::new(v1::SignalContainerResponse {}))
     }
 
@@ -127,7 +119,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         request: Request<v1::PauseContainerRequest>,
     ) -> Result<Response<v1::PauseContainerResponse>, Status> {
         let v1::PauseContainerRequest { container_id, paused } = request.into_inner();
-        self.containers.pause(&container_id, paused).await.map_err(refused)?;
+        self.containers.pause(&container_id, paused).await?;
         Ok(Response::new(v1::PauseContainerResponse {}))
     }
 
@@ -139,31 +131,31 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         let restart = request.restart.map(|_| restart_in(request.restart(), request.max_restarts));
         let name = Some(request.name).filter(|name| !name.is_empty());
         if name.is_some() || restart.is_some() {
-            self.containers.change(&request.container_id, name, restart).await.map_err(refused)?;
+            self.containers.change(&request.container_id, name, restart).await?;
         }
         if request.way_out {
-            self.containers.give_way_out(&request.container_id).await.map_err(refused)?;
+            self.containers.give_way_out(&request.container_id).await?;
         }
         if request.limits.is_some() || request.settings.is_some() {
             let limits = request.limits.map(Into::into).unwrap_or_default();
             let settings = request.settings.unwrap_or_default().try_into().map_err(malformed)?;
-            self.containers.limit(&request.container_id, limits, &settings).await.map_err(refused)?;
+            self.containers.limit(&request.container_id, limits, &settings).await?;
         }
         if !request.leave.is_empty() {
             let network =
                 request.leave.parse().map_err(|e| Status::invalid_argument(format!("leave: {e}")))?;
-            self.containers.leave(&request.container_id, network).await.map_err(refused)?;
+            self.containers.leave(&request.container_id, network).await?;
         }
         if let Some(place) = request.join {
             let place = place.try_into().map_err(malformed)?;
-            self.containers.join(&request.container_id, place).await.map_err(refused)?;
+            self.containers.join(&request.container_id, place).await?;
         }
         if !request.links.is_empty() {
             let links = request.links.into_iter().map(Into::into).collect();
-            self.containers.link(&request.container_id, links).await.map_err(refused)?;
+            self.containers.link(&request.container_id, links).await?;
         }
         if !request.unlink.is_empty() {
-            self.containers.unlink(&request.container_id, &request.unlink).await.map_err(refused)?;
+            self.containers.unlink(&request.container_id, &request.unlink).await?;
         }
         Ok(Response::new(v1::ChangeContainerResponse {}))
     }
@@ -173,7 +165,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         request: Request<v1::RemoveContainerRequest>,
     ) -> Result<Response<v1::RemoveContainerResponse>, Status> {
         let v1::RemoveContainerRequest { container_id, force, volumes } = request.into_inner();
-        self.containers.remove(&container_id, force, volumes).await.map_err(refused)?;
+        self.containers.remove(&container_id, force, volumes).await?;
         Ok(Response::new(v1::RemoveContainerResponse {}))
     }
 
@@ -182,7 +174,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         request: Request<v1::CreateNetworkRequest>,
     ) -> Result<Response<v1::CreateNetworkResponse>, Status> {
         let spec = request.into_inner().spec.unwrap_or_default().try_into().map_err(malformed)?;
-        let network_id = self.containers.create_network(spec).await.map_err(refused)?.to_string();
+        let network_id = self.containers.create_network(spec).await?.to_string();
         Ok(Response::new(v1::CreateNetworkResponse { network_id, warnings: Vec::new() }))
     }
 
@@ -201,7 +193,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
     ) -> Result<Response<v1::RemoveNetworkResponse>, Status> {
         let network_id = request.into_inner().reference;
         let network = network_id.parse().map_err(|e| Status::invalid_argument(format!("reference: {e}")))?;
-        self.containers.remove_network(network).await.map_err(refused)?;
+        self.containers.remove_network(network).await?;
         Ok(Response::new(v1::RemoveNetworkResponse { network_id }))
     }
 
@@ -210,7 +202,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         request: Request<v1::CreateVolumeRequest>,
     ) -> Result<Response<v1::CreateVolumeResponse>, Status> {
         let spec = request.into_inner().spec.unwrap_or_default().try_into().map_err(malformed)?;
-        let volume_id = self.containers.create_volume(spec).map_err(refused)?;
+        let volume_id = self.containers.create_volume(spec)?;
         Ok(Response::new(v1::CreateVolumeResponse { volume_id }))
     }
 
@@ -226,7 +218,7 @@ impl v1::standalone_server::Standalone for StandaloneApi {
             Wire::NextExit => Until::NextExit,
             Wire::Removed => Until::Removed,
         };
-        let ended = self.containers.wait(&request.container_id, until).await.map_err(refused)?;
+        let ended = self.containers.wait(&request.container_id, until).await?;
         let last = async move {
             let ended = ended.await;
             Ok(v1::WaitContainerResponse { ended: true, exit_code: ended.exit_code, error: ended.error })
@@ -251,9 +243,9 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         };
         let v1::WatchContainersRequest { since_ms, only_past } = request.into_inner();
         if since_ms == 0 {
-            return Ok(Response::new(stream::unfold(self.containers.events(), next).boxed()));
+            return Ok(Response::new(stream::unfold(self.containers.events().subscribe(), next).boxed()));
         }
-        let (past, events) = self.containers.events_since(Timestamp(since_ms));
+        let (past, events) = self.containers.events().since(Timestamp(since_ms));
         let past = past.into_iter().map(|event| Ok(event_out(event)));
         if only_past {
             return Ok(Response::new(stream::iter(past).boxed()));

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use swarm_manager_server::Calls;
 use swarm_manager_server::call::user_rights;
-use swarm_manager_server::{Calls, Peer};
 use swarm_sys::file::remove_if_exists;
-use swarm_types::rights::Rights;
 use swarm_worker_runtime::executor::viewer_socket;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -28,8 +27,7 @@ pub(crate) fn open(
     match bind_local(&path, &settings.socket_group) {
         Ok(listener) => {
             let calls = user_rights::as_viewer(calls);
-            let daemon =
-                Arc::new(docker.reached_by(Peer::local(), calls.clone()).with_rights(Rights::viewer()));
+            let daemon = docker.for_viewers(calls.clone());
             parts.spawn(serve_local(listener, Arc::new(ArcSwap::from_pointee(calls)), daemon, stop));
         }
         Err(e) => {

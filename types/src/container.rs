@@ -3,6 +3,7 @@
 //! Files in reading order: `mount.rs`, `volume.rs`, `tmpfs.rs`, `setting.rs`, `signal.rs`, `health.rs`, `cdi.rs`,
 //! `security_label.rs`, `user_namespace.rs`.
 
+pub mod api_scope;
 mod capability;
 pub mod cdi;
 pub mod health;

@@ -74,6 +74,8 @@ pub struct NetworkSpec {
     pub options: BTreeMap<String, String>,
     /// Name of the [`NetworkConfig`] from which each node takes subnets and options; empty: those of this spec apply.
     pub config_from: String,
+    /// Options of the IPAM driver that a client of Docker's API has sent. They have no effect, as with Docker's default driver.
+    pub ipam_options: BTreeMap<String, String>,
 }
 
 /// Subnets and options of one node, for networks that refer to them with [`NetworkSpec::config_from`]
@@ -110,6 +112,7 @@ impl Default for NetworkSpec {
             mtu: 0,
             options: BTreeMap::new(),
             config_from: String::new(),
+            ipam_options: BTreeMap::new(),
         }
     }
 }

@@ -45,6 +45,8 @@ pub struct Service {
     pub is_unproven: bool,
     /// True if the previous spec was taken back before it had worked.
     pub is_previous_unproven: bool,
+    /// True if the last update came from a client of Docker's API and changed nothing.
+    pub is_repeated: bool,
     /// State of the release of its template. None if a manager before 0.5.0 has written the service.
     pub release: Option<Release>,
     /// Highest number of a stack deploy that has changed it, even if that was rolled back; 0: none, or unknown.
@@ -82,6 +84,12 @@ impl Service {
     /// Returns the spec to which a rollback returns.
     pub fn rollback_spec(&self) -> Option<&ServiceSpec> {
         self.previous_spec.as_deref().filter(|_| !self.is_previous_unproven)
+    }
+
+    /// True if Docker's API has the current spec as the previous one, because the last update has changed nothing. An update
+    /// that has not succeeded keeps the last spec that worked.
+    pub fn repeats_itself(&self) -> bool {
+        self.is_repeated && !self.is_unproven && self.pending.is_none()
     }
 
     /// True if the last change is a rollback that the managers began. After one by a user, the replaced spec is the previous one.
@@ -172,6 +180,14 @@ impl ServiceSpec {
     pub fn has_traefik_labels(&self) -> bool {
         let mut keys = self.annotations.labels.keys().chain(self.task.container.labels.keys());
         keys.any(|key| key.trim_start().to_ascii_lowercase().starts_with("traefik."))
+    }
+    /// True if the service has a domain or a published port.
+    pub fn is_exposed(&self) -> bool {
+        !self.domains.is_empty() || !self.endpoint.ports.is_empty()
+    }
+    /// True if nodes can call its tasks as an authentication service. They reach tasks on the ingress network.
+    pub fn can_authenticate(&self) -> bool {
+        self.is_exposed() || self.task.gateway
     }
     /// True if the tasks mount the volume of this name.
     pub fn uses_volume(&self, id: &ServiceId, name: &str) -> bool {

@@ -120,7 +120,7 @@ pub fn add_to_container(shown: &mut Value, id: &str, config: &[u8]) {
     for key in ["Labels", "ExposedPorts", "Volumes"] {
         let mut all = image[key].as_object().cloned().unwrap_or_default();
         all.extend(own[key].as_object().cloned().unwrap_or_default());
-        own[key] = all.into();
+        own[key] = if all.is_empty() && key == "Volumes" { own[key].take() } else { all.into() };
     }
     let words = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let name =

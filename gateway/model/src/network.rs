@@ -42,7 +42,7 @@ pub fn network(network: &Network, scope: &str) -> Value {
         "Driver": spec.driver.as_str(),
         "EnableIPv4": v4 || !v6,
         "EnableIPv6": v6,
-        "IPAM": {"Driver": "default", "Options": null, "Config": ipam},
+        "IPAM": {"Driver": "default", "Options": (!spec.ipam_options.is_empty()).then(|| labels(&spec.ipam_options)), "Config": ipam},
         "Internal": spec.internal,
         "Attachable": spec.attachable,
         "Ingress": spec.ingress,

@@ -1,4 +1,4 @@
-//! Paths of a container on its node, in `docker inspect`: the log and the network namespace.
+//! Paths of a container on its node, in `docker inspect`: the log, the network namespace and the files in `/etc`.
 
 use serde_json::Value;
 use swarm_types::id::TaskId;
@@ -9,6 +9,14 @@ pub fn locate(shown: &mut Value, id: TaskId, is_standalone: bool, state_dir: &st
     let pid = shown["State"]["Pid"].as_u64().filter(|pid| *pid > 0);
     if let Some(pid) = pid {
         shown["NetworkSettings"]["SandboxKey"] = format!("/proc/{pid}/ns/net").into();
+    }
+    for (field, file) in
+        [("ResolvConfPath", "resolv.conf"), ("HostnamePath", "hostname"), ("HostsPath", "hosts")]
+    {
+        // The folder of `EtcFiles` in `worker`, which is made for the first start.
+        if !is_standalone || shown["State"]["Status"] != "created" {
+            shown[field] = format!("{state_dir}/files/{id}/{file}").into();
+        }
     }
     let driver = shown["HostConfig"]["LogConfig"]["Type"].as_str().unwrap_or_default();
     if ["", "json-file", "local"].contains(&driver) && shown["State"]["Status"] != "created" {

@@ -6,9 +6,36 @@ use serde_json::{Map, Value, json};
 /// The image, which is stored with its digest also if the client has sent a tag.
 pub(crate) const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
 
+/// False has the same effect as no value.
+pub(crate) const INIT: &str = "/TaskTemplate/ContainerSpec/Init";
+
+/// Key of the fields that the client has left out, each with its default.
+const OMITTED: &str = "omitted";
+/// Names of the fields that Docker returns only if the client has sent them.
+const OPTIONAL: [&str; 16] = [
+    "BindOptions",
+    "Delay",
+    "EndpointSpec",
+    "Limits",
+    "Monitor",
+    "NonRecursive",
+    "Placement",
+    "Propagation",
+    "Reservations",
+    "Resources",
+    "RestartPolicy",
+    "SizeBytes",
+    "StopGracePeriod",
+    "TmpfsOptions",
+    "UpdateConfig",
+    "Window",
+];
+
 /// Fields that can have such values, as JSON pointers.
-const FIELDS: [&str; 18] = [
+const FIELDS: [&str; 20] = [
     IMAGE,
+    INIT,
+    "/TaskTemplate/ContainerSpec/DNSConfig",
     "/UpdateConfig/Delay",
     "/UpdateConfig/Monitor",
     "/UpdateConfig/MaxFailureRatio",
@@ -37,11 +64,55 @@ pub(crate) fn differences(sent: &Value, effective: &Value) -> String {
         // Docker omits these when they are empty.
         let is_omitted = field.contains("/Healthcheck/") && *value == 0
             || field.contains("/Capability") && *value == json!([]);
-        if !is_omitted && !is_same(value, known) {
+        // Only an empty one has no effect.
+        let has_effect = field.ends_with("/DNSConfig") && (*value != json!({}) || !known.is_null());
+        if !is_omitted && !has_effect && !is_same(value, known) {
             all.insert(field.to_owned(), json!([known, value]));
         }
     }
     if all.is_empty() { String::new() } else { Value::from(all).to_string() }
+}
+
+/// Adds the optional fields that `sent` lacks to the result of [`differences`], for [`omit`].
+pub(crate) fn note_omitted(differences: &mut String, sent: &Value, effective: &Value) {
+    let mut all = Map::new();
+    find_omitted("", sent, effective, &mut all);
+    if !all.is_empty() {
+        insert(differences, OMITTED, all.into());
+    }
+}
+
+fn find_omitted(at: &str, sent: &Value, effective: &Value, all: &mut Map<String, Value>) {
+    if let (Value::Array(sent), Value::Array(effective)) = (sent, effective) {
+        let pairs = sent.iter().zip(effective).enumerate();
+        pairs.for_each(|(n, (sent, effective))| find_omitted(&format!("{at}/{n}"), sent, effective, all));
+    }
+    let (Value::Object(sent), Value::Object(effective)) = (sent, effective) else { return };
+    // The keys of labels and options are the user's, and may be many.
+    for (name, value) in
+        effective.iter().filter(|(name, _)| !["Labels", "Options", "Sysctls"].contains(&name.as_str()))
+    {
+        match sent.iter().find(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_null()) {
+            Some((_, sent)) => find_omitted(&format!("{at}/{name}"), sent, value, all),
+            None if OPTIONAL.contains(&name.as_str()) => {
+                drop(all.insert(format!("{at}/{name}"), value.clone()))
+            }
+            None => {}
+        }
+    }
+}
+
+/// Removes the fields that a client has left out, unless the service has other values by now.
+pub(crate) fn omit(shown: &mut Value, differences: &str) {
+    let all: Value = serde_json::from_str(differences).unwrap_or_default();
+    for (field, default) in all[OMITTED].as_object().into_iter().flatten() {
+        if shown.pointer(field) == Some(default)
+            && let Some((parent, name)) = field.rsplit_once('/')
+            && let Some(Value::Object(parent)) = shown.pointer_mut(parent)
+        {
+            parent.shift_remove(name);
+        }
+    }
 }
 
 /// Adds an entry to the result of [`differences`].
@@ -83,6 +154,19 @@ fn put(object: &mut Value, field: &str, value: Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn omitted_fields_stay_away_until_they_get_another_value() {
+        let effective = json!({"UpdateConfig": {"Delay": 0}, "Mounts": [{"BindOptions": {}}], "Placement": {}, "Runtime": "x"});
+        let mut kept = String::new();
+        note_omitted(&mut kept, &json!({"placement": {}, "UpdateConfig": null, "Mounts": [{}]}), &effective);
+        let mut shown = effective.clone();
+        omit(&mut shown, &kept);
+        assert_eq!(shown, json!({"Mounts": [{}], "Placement": {}, "Runtime": "x"}));
+        let mut changed = json!({"UpdateConfig": {"Delay": 1}});
+        omit(&mut changed, &kept);
+        assert_eq!(changed["UpdateConfig"]["Delay"], 1);
+    }
 
     #[test]
     fn values_return_until_the_service_has_others() {

@@ -201,6 +201,28 @@ impl TaskContainer<'_> {
         all.into()
     }
 
+    /// Overwrites the fields of `HostConfig` that Docker fills in another way for a task.
+    fn show_task(&self, host: &mut Map<String, Value>) {
+        let mounts = self.task.spec.container.mounts.iter().map(container::mount).collect();
+        let fields = [
+            ("Binds", Value::Null),
+            ("Mounts", mounts),
+            ("PortBindings", bindings(self.task)),
+            ("Isolation", "default".into()),
+        ];
+        host.extend(fields.map(|(name, value)| (name.to_owned(), value)));
+        let is_empty =
+            |name: &str, value: &Value| name != "Ulimits" && value.as_array().is_some_and(Vec::is_empty);
+        host.iter_mut()
+            .filter(|(name, value)| is_empty(name, value))
+            .for_each(|(_, value)| *value = Value::Null);
+        if self.service.is_some_and(|service| crate::docker_service::has_init_off(&service.spec))
+            && !self.task.spec.container.init
+        {
+            host.insert("Init".into(), false.into());
+        }
+    }
+
     /// Returns `HostConfig` as the client sent it, with the changes of `docker update` since then.
     pub(crate) fn host_config(&self) -> Value {
         let (mut all, spec) = (host_defaults(), &self.task.spec);
@@ -224,7 +246,7 @@ impl TaskContainer<'_> {
             all.insert("Links".into(), Value::Null);
         }
         match self.standalone {
-            None => drop(all.insert("RestartPolicy".into(), json!({"Name": "", "MaximumRetryCount": 0}))),
+            None => self.show_task(&mut all),
             Some(own) => {
                 let restart = json!({"Name": own.restart, "MaximumRetryCount": own.max_restarts});
                 all.extend([

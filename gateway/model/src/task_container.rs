@@ -1,28 +1,23 @@
 //! JSON of a container for `docker ps` and `docker inspect`.
 
+mod network;
+
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
-use swarm_types::container::ContainerNetwork;
-use swarm_types::id::NetworkId;
 use swarm_types::meta::Labels;
+use swarm_types::network::Network;
 use swarm_types::network::endpoint::{Port, PublishMode};
-use swarm_types::network::node_network::{PRIORITY, has_names};
-use swarm_types::network::{Attachment, AttachmentSpec, Network};
 use swarm_types::node::Node;
 use swarm_types::service::Service;
-use swarm_types::standalone::{link_local, mac_address};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::text::human;
 use swarm_types::time::Timestamp;
 
 use crate::image::{command, volumes};
-use crate::inspect::{labels, object};
+use crate::inspect::object;
 use crate::mount_point::mounts;
-use crate::network::with_length;
-use crate::node_network::{mac, shown_id};
 use crate::standalone::Standalone;
 
 /// A container of a task or user, with the objects that its JSON refers to.
@@ -58,21 +53,7 @@ impl TaskContainer<'_> {
     /// Returns the labels of the spec and, for a task's container, the labels by which tools find the containers of a
     /// service.
     pub fn labels(&self) -> Labels {
-        let task = self.task;
-        let mut all = task.spec.container.labels.clone();
-        if self.standalone.is_some() {
-            return all;
-        }
-        let own = [
-            ("node.id", task.node.to_string()),
-            ("service.id", task.service.to_string()),
-            ("service.name", task.service_annotations.name.clone()),
-            ("task", String::new()),
-            ("task.id", task.id.to_string()),
-            ("task.name", task.full_name()),
-        ];
-        all.extend(own.map(|(key, value)| (format!("com.docker.swarm.{key}"), value)));
-        all
+        if self.standalone.is_some() { self.task.spec.container.labels.clone() } else { labels_of(self.task) }
     }
 
     /// Returns the container's entry in `docker ps`. `image_id` and `config` are those of its image; empty and null if the
@@ -92,7 +73,7 @@ impl TaskContainer<'_> {
             ("State", self.state().into()),
             ("Status", self.status(now).into()),
             ("HostConfig", object([("NetworkMode", self.network_mode().into())])),
-            ("NetworkSettings", object([("Networks", self.addresses())])),
+            ("NetworkSettings", object([("Networks", self.addresses(false))])),
             // Compose 2 finds the volumes of the container here that it replaces.
             ("Mounts", mounts(task, &volumes(config))),
         ])
@@ -129,15 +110,6 @@ impl TaskContainer<'_> {
         ports.into_iter().flat_map(|ports| ports.keys().cloned()).collect()
     }
 
-    /// True if the container is on the network with this name or id.
-    pub fn is_on(&self, network: &str) -> bool {
-        let places = self.addresses();
-        let mut places = places.as_object().into_iter().flatten();
-        places.any(|(name, place)| {
-            name == network || place["NetworkID"].as_str().is_some_and(|id| id.starts_with(network))
-        })
-    }
-
     /// Returns the published ports and, while the container runs, those that it or its image only exposes.
     fn shown_ports(&self, config: &Value) -> Value {
         let one = |port: &Port| {
@@ -163,142 +135,6 @@ impl TaskContainer<'_> {
         shown.into()
     }
 
-    fn addresses(&self) -> Value {
-        let mut out = Map::new();
-        let own = self.standalone.map(|_| self.own_places()).unwrap_or_default();
-        for attachment in self.task.attachments.iter().chain(&own) {
-            let network = self.networks.iter().find(|network| network.id == attachment.network);
-            let name = network.map_or(attachment.network.as_str(), |network| &network.spec.annotations.name);
-            let addrs = self.task.addrs_on(attachment);
-            let addr = |v4: bool| addrs.iter().find(|addr| addr.is_ipv4() == v4).map(ToString::to_string);
-            // Like Docker, returns no gateway while the container has no address.
-            let subnet = |v4: bool| {
-                let addr = addrs.iter().find(|addr| addr.is_ipv4() == v4)?;
-                network?.subnets.iter().find(|subnet| subnet.net.contains(addr))
-            };
-            let length = |v4| subnet(v4).map_or(0, |subnet| subnet.net.prefix_len());
-            let entry = json!({
-                "NetworkID": shown_id(attachment.network), "EndpointID": self.task.id.as_str(),
-                "MacAddress": self.mac(attachment.network, addrs),
-                "Gateway": subnet(true).map(|subnet| subnet.gateway.to_string()).unwrap_or_default(),
-                "IPAddress": addr(true).unwrap_or_default(), "IPPrefixLen": length(true),
-                "GlobalIPv6Address": addr(false).unwrap_or_default(), "GlobalIPv6PrefixLen": length(false),
-                "Aliases": attachment.aliases, "IPAMConfig": self.wanted_addresses(attachment.network),
-                "DriverOpts": self.driver_options(attachment.network),
-                "GwPriority": self.wanted_priority(attachment.network),
-                "Links": self.links(attachment.network),
-            });
-            out.insert(name.to_owned(), entry);
-        }
-        Value::Object(out)
-    }
-
-    /// Returns the container's entry in `docker network inspect`, or `None` if it has no address on the network. A
-    /// container that only leaves the node by the default bridge is not shown there, as in `docker inspect`.
-    pub fn endpoint(&self, network: &Network) -> Option<Value> {
-        let given = self.container.attachments.iter().find(|given| given.network == network.id)?;
-        let is_shown = || self.own_places().iter().any(|place| place.network == network.id);
-        if given.addrs.is_empty() || (self.standalone.is_some() && !is_shown()) {
-            return None;
-        }
-        Some(json!({
-            "Name": self.task.full_name(), "EndpointID": self.task.id.as_str(),
-            "MacAddress": self.mac(network.id, &given.addrs),
-            "IPv4Address": with_length(network, &given.addrs, true),
-            "IPv6Address": with_length(network, &given.addrs, false),
-        }))
-    }
-
-    /// Returns the MAC address on the network: the one that the user requested, else that of the node, which a container has
-    /// only while it runs.
-    fn mac(&self, network: NetworkId, addrs: &[IpAddr]) -> String {
-        let place = self.task.spec.networks.iter().find(|place| place.network == network);
-        let chosen = place.and_then(|place| mac_address::of(&place.options));
-        chosen.map_or_else(|| mac(network, addrs), mac_address::text)
-    }
-
-    /// Returns the addresses that the user requested on the network (`--ip`, `--link-local-ip`).
-    fn wanted_addresses(&self, network: NetworkId) -> Value {
-        let place = self.task.spec.networks.iter().find(|place| place.network == network);
-        let family = |addr: &IpAddr| if addr.is_ipv4() { "IPv4Address" } else { "IPv6Address" };
-        let addrs = place.into_iter().flat_map(|place| &place.addrs);
-        let mut addrs: Map<_, _> =
-            addrs.map(|addr| (family(addr).to_owned(), json!(addr.to_string()))).collect();
-        let link_local = place.map(|place| link_local::of(&place.options)).unwrap_or_default();
-        if !link_local.is_empty() {
-            addrs.insert("LinkLocalIPs".to_owned(), json!(link_local));
-        }
-        if addrs.is_empty() { Value::Null } else { addrs.into() }
-    }
-
-    /// Returns the links to other containers as `NAME:ALIAS`. Those of the default bridge are among the container's settings.
-    fn links(&self, network: NetworkId) -> Value {
-        let links = self.standalone.map(|own| own.links.as_slice()).unwrap_or_default();
-        match links.is_empty() || !has_names(network) {
-            true => Value::Null,
-            false => links.iter().map(|link| format!("{}:{}", link.name, link.alias)).collect(),
-        }
-    }
-
-    fn wanted_priority(&self, network: NetworkId) -> i64 {
-        let place = self.task.spec.networks.iter().find(|place| place.network == network);
-        place.and_then(|place| place.options.get(PRIORITY)?.parse().ok()).unwrap_or_default()
-    }
-
-    /// Returns the options that the user gave for the network.
-    fn driver_options(&self, network: NetworkId) -> Value {
-        let place = self.task.spec.networks.iter().find(|place| place.network == network);
-        let mut options = place.map(|place| place.options.clone()).unwrap_or_default();
-        options
-            .retain(|name, _| ![PRIORITY, mac_address::OPTION, link_local::OPTION].contains(&name.as_str()));
-        if options.is_empty() { Value::Null } else { labels(&options) }
-    }
-
-    /// Returns the networks requested by the user, whether the container runs or not, or else the predefined one.
-    fn own_places(&self) -> Vec<Attachment> {
-        let (given, wanted) = (&self.container.attachments, &self.task.spec.networks);
-        if wanted.is_empty() {
-            let own = match self.task.spec.container.network {
-                _ if self.task.spec.is_on_node_bridge() => "bridge",
-                ContainerNetwork::Bridge => "bridge",
-                ContainerNetwork::Host => "host",
-                ContainerNetwork::Loopback => "none",
-                ContainerNetwork::Container(_) => return Vec::new(),
-            };
-            let place = Attachment { network: NetworkId::new(own), addrs: Vec::new(), aliases: Vec::new() };
-            return if given.is_empty() { vec![place] } else { given.clone() };
-        }
-        let place = |wanted: &AttachmentSpec| {
-            let given = given.iter().find(|given| given.network == wanted.network);
-            let mut aliases = wanted.aliases.clone();
-            let short_id = self.container.container_id.get(..12).unwrap_or_default();
-            if !aliases.iter().any(|alias| alias == short_id) {
-                aliases.push(short_id.to_owned());
-            }
-            let addrs = given.map(|given| given.addrs.clone()).unwrap_or_default();
-            Attachment { network: wanted.network, addrs, aliases }
-        };
-        wanted.iter().map(place).collect()
-    }
-
-    /// Returns the name of the first network, in the format of Docker's `NetworkMode`.
-    pub(crate) fn network_mode(&self) -> String {
-        let spec = &self.task.spec;
-        if let ContainerNetwork::Container(id) = spec.container.network {
-            return format!("container:{id}");
-        }
-        let known = |id: NetworkId| self.networks.iter().find(|network| network.id == id);
-        match (self.standalone, spec.networks.first()) {
-            (Some(_), Some(first)) => {
-                let known = known(first.network);
-                known.map_or(first.network.as_str(), |network| &network.spec.annotations.name).to_owned()
-            }
-            (Some(_), None) if spec.container.network == ContainerNetwork::Host => "host".into(),
-            (Some(_), None) if spec.container.network == ContainerNetwork::Loopback => "none".into(),
-            _ => "default".into(),
-        }
-    }
-
     /// Returns the output of `docker inspect`.
     pub fn inspect(&self) -> Value {
         let mut shown = self.inspect_task();
@@ -310,8 +146,9 @@ impl TaskContainer<'_> {
         let networks = shown["NetworkSettings"]["Networks"].as_object();
         let first = networks.and_then(|all| all.values().next());
         // Clients written for a single network read its fields only here.
-        let first = first.cloned().unwrap_or_else(|| json!({"IPAddress": "", "IPPrefixLen": 0}));
-        for field in ["IPAddress", "IPPrefixLen", "Gateway", "MacAddress"] {
+        let first = first.cloned().unwrap_or_else(|| json!({"IPPrefixLen": 0, "GlobalIPv6PrefixLen": 0}));
+        let fields = ["IPAddress", "IPPrefixLen", "Gateway", "MacAddress", "EndpointID"];
+        for field in fields.into_iter().chain(["GlobalIPv6Address", "GlobalIPv6PrefixLen", "IPv6Gateway"]) {
             let value = &first[field];
             shown["NetworkSettings"][field] = if value.is_null() { "".into() } else { value.clone() };
         }
@@ -329,10 +166,14 @@ impl TaskContainer<'_> {
             "Image": spec.image, "Name": format!("/{}", task.full_name()), "RestartCount": 0,
             "Driver": "overlayfs", "GraphDriver": {"Name": "overlayfs", "Data": null}, "Platform": "linux",
             "MountLabel": security.mount_label, "ProcessLabel": security.process_label, "AppArmorProfile": security.apparmor_profile,
-            "HostConfig": self.host_config(), "LogPath": "",
+            "HostConfig": self.host_config(), "LogPath": "", "ResolvConfPath": "", "HostnamePath": "", "HostsPath": "", "ExecIDs": null,
             "Mounts": mounts(task, &[]),
             "Config": self.config(),
-            "NetworkSettings": {"Ports": self.port_map(), "Networks": self.addresses(), "SandboxKey": ""},
+            "NetworkSettings": {
+                "Ports": self.port_map(), "Networks": self.addresses(true), "SandboxKey": "", "Bridge": "", "HairpinMode": false,
+                "SandboxID": if self.container.pid == 0 { "" } else { task.id.as_str() }, "LinkLocalIPv6Address": "",
+                "LinkLocalIPv6PrefixLen": 0, "SecondaryIPAddresses": null, "SecondaryIPv6Addresses": null,
+            },
             "Node": {"ID": task.node.as_str(), "Name": self.node.map(Node::display_name)},
         })
     }
@@ -366,6 +207,24 @@ impl TaskContainer<'_> {
     }
 }
 
+/// Returns the labels of a task's container.
+pub fn labels_of(task: &Task) -> Labels {
+    let mut all = task.spec.container.labels.clone();
+    if task.is_standalone() {
+        return all;
+    }
+    let own = [
+        ("node.id", task.node.to_string()),
+        ("service.id", task.service.to_string()),
+        ("service.name", task.service_annotations.name.clone()),
+        ("task", String::new()),
+        ("task.id", task.id.to_string()),
+        ("task.name", task.full_name()),
+    ];
+    all.extend(own.map(|(key, value)| (format!("com.docker.swarm.{key}"), value)));
+    all
+}
+
 /// Removes the short id of the container from its aliases in the output of `inspect`, as Docker does since version 1.45 of
 /// its API. docker-compose 1 uses an older one, and expects the short id.
 pub fn without_short_id(shown: &mut Value) {
@@ -391,6 +250,7 @@ fn health_word(state: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::inspect::labels;
 
     #[test]
     fn the_status_has_dockers_times() {
@@ -424,7 +284,7 @@ mod tests {
         let expected = json!({
             "Id": "c1", "Names": [format!("/{}", task.full_name())], "Image": "", "ImageID": "sha256:1", "Command": "",
             "Created": 0, "Ports": [], "Labels": labels(&shown.labels()), "State": "created", "Status": "Created",
-            "HostConfig": {"NetworkMode": "default"}, "NetworkSettings": {"Networks": {}}, "Mounts": [],
+            "HostConfig": {"NetworkMode": "none"}, "NetworkSettings": {"Networks": shown.addresses(false)}, "Mounts": [],
         });
         assert_eq!(shown.summary(Timestamp(0), "sha256:1", &Value::Null).to_string(), expected.to_string());
     }

@@ -1,5 +1,7 @@
 //! Containers: those of tasks on all nodes, and the standalone ones of this node.
 
+pub(super) mod of_task;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +32,8 @@ use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
 use crate::reply::{self, Reply};
 
-/// Time limit for the node's answer about a container's image. Without an answer, `inspect` lacks the image's settings.
-const IMAGE_PATIENCE: Duration = Duration::from_secs(2);
+/// Time limit for a node's description of a container or its image. Without it, `inspect` shows what the managers know.
+const NODE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A container of a task, or a standalone one of this node.
 #[derive(Debug, Clone)]
@@ -68,14 +70,6 @@ impl Found {
     fn is_up(&self) -> bool {
         self.is_running() || self.standalone.as_ref().is_some_and(|own| own.state == "restarting")
     }
-
-    fn of_task(mut task: Task, is_manager: bool) -> Option<Found> {
-        let container =
-            task.status.container.take().filter(|container| !container.container_id.is_empty())?;
-        task.status.container = Some(container.clone());
-        let route = if is_manager { task.node } else { NodeId::default() };
-        Some(Found { task, container, standalone: None, route })
-    }
 }
 
 /// Returns all containers that this node knows, newest first. A manager knows the tasks of all nodes.
@@ -83,19 +77,14 @@ pub(super) async fn all(daemon: &Daemon, is_manager: bool) -> Outcome<Vec<Found>
     // Read first: a restart that ends meanwhile shows in the states.
     let restarts = daemon.restarts.now();
     let own = async {
-        let request = v1::ListContainersRequest { without_tasks: is_manager };
-        let listed = daemon.standalone().list_containers(request).await;
-        Outcome::Ok(listed?.into_inner())
+        let listed =
+            daemon.standalone().list_containers(v1::ListContainersRequest { without_tasks: true }).await;
+        Outcome::Ok(listed?.into_inner().containers)
     };
-    let of_cluster = async { if is_manager { super::task::stored(daemon).await } else { Ok(Vec::new()) } };
-    let (own, of_cluster) = tokio::try_join!(own, of_cluster)?;
-    let containers = own.containers.into_iter().map(|container| Found::standalone(container, &restarts));
-    let mut found = containers.collect::<Outcome<Vec<Found>>>()?;
-    let tasks: Vec<Task> = match is_manager {
-        true => of_cluster,
-        false => read(own.tasks)?,
-    };
-    found.extend(tasks.into_iter().filter_map(|task| Found::of_task(task, is_manager)));
+    let (own, mut found) = tokio::try_join!(own, of_task::all(daemon, is_manager))?;
+    for container in own {
+        found.push(Found::standalone(container, &restarts)?);
+    }
     found.sort_by_key(|found| std::cmp::Reverse((found.task.meta.created_at, found.task.id)));
     Ok(found)
 }
@@ -161,8 +150,10 @@ impl Surroundings {
     /// same time, because each waits for the leader.
     async fn read(daemon: &Daemon, of_cluster: bool) -> Outcome<Surroundings> {
         let own = super::network::of_node(daemon);
-        if !of_cluster {
-            return Ok(Surroundings { nodes: Vec::new(), services: Vec::new(), networks: own.await? });
+        if !of_cluster || daemon.has_node_scope {
+            let (mut networks, joined) = tokio::try_join!(own, super::network::joined(daemon))?;
+            networks.extend(joined);
+            return Ok(Surroundings { nodes: Vec::new(), services: Vec::new(), networks });
         }
         let (stored, services) = (super::network::stored(daemon), super::service::stored(daemon));
         let (mut networks, stored, services) = tokio::try_join!(own, stored, services)?;
@@ -197,13 +188,18 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
         "" | "0" | "-1" => usize::MAX,
         text => text.parse().map_err(|_| Problem::invalid(format!("limit: `{text}` is not a number")))?,
     };
-    let is_manager = daemon.info().await?.is_manager;
+    let info = daemon.info().await?;
+    let is_manager = info.is_manager;
     let around = Surroundings::read(daemon, is_manager);
     // The entries of a list have nothing of their nodes.
     let nodes = nodes(daemon, is_manager && filters.has("node"));
     let (all, around, nodes, known) =
         tokio::join!(all(daemon, is_manager), around, nodes, own_images(daemon));
-    let (all, mut around) = (all?, around?);
+    let (mut all, mut around) = (all?, around?);
+    if call.is_on("all") || limit != usize::MAX || filters.has("status") || filters.has("exited") {
+        // Only its node knows whether an exited container has been removed.
+        of_task::describe(daemon, &mut all, |found| !found.is_running(), of_task::LIST_LIMIT).await?;
+    }
     around.nodes = nodes?;
     // Without the images, only their ids and their parts of the commands lack.
     let known = if filters.has("ancestor") { known? } else { known.unwrap_or_default() };
@@ -218,6 +214,12 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     });
     let shown: Vec<TaskContainer<'_>> = shown.take(limit).map(|(_, container)| container).collect();
     let mut out = summaries(daemon, &shown, &known).await;
+    let is_here = |container: &TaskContainer<'_>| {
+        container.standalone.is_some() || container.task.node.as_str() == info.node_id
+    };
+    for (out, _) in out.iter_mut().zip(&shown).filter(|(_, container)| is_here(container)) {
+        locate_volumes(&mut out["Mounts"], &info.state_dir);
+    }
     if call.is_on("size") {
         let written = sizes(daemon).await?;
         for (out, container) in out.iter_mut().zip(&shown) {
@@ -315,7 +317,7 @@ pub(super) async fn with_sizes(
 }
 
 pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
-    let found = find(daemon, id).await?;
+    let found = of_task::described(daemon, find(daemon, id).await?).await?;
     let mut shown = shown(daemon, &found).await?;
     if call.is_on("size") {
         add_sizes(&mut shown, &found.task, &sizes(daemon).await?, &own_images(daemon).await?);
@@ -349,7 +351,7 @@ pub(super) async fn shown(daemon: &Daemon, found: &Found) -> Outcome<Value> {
     Ok(shown)
 }
 
-/// Returns the image of a container from its node, or `None` if the node does not answer within [`IMAGE_PATIENCE`].
+/// Returns the image of a container from its node, or `None` if the node does not answer within [`NODE_LIMIT`].
 pub(super) async fn image_of(daemon: &Daemon, found: &Found) -> Option<v1::GetImageResponse> {
     let request = v1::GetImageRequest { image: found.task.spec.container.image.clone() };
     let answer = async {
@@ -358,5 +360,5 @@ pub(super) async fn image_of(daemon: &Daemon, found: &Found) -> Option<v1::GetIm
             node => daemon.node(node).ok()?.get_image(request).await.ok(),
         }
     };
-    Some(tokio::time::timeout(IMAGE_PATIENCE, answer).await.ok()??.into_inner())
+    Some(tokio::time::timeout(NODE_LIMIT, answer).await.ok()??.into_inner())
 }

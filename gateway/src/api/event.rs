@@ -1,5 +1,7 @@
 //! `docker events`: streams events of the cluster and this node.
 
+mod of_task;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -9,11 +11,12 @@ use serde_json::{Value, json};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::image_reference::{is_like, is_same};
 use swarm_gateway_model::node_network::shown_id;
-use swarm_gateway_model::standalone;
+use swarm_gateway_model::{standalone, task_container};
 use swarm_proto::v1;
 use tokio_stream::wrappers::BroadcastStream;
 use tonic::Status;
 
+use self::of_task::TaskEvents;
 use super::log::seconds;
 use super::until::Until;
 use crate::call::Call;
@@ -32,10 +35,12 @@ type Past = Vec<(Scope, v1::ClusterEvent)>;
 pub(crate) async fn stream(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let filters = call.filters()?;
     let until = Until::of(daemon, call)?;
-    let since_ms = Some(seconds(call.text("since"))?).filter(|since| *since > 0);
+    // The daemon takes 0 for "no past events".
+    let since_ms = Some(seconds(call.text("since"))?.max(1)).filter(|_| !call.text("since").is_empty());
     let (mut past, mut new) = of_node(daemon, since_ms, until.may_follow()).await?;
-    if daemon.info().await?.is_manager {
-        let (of_cluster, next) = of_cluster(daemon, since_ms, until.may_follow()).await?;
+    let info = daemon.info().await?;
+    if info.is_manager {
+        let (of_cluster, next) = of_cluster(daemon, &info.node_id, since_ms, until.may_follow()).await?;
         past.extend(of_cluster);
         new = futures::stream::select(next, new).boxed();
     }
@@ -55,21 +60,37 @@ pub(crate) async fn stream(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
 }
 
 /// Returns the events of the cluster: those since a time, if the client requests any, and new ones if `follow` is set.
-async fn of_cluster(daemon: &Daemon, since_ms: Option<u64>, follow: bool) -> Outcome<(Past, Events)> {
+async fn of_cluster(
+    daemon: &Daemon,
+    node: &str,
+    since_ms: Option<u64>,
+    follow: bool,
+) -> Outcome<(Past, Events)> {
     let now_ms = daemon.now().as_millis();
-    let mut past: Past = Vec::new();
+    let (without_tasks, mut tasks) = (daemon.has_node_scope, TaskEvents::new(daemon, node));
+    let (mut past, mut after) = (Vec::new(), None);
     if let Some(since_ms) = since_ms {
-        let request = v1::EventsRequest { since_ms, ..Default::default() };
-        past = cluster_events(daemon, request).await?.try_collect().await?;
+        let request = v1::EventsRequest { since_ms, without_tasks, ..Default::default() };
+        let mut events = cluster_events(daemon, request).await?;
+        while let Some((scope, event)) = events.try_next().await? {
+            after = event.position;
+            past.extend(tasks.translate(event).await.map(|event| (scope, event)));
+        }
     }
     if !follow {
         return Ok((past, futures::stream::empty().boxed()));
     }
-    let after = past.last().and_then(|(_, event)| event.position);
     let since_ms = if after.is_some() { 0 } else { now_ms };
-    let new =
-        cluster_events(daemon, v1::EventsRequest { since_ms, after, follow, without_tasks: false }).await?;
-    Ok((past, new))
+    let mut events =
+        cluster_events(daemon, v1::EventsRequest { since_ms, after, follow, without_tasks }).await?;
+    let new = async_stream::try_stream! {
+        while let Some((scope, event)) = events.try_next().await? {
+            if let Some(event) = tasks.translate(event).await {
+                yield (scope, event);
+            }
+        }
+    };
+    Ok((past, new.boxed()))
 }
 
 async fn cluster_events(daemon: &Daemon, request: v1::EventsRequest) -> Outcome<Events> {
@@ -87,7 +108,7 @@ async fn cluster_events(daemon: &Daemon, request: v1::EventsRequest) -> Outcome<
     Ok(messages.filter_map(event).boxed())
 }
 
-/// Returns the events of this node's images, networks and standalone containers: those since a time that it still has, if
+/// Returns the events of this node's images, networks and containers: those since a time that it still has, if
 /// the client requests any, and new ones if `follow` is set.
 async fn of_node(daemon: &Daemon, since_ms: Option<u64>, follow: bool) -> Outcome<(Past, Events)> {
     let mut past = Vec::new();
@@ -169,14 +190,17 @@ fn of_network(event: v1::ContainerEvent) -> v1::ClusterEvent {
 }
 
 fn of_container(event: v1::ContainerEvent) -> Option<v1::ClusterEvent> {
-    let (task, _) = standalone::read(event.container.clone()?).ok()?;
-    let spec = &task.spec.container;
-    let mut attributes = spec.labels.clone();
-    attributes.insert("name".into(), task.service_annotations.name.clone());
-    attributes.insert("image".into(), spec.image.clone());
+    let (task, own) = standalone::read(event.container.clone()?).ok()?;
+    let mut attributes = task_container::labels_of(&task);
+    attributes.insert("name".into(), task.full_name());
+    attributes.insert("image".into(), task.spec.container.image.clone());
     if event.action == "die" {
         let exit_code = task.status.container.map(|container| container.exit_code).unwrap_or_default();
         attributes.insert("exitCode".into(), exit_code.to_string());
+        attributes.insert("execDuration".into(), own.finished.since(own.started).as_secs().to_string());
+    }
+    if event.signal != 0 {
+        attributes.insert("signal".into(), event.signal.to_string());
     }
     Some(v1::ClusterEvent {
         at_ms: event.at_ms,
@@ -188,19 +212,8 @@ fn of_container(event: v1::ContainerEvent) -> Option<v1::ClusterEvent> {
     })
 }
 
-/// Returns the kind and action of an event in Docker's terms. A task appears as its container.
-fn shown(event: &v1::ClusterEvent) -> (&str, &str) {
-    match (event.r#type.as_str(), event.action.as_str()) {
-        ("task", "running") => ("container", "start"),
-        ("task", "complete" | "failed" | "shutdown") => ("container", "die"),
-        ("task", "remove") => ("container", "destroy"),
-        ("task", action) => ("container", action),
-        other => other,
-    }
-}
-
 fn fits(filters: &Filters, scope: Scope, event: &v1::ClusterEvent) -> bool {
-    let (kind, action) = shown(event);
+    let (kind, action) = (event.r#type.as_str(), event.action.as_str());
     let attribute = |name: &str| event.attributes.get(name).map(String::as_str).unwrap_or_default();
     let labels = event.attributes.clone().into_iter().collect();
     // Matches the beginning of an id or a name.
@@ -225,7 +238,7 @@ fn fits(filters: &Filters, scope: Scope, event: &v1::ClusterEvent) -> bool {
 }
 
 fn object(scope: Scope, event: &v1::ClusterEvent) -> Value {
-    let (kind, action) = shown(event);
+    let (kind, action) = (event.r#type.as_str(), event.action.as_str());
     let mut out = json!({
         "Type": kind, "Action": action, "Actor": {"ID": event.id, "Attributes": event.attributes},
         "scope": scope, "time": event.at_ms / 1000, "timeNano": event.at_ms.saturating_mul(1_000_000),
@@ -234,6 +247,7 @@ fn object(scope: Scope, event: &v1::ClusterEvent) -> Value {
         // Fields of the API before version 1.22, which some clients still read.
         out["id"] = event.id.clone().into();
         out["status"] = action.into();
+        out["from"] = event.attributes.get("image").map(String::as_str).into();
     }
     out
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use swarm_gateway_model::log_details;
 use swarm_proto::v1;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
@@ -25,7 +25,6 @@ struct Style {
     /// False for the output of a terminal, which has no frames.
     framed: bool,
     timestamps: bool,
-    details: bool,
 }
 
 pub(crate) async fn of_service(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
@@ -33,13 +32,45 @@ pub(crate) async fn of_service(daemon: &Daemon, call: &Call, id: &str) -> Outcom
     let entry = sent(daemon.control().get_service(request).await?.into_inner().entry)?;
     let service = Service::try_from(sent(entry.service)?)?;
     let request = v1::LogsRequest { services: vec![service.id.to_string()], ..v1::LogsRequest::default() };
-    stream(daemon, call, request, service.spec.task.container.tty).await
+    let tasks = match call.is_on("details") {
+        true => super::task::of_service(daemon, service.id.as_str()).await?,
+        false => Vec::new(),
+    };
+    let details = tasks.iter().map(|task| (task.id.to_string(), log_details::of_task(task))).collect();
+    // Tasks that start later are described by the service's current spec.
+    let later = Task { service: service.id, spec: service.spec.task.clone(), ..Task::default() };
+    let details = Details::OfTasks(details, Box::new(later));
+    stream(daemon, call, request, service.spec.task.container.tty, details).await
 }
 
 pub(crate) async fn of_task(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
     let task = super::task::get(daemon, id).await?;
+    by_managers(daemon, call, &task, log_details::of_task(&task)).await
+}
+
+async fn by_managers(daemon: &Daemon, call: &Call, task: &Task, details: String) -> Outcome<Reply> {
     let request = v1::LogsRequest { tasks: vec![task.id.to_string()], ..v1::LogsRequest::default() };
-    stream(daemon, call, request, task.spec.container.tty).await
+    stream(daemon, call, request, task.spec.container.tty, Details::Same(details)).await
+}
+
+/// The attributes before each line with `details`.
+enum Details {
+    Same(String),
+    /// Those of each known task by its id, and a template for other tasks.
+    OfTasks(BTreeMap<String, String>, Box<Task>),
+}
+
+impl Details {
+    fn of(&mut self, line: &v1::LogLine) -> &str {
+        match self {
+            Details::Same(text) => text,
+            Details::OfTasks(known, template) => known.entry(line.task_id.clone()).or_insert_with(|| {
+                let (id, node) =
+                    (line.task_id.parse().unwrap_or_default(), line.node_id.parse().unwrap_or_default());
+                log_details::of_task(&Task { id, node, ..Task::clone(template) })
+            }),
+        }
+    }
 }
 
 pub(crate) async fn of_container(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
@@ -50,7 +81,7 @@ pub(crate) async fn of_container(daemon: &Daemon, call: &Call, id: &str) -> Outc
     if found.route.is_empty() {
         return of_own(daemon, call, &found.task).await;
     }
-    of_task(daemon, call, found.task.id.as_str()).await
+    by_managers(daemon, call, &found.task, log_details::of_container(&found.task)).await
 }
 
 /// Returns the output so far of a container, for clients that attach to it. Ends early if it cannot be read.
@@ -64,28 +95,29 @@ pub(super) async fn so_far(
     if !stdout && !stderr {
         return Ok(futures::stream::empty().boxed());
     }
-    let style = Style { framed, timestamps: false, details: false };
+    let style = Style { framed, timestamps: false };
     let options = v1::LogOptions { tail: -1, stdout, stderr, ..v1::LogOptions::default() };
     let request = v1::ReadLogRequest { task_id: found.task.id.to_string(), options: Some(options) };
     let lines = daemon.node(found.route.as_str())?.read_log(request).await?.into_inner();
     // The stream ends at the first error.
     let lines = lines.take_while(|line| std::future::ready(line.is_ok()));
     let lines =
-        lines.filter_map(move |line| std::future::ready(line.ok().map(|line| write(&line, "", style))));
+        lines.filter_map(move |line| std::future::ready(line.ok().map(|line| write(&line, None, style))));
     Ok(lines.boxed())
 }
 
-/// Returns the log of a standalone container of this node.
+/// Returns the log of a container of this node.
 async fn of_own(daemon: &Daemon, call: &Call, task: &Task) -> Outcome<Reply> {
     let tty = task.spec.container.tty;
-    let style = Style { framed: !tty, timestamps: call.is_on("timestamps"), details: false };
+    let style = Style { framed: !tty, timestamps: call.is_on("timestamps") };
+    let details = call.is_on("details").then(|| log_details::of_container(task));
     let until = Until::of(daemon, call)?;
     let request = v1::ReadLogRequest { task_id: task.id.to_string(), options: Some(options(call, until)?) };
     let lines = daemon.own_node().read_log(request).await?.into_inner();
     let lines = lines.filter_map(move |line| {
         std::future::ready(match line {
             Ok(line) if until.is_before(line.at_ns / 1_000_000) => None,
-            Ok(line) => Some(Ok(write(&line, "", style))),
+            Ok(line) => Some(Ok(write(&line, details.as_deref(), style))),
             Err(e) => Some(Err(Broken::from(e.message().to_owned()))),
         })
     });
@@ -96,12 +128,18 @@ fn kind(tty: bool) -> &'static str {
     if tty { "application/vnd.docker.raw-stream" } else { "application/vnd.docker.multiplexed-stream" }
 }
 
-async fn stream(daemon: &Daemon, call: &Call, request: v1::LogsRequest, tty: bool) -> Outcome<Reply> {
+async fn stream(
+    daemon: &Daemon,
+    call: &Call,
+    request: v1::LogsRequest,
+    tty: bool,
+    details: Details,
+) -> Outcome<Reply> {
     let until = Until::of(daemon, call)?;
     let options = options(call, until)?;
-    let style = Style { framed: !tty, timestamps: call.is_on("timestamps"), details: call.is_on("details") };
+    let style = Style { framed: !tty, timestamps: call.is_on("timestamps") };
     let request = v1::LogsRequest { options: Some(options), ..request };
-    let services = service_of_task(daemon, style.details).await?;
+    let mut details = call.is_on("details").then_some(details);
     let mut messages = daemon.control().logs(request).await?.into_inner();
     let lines = async_stream::stream! {
         let mut warnings = Vec::new();
@@ -110,8 +148,7 @@ async fn stream(daemon: &Daemon, call: &Call, request: v1::LogsRequest, tty: boo
                 Ok(Some(v1::LogsMessage { message: Some(v1::logs_message::Message::Line(line)) }))
                     if !until.is_before(line.at_ns / 1_000_000) =>
                 {
-                    let service = services.get(&line.task_id).map(String::as_str).unwrap_or_default();
-                    yield Ok(write(&line, service, style));
+                    yield Ok(write(&line, details.as_mut().map(|details| details.of(&line)), style));
                 }
                 Ok(Some(v1::LogsMessage { message: Some(v1::logs_message::Message::Warning(text)) })) => {
                     warnings.push(text);
@@ -133,15 +170,6 @@ async fn stream(daemon: &Daemon, call: &Call, request: v1::LogsRequest, tty: boo
     Ok(reply::stream(kind(tty), lines.take_until(until.reached())))
 }
 
-/// Returns the service id of each task, for log lines with details. Empty unless `wanted`.
-async fn service_of_task(daemon: &Daemon, wanted: bool) -> Outcome<BTreeMap<String, String>> {
-    if !wanted {
-        return Ok(BTreeMap::new());
-    }
-    let tasks = super::task::stored(daemon).await?;
-    Ok(tasks.iter().map(|task| (task.id.to_string(), task.service.to_string())).collect())
-}
-
 fn options(call: &Call, until: Until) -> Outcome<v1::LogOptions> {
     let (stdout, stderr) = (call.is_on("stdout"), call.is_on("stderr"));
     if !stdout && !stderr {
@@ -157,8 +185,14 @@ fn options(call: &Call, until: Until) -> Outcome<v1::LogOptions> {
     Ok(v1::LogOptions { tail, since_ms, follow: call.is_on("follow") && until.may_follow(), stdout, stderr })
 }
 
-/// Converts `SECONDS[.NANOSECONDS]` since 1970 to milliseconds.
+/// Converts `SECONDS[.NANOSECONDS]` since 1970 to milliseconds; an earlier time to 0.
 pub(super) fn seconds(text: &str) -> Outcome<u64> {
+    // Go's zero time is in the year 1.
+    if let Some(positive) =
+        text.strip_prefix('-').filter(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+    {
+        return seconds(positive).map(|_| 0);
+    }
     let (whole, part) = text.split_once('.').unwrap_or((text, ""));
     let millis: String = part.chars().chain("000".chars()).take(3).collect();
     let number = |text: &str| if text.is_empty() { Some(0) } else { text.parse::<u64>().ok() };
@@ -167,17 +201,14 @@ pub(super) fn seconds(text: &str) -> Outcome<u64> {
     both.ok_or_else(|| Problem::invalid(format!("`{text}` is not a Unix timestamp")))
 }
 
-fn write(line: &v1::LogLine, service: &str, style: Style) -> Bytes {
+fn write(line: &v1::LogLine, details: Option<&str>, style: Style) -> Bytes {
     let mut text = BytesMut::with_capacity(line.data.len() + 160);
     if style.timestamps {
         text.put(nanoseconds(line.at_ns).as_bytes());
         text.put_u8(b' ');
     }
-    if style.details {
-        let ids = [("node", line.node_id.as_str()), ("service", service), ("task", line.task_id.as_str())];
-        let encoded = |id| utf8_percent_encode(id, NON_ALPHANUMERIC);
-        let all = ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={}", encoded(id)));
-        text.put(all.join(",").as_bytes());
+    if let Some(details) = details {
+        text.put(details.as_bytes());
         text.put_u8(b' ');
     }
     text.put(line.data.as_ref());
@@ -234,18 +265,21 @@ mod tests {
 
     #[test]
     fn lines_are_as_dockers() {
-        let plain = Style { framed: true, timestamps: false, details: false };
-        assert_eq!(&*write(&line(), "", plain), b"\x02\0\0\0\0\0\0\x06hello\n");
-        let full = Style { framed: false, timestamps: true, details: true };
+        let plain = Style { framed: true, timestamps: false };
+        assert_eq!(&*write(&line(), None, plain), b"\x02\0\0\0\0\0\0\x06hello\n");
+        let full = Style { framed: false, timestamps: true };
+        let template = Task { service: "s1".into(), ..Task::default() };
+        let mut details = Details::OfTasks(BTreeMap::new(), Box::new(template));
         let text = "2023-11-14T22:13:20.000000042Z com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,\
                     com.docker.swarm.task.id=t1 hello\n";
-        assert_eq!(String::from_utf8_lossy(&write(&line(), "s1", full)), text);
+        assert_eq!(String::from_utf8_lossy(&write(&line(), Some(details.of(&line())), full)), text);
     }
 
     #[test]
     fn times_are_read() {
         assert_eq!(seconds("12.034500000"), Ok(12_034));
         assert_eq!(seconds(""), Ok(0));
-        assert!(seconds("yesterday").is_err());
+        assert_eq!(seconds("-62135596800.000000000"), Ok(0));
+        assert!(["yesterday", "-", "--1", "-1x"].iter().all(|text| seconds(text).is_err()));
     }
 }

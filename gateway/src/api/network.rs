@@ -8,7 +8,7 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 use swarm_gateway_model::filter::network::{Listed, NetworkFilter, is_used, may_prune};
 use swarm_gateway_model::filter::prune::PruneFilter;
-use swarm_gateway_model::node_network::shown_id;
+use swarm_gateway_model::node_network::{beginning, shown_id};
 use swarm_gateway_model::request::network::Wanted;
 use swarm_gateway_model::{network as shown, request};
 use swarm_proto::v1;
@@ -19,7 +19,7 @@ use swarm_types::node::Node;
 use swarm_types::valid::PREDEFINED;
 use tonic::Code;
 
-pub(super) use known::{Known, find, missing, of_node, stored, unfit_for_services};
+pub(super) use known::{Known, find, joined, missing, of_node, stored, unfit_for_services};
 
 use super::all;
 use super::container::on_network;
@@ -47,11 +47,8 @@ fn plain(name: &str) -> Option<Value> {
 pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let filter = NetworkFilter::new(call.filters()?)?;
     let own = of_node(daemon).await?;
-    // Only managers know the cluster's networks.
-    let networks = match daemon.info().await?.is_manager {
-        true => stored(daemon).await?,
-        false => Vec::new(),
-    };
+    let is_manager = daemon.info().await?.is_manager;
+    let networks = if is_manager { stored(daemon).await? } else { joined(daemon).await? };
     let containers =
         if filter.needs_use() { super::container::all(daemon, false).await? } else { Vec::new() };
     let predefined = PLAIN.iter().filter(|name| filter.fits(&Listed::predefined(name)));
@@ -66,7 +63,9 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     }
     for network in &networks {
         let mut listed = Listed::new(network, SWARM);
-        if filter.needs_use() && filter.fits(&listed) {
+        if !is_manager {
+            listed.is_used = Some(true);
+        } else if filter.needs_use() && filter.fits(&listed) {
             let request = v1::GetNetworkRequest { reference: network.id.to_string() };
             let on = daemon.control().get_network(request).await?.into_inner();
             listed.is_used = Some(is_used(network, on)?);
@@ -92,6 +91,9 @@ pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
             return Ok(reply::json(&out));
         }
         None => {
+            if let Some(out) = inspect_joined(daemon, id, scope).await? {
+                return Ok(reply::json(&out));
+            }
             // Docker's client looks for a service's network in this scope. With status 404 it would not print the reason.
             let unfit = if scope == SWARM { unfit_for_services(daemon, id).await? } else { None };
             return Err(unfit.map_or_else(|| missing(id), Problem::invalid));
@@ -105,12 +107,29 @@ pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
     if let Value::Object(tasks) = shown::task_containers(&network, &tasks) {
         containers.extend(tasks);
     }
+    if daemon.has_node_scope {
+        containers.clear();
+    }
+    containers.extend(own);
     out["Containers"] = containers.into();
     out["Peers"] = shown::peers(&nodes);
     if call.is_on("verbose") {
         out["Services"] = shown::services(&network, &all(answer.services)?, &tasks, &nodes);
     }
     Ok(reply::json(&out))
+}
+
+/// Returns a network of the cluster as a worker that is on it knows it.
+async fn inspect_joined(daemon: &Daemon, reference: &str, scope: &str) -> Outcome<Option<Value>> {
+    if !matches!(scope, "" | SWARM) || daemon.info().await?.is_manager {
+        return Ok(None);
+    }
+    let all = joined(daemon).await?;
+    let found = all.iter().find(|one| one.id.as_str() == reference || one.spec.annotations.name == reference);
+    let Some(network) = found.or(beginning(&all, reference)?) else { return Ok(None) };
+    let mut out = shown::network(network, SWARM);
+    out["Containers"] = on_network(&super::container::all(daemon, false).await?, network).into();
+    Ok(Some(out))
 }
 
 pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
@@ -133,7 +152,13 @@ pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
         daemon.local().put_network_config(request).await?;
         return Ok(reply::created(&json!({"Id": name, "Warning": ""})));
     }
-    let created = create_now(daemon, &spec, is_of_node).await?;
+    let created = create_now(daemon, &spec, is_of_node).await.map_err(|mut problem| {
+        // Clients look for Docker's words.
+        problem.message = problem
+            .message
+            .replace(&format!("network {name} already"), &format!("network with name {name} already"));
+        problem
+    })?;
     let id = shown_id(created.network_id.as_str().into());
     Ok(reply::created(&json!({"Id": id, "Warning": created.warnings.join("\n")})))
 }

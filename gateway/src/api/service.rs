@@ -4,7 +4,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_gateway_model::filter::service::ServiceFilter;
 use swarm_gateway_model::request::service_image::{Change, change};
-use swarm_gateway_model::{inspect as shown, name, request};
+use swarm_gateway_model::{docker_service, name, request};
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::network::Network;
@@ -15,6 +15,9 @@ use crate::call::Call;
 use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
 use crate::reply::{self, Reply};
+
+const NOTHING_TO_UNDO: &str = "the last update changed nothing, so this rollback changes nothing either: `swarmctl service \
+     rollback` returns to the spec before the last change";
 
 async fn get(daemon: &Daemon, reference: &str) -> Outcome<v1::ServiceEntry> {
     let request = v1::GetServiceRequest { reference: reference.to_owned() };
@@ -32,29 +35,12 @@ struct Parts {
 
 fn object(entry: v1::ServiceEntry, networks: &[Network], parts: Parts) -> Outcome<(Service, Value)> {
     let service = Service::try_from(sent(entry.service)?)?;
-    let mut value = shown::service(&service, networks);
-    if service.spec.rollback.is_none()
-        && !parts.defaults
-        && let Some(spec) = value["Spec"].as_object_mut()
-    {
-        spec.remove("RollbackConfig");
-    }
-    for spec in ["Spec", "PreviousSpec"] {
-        let placement = value.pointer_mut(&format!("/{spec}/TaskTemplate/Placement"));
-        if let Some(placement) = placement.and_then(Value::as_object_mut) {
-            // Docker omits these fields, and clients compare them with what they have sent.
-            placement.retain(|_, value| *value != 0 && value.as_array().is_none_or(|list| !list.is_empty()));
-        }
-    }
+    let mut value = docker_service::service(&service, networks, parts.defaults);
     if parts.status {
         value["ServiceStatus"] = json!({
             "RunningTasks": entry.running_tasks, "DesiredTasks": entry.desired_tasks,
             "CompletedTasks": entry.completed_tasks,
         });
-    }
-    if service.spec.mode.is_job() {
-        let begun = service.meta.updated_at.to_string();
-        value["JobStatus"] = json!({"JobIteration": {"Index": service.spec_version}, "LastExecution": begun});
     }
     Ok((service, value))
 }
@@ -130,7 +116,16 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
     // Together they need one round of messages between the managers.
     let (entry, networks) = tokio::join!(get(daemon, id), networks_for(daemon, &body));
     let stored = Service::try_from(sent(entry?.service)?)?;
+    // As in Docker, a rollback undoes the last update, even if that has changed nothing.
+    let is_idle = rollback && stored.repeats_itself();
+    let rollback = rollback && !is_idle;
     let spec = match rollback {
+        _ if is_idle => {
+            own_warnings.push(NOTHING_TO_UNDO.into());
+            let mut spec = stored.spec.clone();
+            request::service::number(&mut spec, version);
+            spec
+        }
         true => ServiceSpec::default(),
         false => {
             let mut networks = networks?;

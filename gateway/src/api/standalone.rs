@@ -25,7 +25,7 @@ use v1::wait_container_request::Until;
 pub(crate) use connection::{connect, disconnect};
 pub(crate) use prune::prune;
 
-use super::container::{Found, all, find};
+use super::container::{Found, all, find, of_task};
 use crate::call::Call;
 use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
@@ -36,13 +36,22 @@ const NAMES_TRIED: u32 = 20;
 
 /// Returns a standalone container. Refuses containers of tasks, because only managers start and stop them.
 async fn own(daemon: &Daemon, id: &str) -> Outcome<Found> {
+    let found = any(daemon, id).await?;
+    if found.standalone.is_some() { Ok(found) } else { Err(belongs_to_service(id, &found)) }
+}
+
+fn belongs_to_service(id: &str, found: &Found) -> Problem {
+    let service = &found.task.service_annotations.name;
+    Problem::new(
+        StatusCode::CONFLICT,
+        format!("container {id} belongs to service {service}: {}", commands_for(service)),
+    )
+}
+
+/// Returns a container of either kind. The error for the name of a service has the commands for it.
+async fn any(daemon: &Daemon, id: &str) -> Outcome<Found> {
     match find(daemon, id).await {
-        Ok(found) if found.standalone.is_some() => Ok(found),
-        Ok(found) => {
-            let service = &found.task.service_annotations.name;
-            let message = format!("container {id} belongs to service {service}: {}", commands_for(service));
-            Err(Problem::new(StatusCode::CONFLICT, message))
-        }
+        Ok(found) => Ok(found),
         Err(mut problem) => {
             if problem.status == StatusCode::NOT_FOUND
                 && let Some(service) = service_of(daemon, id).await
@@ -271,8 +280,12 @@ pub(crate) async fn restart(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
 }
 
 pub(crate) async fn kill(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
-    let container_id = own(daemon, id).await?.container.container_id;
-    let request = v1::SignalContainerRequest { container_id, signal: signal(call)?.unwrap_or(9) };
+    let (found, signal) = (any(daemon, id).await?, signal(call)?.unwrap_or(9));
+    if found.standalone.is_none() {
+        of_task::signal(daemon, &found, signal.cast_signed()).await?;
+        return Ok(done(false));
+    }
+    let request = v1::SignalContainerRequest { container_id: found.container.container_id, signal };
     daemon.standalone().signal_container(request).await?;
     Ok(done(false))
 }
@@ -313,7 +326,14 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
 }
 
 pub(crate) async fn remove(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
-    let container_id = own(daemon, id).await?.container.container_id;
+    let found = any(daemon, id).await?;
+    if found.standalone.is_none() {
+        if !found.task.status.state.is_terminal() {
+            return Err(belongs_to_service(id, &found));
+        }
+        return of_task::remove(daemon, &found).await.map(|()| done(false));
+    }
+    let container_id = found.container.container_id;
     let (force, volumes) = (call.is_on("force"), call.is_on("v"));
     let request = v1::RemoveContainerRequest { container_id, force, volumes };
     daemon.standalone().remove_container(request).await?;

@@ -216,10 +216,16 @@ pub(crate) async fn remove(daemon: &Daemon, call: &Call, name: &str) -> Outcome<
     };
     match daemon.control().remove_volume(request).await {
         Err(e) if e.code() == tonic::Code::FailedPrecondition => {
-            Err(Problem::new(StatusCode::CONFLICT, e.message()))
+            // Clients look for Docker's words.
+            let message = e.message().replacen(
+                &format!("volume {name} is in use"),
+                &format!("remove {name}: volume is in use"),
+                1,
+            );
+            Err(Problem::new(StatusCode::CONFLICT, message))
         }
-        Err(e) => Err(e.into()),
-        Ok(_) => Ok(reply::empty(StatusCode::NO_CONTENT)),
+        Err(e) if e.code() != tonic::Code::NotFound || !call.is_on("force") => Err(e.into()),
+        Ok(_) | Err(_) => Ok(reply::empty(StatusCode::NO_CONTENT)),
     }
 }
 

@@ -83,6 +83,7 @@ impl From<&NetworkSpec> for v1::NetworkSpec {
             mtu: s.mtu,
             options: s.options.clone(),
             config_from: s.config_from.clone(),
+            ipam_options: s.ipam_options.clone(),
             overlap: s.overlap,
         }
     }
@@ -104,6 +105,7 @@ impl TryFrom<v1::NetworkSpec> for NetworkSpec {
             mtu: s.mtu,
             options: s.options,
             config_from: s.config_from,
+            ipam_options: s.ipam_options,
             overlap: s.overlap,
         })
     }

@@ -194,6 +194,10 @@ impl From<&NetworkPart> for v1::NetworkPart {
             mtu: n.mtu,
             options: n.options.clone(),
             config_from: n.config_from.clone(),
+            created_at_ms: n.details.created_at.as_millis(),
+            labels: n.details.labels.clone(),
+            attachable: n.details.attachable,
+            ipam_options: n.details.ipam_options.clone(),
         }
     }
 }
@@ -214,6 +218,12 @@ impl TryFrom<v1::NetworkPart> for NetworkPart {
             mtu: n.mtu,
             options: n.options,
             config_from: n.config_from,
+            details: swarm_types::network::set::NetworkDetails {
+                created_at: swarm_types::time::Timestamp(n.created_at_ms),
+                labels: n.labels,
+                attachable: n.attachable,
+                ipam_options: n.ipam_options,
+            },
         })
     }
 }

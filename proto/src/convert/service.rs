@@ -168,6 +168,7 @@ impl From<&Service> for v1::Service {
             opened_by_rollback: s.opened_by_rollback.clone(),
             is_unproven: s.is_unproven,
             is_previous_unproven: s.is_previous_unproven,
+            is_repeated: s.is_repeated,
             release: s
                 .release
                 .map(|r| v1::Release { held_since_ms: r.held_since.0, fallback_version: r.fallback_version }),
@@ -214,6 +215,7 @@ impl TryFrom<v1::Service> for Service {
             opened_by_rollback: s.opened_by_rollback,
             is_unproven: s.is_unproven,
             is_previous_unproven: s.is_previous_unproven,
+            is_repeated: s.is_repeated,
             release: s.release.map(|r| Release {
                 held_since: Timestamp(r.held_since_ms),
                 fallback_version: r.fallback_version,

@@ -440,6 +440,12 @@ pub struct NetworkSpec {
     pub config_from: ::prost::alloc::string::String,
     #[prost(bool, tag = "12")]
     pub overlap: bool,
+    /// Options of the IPAM driver. They are stored, but have no effect.
+    #[prost(btree_map = "string, string", tag = "13")]
+    pub ipam_options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Nested message and enum types in `NetworkSpec`.
 pub mod network_spec {
@@ -1504,6 +1510,9 @@ pub struct Service {
     /// Highest number of a stack deploy that has changed the service, even if it was rolled back; 0: none, or unknown.
     #[prost(uint64, tag = "1051")]
     pub last_deploy: u64,
+    /// The last update came from a client of Docker's API and changed nothing.
+    #[prost(bool, tag = "1080")]
+    pub is_repeated: bool,
 }
 /// State of the release of a service's current template.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12791,6 +12800,41 @@ pub mod changed_file {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTaskContainersRequest {
+    /// Empty: all.
+    #[prost(string, repeated, tag = "1")]
+    pub task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Leaves out `containers`.
+    #[prost(bool, tag = "2")]
+    pub only_networks: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTaskContainersResponse {
+    /// Each container as its task, with expanded templates. The status describes the process: READY before its start, RUNNING from
+    /// then on even if it is not healthy yet, and COMPLETE after any exit.
+    #[prost(message, repeated, tag = "1")]
+    pub containers: ::prost::alloc::vec::Vec<Task>,
+    /// Networks of the cluster that this node is on.
+    #[prost(message, repeated, tag = "2")]
+    pub networks: ::prost::alloc::vec::Vec<Network>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignalTaskContainerRequest {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub signal: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignalTaskContainerResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveTaskContainerRequest {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveTaskContainerResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListProcessesRequest {
     #[prost(string, tag = "1")]
     pub task_id: ::prost::alloc::string::String,
@@ -14543,6 +14587,82 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "ListProcesses"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the containers of tasks that exist on this node, in their current state.
+        pub async fn list_task_containers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTaskContainersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskContainersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/ListTaskContainers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "ListTaskContainers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a signal to the main process of a task's container. Fails with ABORTED if it is not running.
+        pub async fn signal_task_container(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignalTaskContainerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SignalTaskContainerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/SignalTaskContainer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "SignalTaskContainer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes the files of a task's container, which is then no longer listed. The task, its log and its volumes remain. Fails with
+        /// ABORTED unless the container has exited.
+        pub async fn remove_task_container(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveTaskContainerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveTaskContainerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/RemoveTaskContainer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "RemoveTaskContainer"));
+            self.inner.unary(req, path, codec).await
+        }
         /// What the tasks of this node use.
         pub async fn get_usage(
             &mut self,
@@ -15798,6 +15918,31 @@ pub mod node_api_server {
             tonic::Response<super::ListProcessesResponse>,
             tonic::Status,
         >;
+        /// Lists the containers of tasks that exist on this node, in their current state.
+        async fn list_task_containers(
+            &self,
+            request: tonic::Request<super::ListTaskContainersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskContainersResponse>,
+            tonic::Status,
+        >;
+        /// Sends a signal to the main process of a task's container. Fails with ABORTED if it is not running.
+        async fn signal_task_container(
+            &self,
+            request: tonic::Request<super::SignalTaskContainerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SignalTaskContainerResponse>,
+            tonic::Status,
+        >;
+        /// Removes the files of a task's container, which is then no longer listed. The task, its log and its volumes remain. Fails with
+        /// ABORTED unless the container has exited.
+        async fn remove_task_container(
+            &self,
+            request: tonic::Request<super::RemoveTaskContainerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveTaskContainerResponse>,
+            tonic::Status,
+        >;
         /// What the tasks of this node use.
         async fn get_usage(
             &self,
@@ -16576,6 +16721,141 @@ pub mod node_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListProcessesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/ListTaskContainers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTaskContainersSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::ListTaskContainersRequest>
+                    for ListTaskContainersSvc<T> {
+                        type Response = super::ListTaskContainersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTaskContainersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::list_task_containers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTaskContainersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/SignalTaskContainer" => {
+                    #[allow(non_camel_case_types)]
+                    struct SignalTaskContainerSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::SignalTaskContainerRequest>
+                    for SignalTaskContainerSvc<T> {
+                        type Response = super::SignalTaskContainerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SignalTaskContainerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::signal_task_container(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SignalTaskContainerSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/RemoveTaskContainer" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveTaskContainerSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::RemoveTaskContainerRequest>
+                    for RemoveTaskContainerSvc<T> {
+                        type Response = super::RemoveTaskContainerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveTaskContainerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::remove_task_container(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveTaskContainerSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -19025,6 +19305,21 @@ pub struct NetworkPart {
     >,
     #[prost(string, tag = "11")]
     pub config_from: ::prost::alloc::string::String,
+    /// The following fields are only shown to clients.
+    #[prost(uint64, tag = "12")]
+    pub created_at_ms: u64,
+    #[prost(btree_map = "string, string", tag = "13")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bool, tag = "14")]
+    pub attachable: bool,
+    #[prost(btree_map = "string, string", tag = "15")]
+    pub ipam_options: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubnetGateway {
@@ -23182,6 +23477,9 @@ pub struct ContainerEvent {
     /// The `container_id` of the container that was connected or disconnected.
     #[prost(string, tag = "9")]
     pub network_container_id: ::prost::alloc::string::String,
+    /// Number of the signal of a `kill`; 0: unknown.
+    #[prost(int32, tag = "10")]
+    pub signal: i32,
 }
 /// Generated client implementations.
 pub mod standalone_client {
@@ -23491,7 +23789,7 @@ pub mod standalone_client {
                 .insert(GrpcMethod::new("swarm.v1.Standalone", "WaitContainer"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// What becomes of them, and of the images and networks of this machine.
+        /// Streams the events of this node's containers, including those of tasks, and of its images and networks.
         pub async fn watch_containers(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchContainersRequest>,
@@ -23707,7 +24005,7 @@ pub mod standalone_server {
             >
             + std::marker::Send
             + 'static;
-        /// What becomes of them, and of the images and networks of this machine.
+        /// Streams the events of this node's containers, including those of tasks, and of its images and networks.
         async fn watch_containers(
             &self,
             request: tonic::Request<super::WatchContainersRequest>,

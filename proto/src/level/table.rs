@@ -219,6 +219,8 @@ pub static TABLE: &[Row] = &[
     harmless(5, "Task.attempt_failures"),
     harmless(6, "ContainerStatus.image_volumes"),
     harmless(6, "NodeDescription.disk_pressure"),
+    harmless(6, "NetworkSpec.ipam_options"),
+    harmless(6, "Service.is_repeated"),
     harmless(6, "Service.last_deploy"),
     harmless(6, "Service.release"),
     harmless(6, "ServiceVersion.is_unproven"),

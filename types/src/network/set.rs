@@ -126,6 +126,21 @@ pub struct NetworkPart {
     pub options: BTreeMap<String, String>,
     /// See [`crate::network::NetworkSpec::config_from`].
     pub config_from: String,
+    /// Settings that the node only shows to clients.
+    pub details: NetworkDetails,
+}
+
+/// Settings of a network that have no effect on a node. Managers before 0.5.0 send none of them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct NetworkDetails {
+    /// Time of the network's creation.
+    pub created_at: crate::time::Timestamp,
+    /// Labels of the network.
+    pub labels: crate::meta::Labels,
+    /// See [`crate::network::NetworkSpec::attachable`].
+    pub attachable: bool,
+    /// See [`crate::network::NetworkSpec::ipam_options`].
+    pub ipam_options: BTreeMap<String, String>,
 }
 
 /// A task on a network, from ASSIGNED until it has ended, or a standalone container.

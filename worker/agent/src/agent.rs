@@ -15,6 +15,7 @@ use tracing::{Instrument, info, info_span, warn};
 
 use crate::dial::Dialer;
 use crate::driver::Driver;
+use crate::event_log::EventLog;
 use crate::executor::Executor;
 use crate::journal::Journal;
 use crate::layer_api::LayerApi;
@@ -23,6 +24,7 @@ use crate::network_file;
 use crate::own_tasks::OwnTasks;
 use crate::session::Extension;
 use crate::status::Status;
+use crate::task_containers::TaskContainers;
 
 /// File name of the stored network set, in the agent's directory.
 pub(crate) const NETWORKS: &str = "networks";
@@ -50,6 +52,7 @@ pub struct Agent {
     seed: Seed,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) tasks: OwnTasks,
+    pub(crate) containers: Arc<TaskContainers>,
     pub(crate) leave: CancellationToken,
     pub(crate) host_shutdown: watch::Sender<HostShutdown>,
     pub(crate) named_leader: NamedLeader,
@@ -159,6 +162,7 @@ impl Agent {
         let named_leader = NamedLeader::default();
         let extension = watch::Sender::new(Extension::None);
         let layers = LayerApi::new(Arc::clone(&executor), Arc::clone(&clock));
+        let containers = TaskContainers::new(Arc::clone(&executor), EventLog::new(Arc::clone(&clock)));
         let handle = Handle {
             status: watcher,
             tasks: tasks.clone(),
@@ -177,6 +181,7 @@ impl Agent {
                 seed,
                 status,
                 tasks,
+                containers,
                 leave,
                 host_shutdown,
                 named_leader,
@@ -185,6 +190,13 @@ impl Agent {
             },
             handle,
         )
+    }
+
+    /// Makes the agent describe its containers in this set, which the daemon serves to its clients.
+    #[must_use]
+    pub fn with_containers(self, containers: Arc<TaskContainers>) -> Self {
+        containers.begin_loading();
+        Self { containers, ..self }
     }
 
     /// Runs until the node has left the cluster, or until `shutdown`: then containers continue to run and
@@ -199,6 +211,7 @@ impl Agent {
                 // A node must be able to leave the cluster even if its disk is broken.
                 () = async { leave.cancelled().await; tokio::time::sleep(LEAVE_PATIENCE).await } => None,
             };
+            self.containers.load(begun.as_ref().map_or(&[], |(_, tasks, _)| tasks));
             let Some((journal, tasks, found)) = begun else { return };
             info!(tasks = tasks.len(), containers = found.len(), "agent started");
             let networks = network_file::read(&self.settings.state_dir.join(NETWORKS));

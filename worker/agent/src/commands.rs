@@ -41,6 +41,7 @@ pub(crate) struct Context {
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) states: Arc<TaskStates>,
     pub(crate) layers: Option<LayerApi>,
+    pub(crate) containers: Option<Arc<crate::task_containers::TaskContainers>>,
 }
 
 /// Opens a separate connection for images and logs, so that they do not delay the heartbeats.

@@ -75,7 +75,7 @@ pub(crate) struct Driver {
     events_in: mpsc::Sender<Event>,
     events: mpsc::Receiver<Event>,
     waits_in: operation::Waits,
-    waits: mpsc::UnboundedReceiver<(TaskId, String)>,
+    waits: mpsc::UnboundedReceiver<Input>,
     wake_at: Option<Timestamp>,
     leaving: bool,
     is_shutting_down: bool,
@@ -166,6 +166,7 @@ impl Driver {
         let (leave, mut host_shutdown) = (self.agent.leave.clone(), self.agent.host_shutdown.subscribe());
         host_shutdown.mark_changed();
         let mut disk_error = self.agent.executor.disk_error();
+        let mut containers = self.agent.executor.container_changes();
         loop {
             let done = self.core.is_idle() && !self.networks.is_keeping();
             if self.leaving && done && self.goodbye_by.is_none() {
@@ -184,7 +185,11 @@ impl Driver {
                 Some(done) = self.running.join_next(), if !self.running.is_empty() => {
                     self.joined(done);
                 }
-                Some((task, why)) = self.waits.recv() => self.handle(Input::Waits(task, why)),
+                Some(input) = self.waits.recv() => self.handle(input),
+                changed = containers.recv(), if !containers.is_closed() => match changed {
+                    Ok(task) => drop(self.agent.containers.refresh(task)),
+                    Err(_) => self.agent.containers.refresh_all(),
+                },
                 Ok(()) = self.network_status.changed() => {
                     let status = self.network_status.borrow_and_update().clone();
                     self.handle(Input::NetworkStatus(status));
@@ -475,6 +480,7 @@ impl Driver {
             extension: self.agent.extension.clone(),
             is_shutting_down: self.is_shutting_down,
             layers: Some(self.agent.layers.clone()),
+            containers: Some(Arc::clone(&self.agent.containers)),
             others: self.managers.others(&addr),
             addr,
             events: self.events_in.clone(),
@@ -491,7 +497,8 @@ impl Driver {
         let cancel = CancellationToken::new();
         self.ops.insert(task.id, cancel.clone());
         let waits = self.waits_in.clone();
-        let work = operation::perform(Arc::clone(&self.agent.executor), task, op, cancel, waits);
+        let (executor, containers) = (Arc::clone(&self.agent.executor), Arc::clone(&self.agent.containers));
+        let work = operation::perform(executor, containers, task, op, cancel, waits);
         self.running.spawn(
             async move {
                 let (task, op, outcome) = work.await;

@@ -54,7 +54,8 @@ use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::resources::Limits;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::time::Timestamp;
-use tokio::sync::watch;
+use swarm_worker_core::container::ContainerPlan;
+use tokio::sync::{broadcast, watch};
 
 pub use exec::{ExecInput, ExecOutput, ExecSession, ExecStart};
 pub use image::{ArchiveStream, ImageInfo, ImageService, Known};
@@ -100,6 +101,24 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns why a starting container does not count as running yet: it has no lease, or its program is not ready.
     fn obstacle(&self, _task: TaskId) -> Option<String> {
         None
+    }
+
+    /// Returns the current state of a task's container; `None` if it does not exist, or its files were removed.
+    fn inspect(&self, task: TaskId) -> Result<Option<Inspected>, ExecError>;
+
+    /// Returns the settings of a task's container on this node; `None` if its templates cannot be expanded.
+    fn plan(&self, _: &Task) -> Option<ContainerPlan> {
+        None
+    }
+
+    /// Returns a receiver of the tasks whose program has started, or whose health state has changed, from now on.
+    fn container_changes(&self) -> broadcast::Receiver<TaskId> {
+        broadcast::channel(1).1
+    }
+
+    /// Removes the writable layer of a container that has ended. Its log and volumes stay until [`Executor::remove`].
+    fn remove_files(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>> {
+        self.remove(task)
     }
 
     /// Waits until a started container has ended; returns immediately if it has. `Fatal` if the container no
@@ -242,6 +261,17 @@ pub trait Executor: Send + Sync + 'static {
     fn keep_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())
     }
+}
+
+/// Current state of a task's container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Inspected {
+    /// State of its program, regardless of its health.
+    pub found: Found,
+    /// Start of its program; zero: it has not started.
+    pub started: Timestamp,
+    /// Number of the signal that stops it.
+    pub stop_signal: i32,
 }
 
 /// Time and disk usage of a machine.

@@ -302,6 +302,16 @@ impl Executor for FakeExecutor {
         async move { Ok(self.lock().containers.iter().filter(of_cluster).map(found).collect()) }.boxed()
     }
 
+    fn inspect(&self, task: TaskId) -> Result<Option<crate::executor::Inspected>, ExecError> {
+        let Some(FakeContainer { state, starts, health, .. }) = self.lock().containers.get(&task).cloned()
+        else {
+            return Ok(None);
+        };
+        let container =
+            ContainerStatus { container_id: task.to_string(), health, ..ContainerStatus::default() };
+        let started = swarm_types::time::Timestamp(starts.into());
+        Ok(Some(crate::executor::Inspected { found: Found { container, state }, started, stop_signal: 15 }))
+    }
     fn recover_standalone(&self) -> BoxFuture<'_, Result<Vec<(TaskId, Found)>, ExecError>> {
         let found = |(id, c): (&TaskId, &FakeContainer)| {
             (*id, Found { container: ContainerStatus::default(), state: c.state.clone() })

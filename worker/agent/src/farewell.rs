@@ -46,6 +46,7 @@ pub async fn say_goodbye(
             states: Arc::default(),
             extension: watch::Sender::default(),
             layers: None,
+            containers: None,
             addr,
             others,
             events,

@@ -2,6 +2,7 @@
 //! to the manager.
 
 mod build;
+mod containers;
 mod exec;
 mod files;
 mod images;
@@ -34,6 +35,7 @@ use crate::commands::Context;
 use crate::dial::Dialer;
 use crate::executor::{ExecError, Executor, Missing, RemoveVolume};
 use crate::layer_api::LayerApi;
+use crate::task_containers::TaskContainers;
 use crate::task_states::TaskStates;
 
 /// Number of messages that may wait for the manager.
@@ -63,6 +65,7 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
         states: Arc::clone(&context.states),
         dialer: Some(Arc::clone(&context.manager.0)),
         layers: context.layers.clone(),
+        containers: context.containers.clone(),
     });
     // The stream of connections has one element and does not end, because the server would stop at its end.
     let incoming = stream::once(std::future::ready(Ok::<_, std::io::Error>(ours))).chain(stream::pending());
@@ -75,8 +78,17 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
 }
 
 /// Returns the service, for clients on this machine.
-pub fn node_api(executor: Arc<dyn Executor>) -> NodeApiServer<impl NodeApiService> {
-    service(NodeApi { executor, states: Arc::default(), dialer: None, layers: None })
+pub fn node_api(
+    executor: Arc<dyn Executor>,
+    containers: Arc<TaskContainers>,
+) -> NodeApiServer<impl NodeApiService> {
+    service(NodeApi {
+        executor,
+        states: Arc::default(),
+        dialer: None,
+        layers: None,
+        containers: Some(containers),
+    })
 }
 
 fn service(api: NodeApi) -> NodeApiServer<impl NodeApiService> {
@@ -95,9 +107,14 @@ struct NodeApi {
     dialer: Option<Arc<dyn Dialer>>,
     /// `None` for clients on this machine: only the leader makes offers.
     layers: Option<LayerApi>,
+    containers: Option<Arc<TaskContainers>>,
 }
 
 impl NodeApi {
+    fn containers(&self) -> Result<&TaskContainers, Status> {
+        self.containers.as_deref().ok_or_else(|| Status::unavailable("the node is leaving the cluster"))
+    }
+
     fn layers(&self) -> Result<&LayerApi, Status> {
         self.layers
             .as_ref()
@@ -184,6 +201,26 @@ impl NodeApiService for NodeApi {
         r: Request<v1::ListProcessesRequest>,
     ) -> Result<Response<v1::ListProcessesResponse>, Status> {
         usage::processes(self.executor.tasks(), r.into_inner()).await.map(Response::new)
+    }
+    async fn list_task_containers(
+        &self,
+        r: Request<v1::ListTaskContainersRequest>,
+    ) -> Result<Response<v1::ListTaskContainersResponse>, Status> {
+        containers::list(self.containers()?, r.get_ref()).await.map(Response::new)
+    }
+    async fn signal_task_container(
+        &self,
+        r: Request<v1::SignalTaskContainerRequest>,
+    ) -> Result<Response<v1::SignalTaskContainerResponse>, Status> {
+        self.containers()?.signal(task(&r.get_ref().task_id)?, r.get_ref().signal)?;
+        Ok(Response::new(v1::SignalTaskContainerResponse {}))
+    }
+    async fn remove_task_container(
+        &self,
+        r: Request<v1::RemoveTaskContainerRequest>,
+    ) -> Result<Response<v1::RemoveTaskContainerResponse>, Status> {
+        self.containers()?.remove(task(&r.get_ref().task_id)?).await?;
+        Ok(Response::new(v1::RemoveTaskContainerResponse {}))
     }
     async fn get_usage(
         &self,

@@ -8,28 +8,32 @@ use futures::FutureExt;
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
 use swarm_types::task::reason::TaskReason;
+use swarm_worker_core::agent::Input;
 use swarm_worker_core::step::{Failure, Op, Outcome};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::executor::{ExecError, Executor, Missing};
+use crate::executor::{ExecError, Executor, FoundState, Missing};
+use crate::task_containers::TaskContainers;
 
-/// Channel for the reason why a started program does not count as running yet; empty: the last one is over.
-pub(crate) type Waits = mpsc::UnboundedSender<(TaskId, String)>;
+/// Channel for [`Input::Waits`].
+pub(crate) type Waits = mpsc::UnboundedSender<Input>;
 
-/// Interval for querying that reason.
+/// Interval for querying why a task does not count as running yet.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Performs `op` and returns its outcome. A panic of the executor counts as a failure of this operation only.
 pub(crate) async fn perform(
     executor: Arc<dyn Executor>,
+    containers: Arc<TaskContainers>,
     task: Arc<Task>,
     op: Op,
     cancel: CancellationToken,
     waits: Waits,
 ) -> (TaskId, Op, Outcome) {
     let id = task.id;
+    let is_stopping = op == Op::Shutdown && containers.send_kill(id);
     let work = AssertUnwindSafe(execute(executor, &task, op, &waits)).catch_unwind();
     let outcome = tokio::select! {
         // A result that is ready takes precedence over a cancellation.
@@ -37,6 +41,10 @@ pub(crate) async fn perform(
         done = work => done.unwrap_or_else(|_| failed(false, format!("{} panicked", op.as_str()))),
         () = cancel.cancelled() => Outcome::Cancelled,
     };
+    containers.observe(&task);
+    if is_stopping {
+        containers.send_stop(id);
+    }
     match &outcome {
         // The status of a task shows why it cannot be prepared or started; that is no problem of this node.
         Outcome::Failed(failure) if failure.temporary || matches!(op, Op::Shutdown | Op::Remove) => {
@@ -66,17 +74,20 @@ async fn execute(executor: Arc<dyn Executor>, task: &Task, op: Op, waits: &Waits
 
 async fn start(executor: &dyn Executor, task: &Task, waits: &Waits) -> Result<Outcome, ExecError> {
     let mut started = executor.start(task);
-    let mut said = None;
+    let mut sent = (None, None);
     let container = loop {
         match tokio::time::timeout(LOOK, &mut started).await {
             Ok(started) => break started?,
             Err(_) => {
-                let why = executor.obstacle(task.id);
-                if why != said {
+                let found = executor.inspect(task.id).ok().flatten().map(|inspected| inspected.found);
+                let running = found.filter(|found| found.state == FoundState::Running);
+                let now = (executor.obstacle(task.id), running.map(|found| Box::new(found.container)));
+                if now != sent {
+                    let (why, container) = now.clone();
                     // The receiver is closed only when the daemon ends.
-                    let _gone = waits.send((task.id, why.clone().unwrap_or_default()));
+                    let _gone = waits.send(Input::Waits(task.id, why.unwrap_or_default(), container));
                 }
-                said = why;
+                sent = now;
             }
         }
     };

@@ -55,6 +55,8 @@ pub(crate) struct Session {
     pub(crate) is_shutting_down: bool,
     /// `None`: the node offers no layers.
     pub(crate) layers: Option<LayerApi>,
+    /// `None` for a session that only says goodbye.
+    pub(crate) containers: Option<Arc<crate::task_containers::TaskContainers>>,
     /// Manager to dial, `host:port`.
     pub(crate) addr: String,
     /// Other managers, and the delay before they are dialled as well.
@@ -315,6 +317,7 @@ impl Session {
             executor: Arc::clone(&self.executor),
             states: Arc::clone(&self.states),
             layers: self.layers.clone(),
+            containers: self.containers.clone(),
         };
         let id = command.id.clone();
         let handle = live.parts.spawn(async move {

@@ -27,15 +27,15 @@ use swarm_types::id::{IdSource, Seed, TaskId};
 use swarm_types::task::STANDALONE;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_core::standalone::Restart;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use container::{Container, State, restart_in, restart_out};
-pub use event::{Event, Subject};
 pub use link::Link;
 pub use network::wish;
 pub use wait::Until;
 
+use crate::event_log::EventLog;
 use crate::executor::{ExecError, Executor};
 use record::Records;
 
@@ -94,9 +94,7 @@ struct Shared {
     /// Notifies of every change of a container.
     changes: watch::Sender<()>,
     /// Sends the same changes as events with their kind.
-    events: broadcast::Sender<Event>,
-    /// The last events, the oldest first.
-    past: Mutex<VecDeque<Event>>,
+    events: Arc<EventLog>,
     /// True once the containers of an earlier daemon are loaded.
     is_ready: watch::Sender<bool>,
     runs: Mutex<JoinSet<()>>,
@@ -132,13 +130,12 @@ impl StandaloneContainers {
         let records = Records::open(dir)?;
         let shared = Shared {
             executor,
+            events: EventLog::new(Arc::clone(&clock)),
             clock,
             records,
             ids: Mutex::new(IdSource::new(seed)),
             all: Mutex::default(),
             changes: watch::Sender::new(()),
-            events: broadcast::Sender::new(event::KEPT),
-            past: Mutex::default(),
             is_ready: watch::Sender::new(false),
             runs: Mutex::default(),
         };
@@ -306,7 +303,7 @@ impl StandaloneContainers {
             }
         })?;
         // Before the signal, after which the end of the container may be recorded at any time.
-        self.shared.tell_of(id, "kill");
+        self.shared.send_kill(id, signal);
         self.shared.executor.signal(id, signal)?;
         if signal == 9 {
             self.ended(id).await;

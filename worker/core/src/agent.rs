@@ -54,8 +54,8 @@ pub enum Input {
     NetworksReported,
     /// An operation has ended. Comes exactly once for each `Effect::Run`, unless the daemon dies.
     OpFinished(TaskId, Op, Outcome),
-    /// A started program does not count as running yet, for this reason.
-    Waits(TaskId, String),
+    /// A task that is being started does not count as running yet, for this reason. It has this container if its program runs.
+    Waits(TaskId, String, Option<Box<swarm_types::task::ContainerStatus>>),
     /// The dispatcher has confirmed these states.
     Reported(Vec<(TaskId, TaskState)>),
     /// This node leaves the cluster: stop and remove everything. [`Agent::is_idle`] is true when that is done.
@@ -168,8 +168,12 @@ impl Agent {
             Input::Lost(reason) => self.lost(reason, now, &mut out),
             Input::Assigned(session, message) => self.assigned(session, &message, now, &mut out),
             Input::OpFinished(task, op, outcome) => self.finished(task, op, outcome, now, &mut out),
-            Input::Waits(task, why) => {
-                if self.tasks.get_mut(&task).is_some_and(|entry| entry.waits(why)) {
+            Input::Waits(task, why, container) => {
+                if self
+                    .tasks
+                    .get_mut(&task)
+                    .is_some_and(|entry| entry.waits(why, container.map(|container| *container)))
+                {
                     self.changed(task, &mut out);
                 }
                 BTreeSet::new()

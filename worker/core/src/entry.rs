@@ -11,7 +11,7 @@ use std::time::Duration;
 use swarm_types::id::TaskId;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
-use swarm_types::task::{Task, TaskStatus};
+use swarm_types::task::{ContainerStatus, Task, TaskStatus};
 use swarm_types::time::Timestamp;
 
 use crate::backoff::doubled;
@@ -204,13 +204,15 @@ impl Entry {
         }
     }
 
-    /// Stores why the started program does not count as running yet. True if the reason is new.
-    pub(crate) fn waits(&mut self, why: String) -> bool {
+    /// Stores why the started program does not count as running yet, and its container. True if either is new.
+    pub(crate) fn waits(&mut self, why: String, container: Option<ContainerStatus>) -> bool {
         let status = &self.task.status;
-        let is_changed =
-            self.running() == Some(Op::Start) && status.state == TaskState::Starting && status.err != why;
+        let container = container.or_else(|| status.container.clone());
+        let is_changed = self.running() == Some(Op::Start)
+            && status.state == TaskState::Starting
+            && (status.err != why || status.container != container);
         if is_changed {
-            self.set(TaskStatus { err: why, reason: TaskReason::Other, ..status.clone() });
+            self.set(TaskStatus { err: why, reason: TaskReason::Other, container, ..status.clone() });
         }
         is_changed
     }
@@ -270,10 +272,8 @@ impl Entry {
 
     fn set(&mut self, status: TaskStatus) {
         let old = &self.task.status;
-        assert!(
-            status.state > old.state || (status.state == old.state && status.err != old.err),
-            "it only grows"
-        );
+        let is_new = status.err != old.err || status.container != old.container;
+        assert!(status.state > old.state || (status.state == old.state && is_new), "it only grows");
         Arc::make_mut(&mut self.task).status = status;
     }
 }

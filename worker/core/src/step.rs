@@ -259,7 +259,7 @@ fn ended(task: &Task, state: TaskState, exit: &Exit, now: Timestamp) -> Option<T
 
 /// True if the OOM killer caused the exit: the program got SIGKILL, or reports that of a child as shells do. The kernel's
 /// counter also includes children whose end the program has survived.
-fn is_oom_kill(exit: &Exit) -> bool {
+pub fn is_oom_kill(exit: &Exit) -> bool {
     const KILLED: i32 = 128 + 9;
     exit.oom_killed && exit.code == KILLED
 }

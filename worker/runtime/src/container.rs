@@ -241,6 +241,11 @@ impl Containers {
         self.shared.controllers.stands_still(&self.parent_of(id), id)
     }
 
+    /// Returns the start of a container, also after its end.
+    pub(crate) fn start_record(&self, id: &str) -> Option<Started> {
+        swarm_worker_shim::record::read(&self.bundle(id).started()).ok().flatten()
+    }
+
     /// Returns the start of a container that has a supervisor. Costs less than [`Containers::state`]: a container that has just
     /// ended may still count.
     pub(crate) fn started(&self, id: &str) -> Option<Started> {

@@ -22,7 +22,7 @@
 //! | `exec.rs`, `attach.rs` | programs of users in a container; clients of its main program |
 //! | `logs.rs`, `log_target.rs` | output of a container, and the log drivers |
 //! | `config.rs` | plan, image and links as the configuration for `swarmd-shim` |
-//! | `describe.rs`, `exit.rs` | the machine; results of containers |
+//! | `describe.rs`, `inspect.rs`, `exit.rs` | the machine; states and results of containers |
 //! | `disk_check.rs`, `disk_pressure.rs` | a disk that fails; one that is full |
 //! | `security_label.rs` | AppArmor profile and SELinux labels |
 //! | `work.rs` | number and duration of operations, for metrics |
@@ -43,6 +43,7 @@ mod exec;
 mod exit;
 mod health;
 mod images;
+mod inspect;
 mod isolation;
 mod lease;
 mod listening;
@@ -79,11 +80,12 @@ use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::resources::{Limits, unenforced};
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_worker_agent::executor::{
-    ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, LeaseService, LogLine,
+    ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, Inspected, LeaseService, LogLine,
     LogOptions, MachineState, NetworkService, OtherNodes, TaskAccess, VolumeService,
 };
+use swarm_worker_core::container::{ContainerPlan, plan};
 use swarm_worker_core::template::NodeFacts;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
 use attach::Starts;
 use containers::NodeContainers;
@@ -164,6 +166,21 @@ impl Executor for RuntimeExecutor {
     }
     fn obstacle(&self, task: TaskId) -> Option<String> {
         self.leases.obstacle(task).or_else(|| self.health.obstacle(task))
+    }
+    fn inspect(&self, task: TaskId) -> Result<Option<Inspected>, ExecError> {
+        self.inspect(task)
+    }
+    fn plan(&self, task: &Task) -> Option<ContainerPlan> {
+        plan(task, &self.facts()).ok()
+    }
+    fn container_changes(&self) -> broadcast::Receiver<TaskId> {
+        self.containers.changes.subscribe()
+    }
+    fn remove_files(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>> {
+        Box::pin(async move {
+            self.containers.tasks.remove_layer(task.as_str()).await.map_err(temporary)?;
+            self.images.store.release(task.as_str()).map(drop).map_err(temporary)
+        })
     }
     fn leases(&self) -> Option<&dyn LeaseService> {
         Some(&self.leases)

@@ -46,6 +46,7 @@ struct ConfigFrom {
 struct Ipam {
     driver: String,
     config: Vec<Subnet>,
+    options: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -129,6 +130,7 @@ impl Network {
             encrypted: driver == NetworkDriver::Overlay,
             ingress: self.ingress,
             config_from: self.config_from.network,
+            ipam_options: self.ipam.options,
             ..NetworkSpec::default()
         };
         spec.options

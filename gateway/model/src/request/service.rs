@@ -32,7 +32,7 @@ struct Service {
     name: String,
     labels: BTreeMap<String, String>,
     task_template: Template,
-    mode: Option<ModeField>,
+    mode: ModeField,
     update_config: Option<Update>,
     rollback_config: Option<Update>,
     /// Used by clients before API 1.25 instead of `TaskTemplate.Networks`.
@@ -137,12 +137,14 @@ struct NetworkField {
     driver_opts: BTreeMap<String, String>,
 }
 
-#[derive(Debug, Deserialize)]
-enum ModeField {
-    Replicated(Replicated),
-    Global(IgnoredAny),
-    ReplicatedJob(Job),
-    GlobalJob(IgnoredAny),
+/// Go's clients send an empty object if they have no mode.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ModeField {
+    replicated: Option<Replicated>,
+    global: Option<IgnoredAny>,
+    replicated_job: Option<Job>,
+    global_job: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -216,7 +218,9 @@ fn with_sent(mut spec: ServiceSpec, sent: &Value) -> Result<ServiceSpec, Refused
     swarm_types::network::port_source::mark(&mut spec);
     let stored = ServiceSpec::try_from(v1::ServiceSpec::from(&spec));
     let stored = stored.map_err(|e| Refused::Invalid(e.to_string()))?;
-    spec.sent = differences(sent, &effective(&stored));
+    let effective = effective(&stored);
+    spec.sent = differences(sent, &effective);
+    crate::sent::note_omitted(&mut spec.sent, sent, &effective);
     Ok(spec)
 }
 
@@ -309,7 +313,7 @@ impl Service {
         Ok(ServiceSpec {
             annotations: Annotations { name: self.name, labels: self.labels },
             task: Arc::new(template.spec(networks)?),
-            mode: self.mode.map_or(Mode::default(), ModeField::read),
+            mode: self.mode.read()?,
             schedule: None,
             update: self.update_config.map(Update::read).transpose()?.unwrap_or_default(),
             rollback: self.rollback_config.map(Update::read).transpose()?,
@@ -436,17 +440,21 @@ impl PlacementField {
 }
 
 impl ModeField {
-    fn read(self) -> Mode {
-        match self {
-            ModeField::Replicated(replicated) => {
-                Mode::Replicated { replicas: replicated.replicas.unwrap_or(1) }
-            }
-            ModeField::Global(_) => Mode::Global,
-            ModeField::ReplicatedJob(job) => {
-                let concurrent = job.max_concurrent.unwrap_or(1);
-                Mode::ReplicatedJob { completions: job.total_completions.unwrap_or(concurrent), concurrent }
-            }
-            ModeField::GlobalJob(_) => Mode::GlobalJob,
+    fn read(self) -> Result<Mode, Refused> {
+        let job = |job: Job| {
+            let concurrent = job.max_concurrent.unwrap_or(1);
+            Mode::ReplicatedJob { completions: job.total_completions.unwrap_or(concurrent), concurrent }
+        };
+        let modes = [
+            self.replicated.map(|mode| Mode::Replicated { replicas: mode.replicas.unwrap_or(1) }),
+            self.global.map(|_| Mode::Global),
+            self.replicated_job.map(job),
+            self.global_job.map(|_| Mode::GlobalJob),
+        ];
+        let mut modes = modes.into_iter().flatten();
+        match (modes.next(), modes.next()) {
+            (mode, None) => Ok(mode.unwrap_or_default()),
+            (_, Some(_)) => invalid("Mode: must specify only one service mode"),
         }
     }
 }

@@ -25,6 +25,12 @@ pub(in crate::api) async fn stored(daemon: &Daemon) -> Outcome<Vec<Network>> {
     all(daemon.control().list_networks(v1::ListNetworksRequest {}).await?.into_inner().networks)
 }
 
+/// Returns the networks of the cluster that this node is on. It knows them without a manager.
+pub(in crate::api) async fn joined(daemon: &Daemon) -> Outcome<Vec<Network>> {
+    let request = v1::ListTaskContainersRequest { only_networks: true, ..Default::default() };
+    all(daemon.own_node().list_task_containers(request).await?.into_inner().networks)
+}
+
 /// Returns the networks that this node has alone, with its default bridge.
 pub(in crate::api) async fn of_node(daemon: &Daemon) -> Outcome<Vec<Network>> {
     let answer = daemon.standalone().list_networks(v1::ListNetworksRequest {}).await?.into_inner();

@@ -105,6 +105,9 @@ pub(super) fn update_alone(
     }
     let now = draft.now();
     let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
+    let has_completed =
+        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Completed);
+    let is_outdated = had_failed || has_completed && spec != service.spec;
     let stays_paused = removes_broken_slot(draft, &service, &spec, now);
     change::replace_spec(draft, &mut service, spec, now);
     // A rollback would start the spec whose step has failed.
@@ -112,7 +115,7 @@ pub(super) fn update_alone(
         service.previous_spec = None;
     }
     // As in Docker: scripts would take the old status for the result of this change.
-    if had_failed && !stays_paused {
+    if is_outdated && !stays_paused {
         service.update_status = None;
     }
     draft.put_service(service);

@@ -153,7 +153,7 @@ pub fn all_warnings(draft: &Draft) -> Vec<String> {
     let lost = lost_logins(draft.base(), draft).into_iter().map(|(service, domain, login)| {
         format!(
             "domain {domain} of service {} now rejects all clients: its authentication service {login} was \
-             removed, or has no domain or published port",
+             removed, or nodes can no longer reach it",
             service.spec.annotations.name
         )
     });

@@ -103,14 +103,14 @@ pub(crate) fn access_warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     for domain in &spec.domains {
         let Some(name) = domain.rules.login.as_ref().and_then(|login| login.url.service()) else { continue };
-        let is_reached = view.services().map(|service| &service.spec).any(|other| {
-            other.annotations.name.eq_ignore_ascii_case(name)
-                && (!other.domains.is_empty() || !other.endpoint.ports.is_empty())
-        });
+        let is_reached = view
+            .services()
+            .map(|service| &service.spec)
+            .any(|other| other.annotations.name.eq_ignore_ascii_case(name) && other.can_authenticate());
         if !is_reached {
             warnings.push(format!(
                 "domain {domain} rejects all clients until its authentication service {name} exists and has \
-                 a domain or a published port"
+                 an overlay network that is not internal, a domain or a published port"
             ));
         }
     }

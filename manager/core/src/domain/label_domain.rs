@@ -292,7 +292,7 @@ fn around<'a>(view: &'a View, kept: &'a [Kept]) -> Around<'a> {
 
 /// True if a service may describe a middleware, or be a login service.
 fn may_be_reached(spec: &ServiceSpec) -> bool {
-    has_labels(spec) || !spec.domains.is_empty() || !spec.endpoint.ports.is_empty()
+    has_labels(spec) || spec.can_authenticate()
 }
 
 fn is_on_host(spec: &ServiceSpec) -> bool {

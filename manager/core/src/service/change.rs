@@ -91,7 +91,10 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
     // A user may also go back by sending the previous template.
     let goes_back = service.proven_spec().is_some_and(|previous| previous.task == spec.task);
     let phase = if was_on_trial && !goes_back { Phase::OnTrial } else { Phase::Settled };
-    let effect = effect(phase, Kind::of(&service.spec, &spec));
+    let kind = Kind::of(&service.spec, &spec);
+    let effect = effect(phase, kind);
+    // Docker's API changes `sent` with each update.
+    let is_repeated = kind == Kind::Repeat && (service.is_repeated || spec.sent != service.spec.sent);
     let (is_new, version, held_since) =
         (spec.task != service.spec.task, service.spec_version, service.held_since());
     // A rollback would start such a template without its dependencies.
@@ -100,6 +103,7 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
         && held_since.is_some()
         && service.previous_spec.as_ref().is_none_or(|previous| previous.task == service.spec.task);
     let before = set_spec(service, spec);
+    service.is_repeated = is_repeated;
     if goes_back {
         (service.is_unproven, service.release) = (false, Some(Release::default()));
     } else if is_new {
@@ -169,6 +173,7 @@ pub(crate) fn roll_back(view: &View, service: &mut Service, previous: ServiceSpe
 
 /// Replaces the spec and returns the one before. A change of the template increments its version, which begins another update.
 fn set_spec(service: &mut Service, mut spec: ServiceSpec) -> ServiceSpec {
+    service.is_repeated = false;
     if spec.task == service.spec.task {
         spec.task = service.spec.task.clone();
     } else {

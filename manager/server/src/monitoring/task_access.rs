@@ -24,6 +24,15 @@ use crate::shared::Shared;
 
 /// Header with the user that made a forwarded call.
 pub(crate) const USER: &str = "swarm-user";
+const RECORDED: [&str; 7] = [
+    "CommitContainer",
+    "Exec",
+    "OpenPort",
+    "ReadFiles",
+    "RemoveTaskContainer",
+    "SignalTaskContainer",
+    "WriteFiles",
+];
 const PORT: &str = "port";
 const PORT_IS_RECORDED_EVERY: Duration = Duration::from_secs(60);
 /// Most characters of a command that are recorded.
@@ -32,7 +41,7 @@ const DETAIL_CHARS: usize = 200;
 /// Returns the request unchanged, after recording the access if the call accesses a task.
 pub(crate) async fn record(shared: &Arc<Shared>, request: Request) -> Result<Request, Status> {
     let rpc = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
-    if !["CommitContainer", "Exec", "OpenPort", "ReadFiles", "WriteFiles"].contains(&rpc.as_str()) {
+    if !RECORDED.contains(&rpc.as_str()) {
         return Ok(request);
     }
     let user = user(&request).unwrap_or_else(|| {
@@ -147,6 +156,15 @@ fn access(rpc: &str, first: &Bytes) -> Option<v1::TaskAccess> {
             let request = v1::CommitContainerRequest::decode(first.clone()).ok()?;
             note(request.task_id, "commit", request.names.join(" "))
         }
+        "SignalTaskContainer" => {
+            let request = v1::SignalTaskContainerRequest::decode(first.clone()).ok()?;
+            note(request.task_id, "signal", request.signal.to_string())
+        }
+        "RemoveTaskContainer" => note(
+            v1::RemoveTaskContainerRequest::decode(first.clone()).ok()?.task_id,
+            "remove-container",
+            String::new(),
+        ),
         "ReadFiles" => {
             let request = v1::ReadFilesRequest::decode(first.clone()).ok()?;
             if request.only_look {

@@ -385,6 +385,7 @@ pub(super) fn full_service() -> Service {
         spec_version: 9,
         is_unproven: true,
         is_previous_unproven: true,
+        is_repeated: true,
         release: Some(swarm_types::service::release::Release {
             held_since: Timestamp(3),
             fallback_version: 8,

@@ -28,7 +28,41 @@ impl NetworkPart {
             mtu: network.spec.mtu,
             options: network.spec.options.clone(),
             config_from: network.spec.config_from.clone(),
+            details: super::NetworkDetails {
+                created_at: network.meta.created_at,
+                labels: network.spec.annotations.labels.clone(),
+                attachable: network.spec.attachable,
+                ipam_options: network.spec.ipam_options.clone(),
+            },
         }
+    }
+
+    /// Returns the network as far as a node knows it: without address ranges and reserved addresses.
+    pub fn to_network(&self) -> Network {
+        let mut network = Network { id: self.id, vni: self.vni, ..Network::default() };
+        network.meta.created_at = self.details.created_at;
+        network.subnets = self
+            .subnets
+            .iter()
+            .map(|&(net, gateway)| crate::network::Subnet { net, gateway, range: net, reserved: Vec::new() })
+            .collect();
+        network.spec = crate::network::NetworkSpec {
+            annotations: crate::meta::Annotations {
+                name: self.name.clone(),
+                labels: self.details.labels.clone(),
+            },
+            driver: self.driver,
+            internal: self.internal,
+            attachable: self.details.attachable,
+            encrypted: self.encrypted,
+            ingress: self.ingress,
+            mtu: self.mtu,
+            options: self.options.clone(),
+            config_from: self.config_from.clone(),
+            ipam_options: self.details.ipam_options.clone(),
+            ..network.spec
+        };
+        network
     }
 }
 
@@ -44,8 +78,13 @@ impl ServiceEndpoint {
 
     /// Returns the endpoint of a service on a network; none if nodes do not need it.
     pub fn of(service: &Service, network: &Network) -> Option<Self> {
+        Self::is_on(service, network).then(|| Self::needed(service, network))
+    }
+
+    /// Returns the endpoint of a service that nodes need regardless of [`ServiceEndpoint::is_on`].
+    pub fn needed(service: &Service, network: &Network) -> Self {
         let attachment = service.spec.task.networks.iter().find(|spec| spec.network == network.id);
-        Self::is_on(service, network).then(|| Self {
+        Self {
             service: service.id,
             name: service.spec.annotations.name.clone(),
             stack: service.spec.annotations.labels.get(STACK_LABEL).cloned().unwrap_or_default(),
@@ -60,7 +99,7 @@ impl ServiceEndpoint {
                 PortSources::default()
             },
             domains: if network.spec.ingress { service.spec.domains.clone() } else { Vec::new() },
-        })
+        }
     }
 }
 
@@ -88,6 +127,16 @@ impl TaskEndpoint {
         if network.spec.ingress && !leads() && !network.leaving.contains(&task.service) {
             return None;
         }
+        Self::needed(task, service, node, network)
+    }
+
+    /// Does the same as [`TaskEndpoint::of`] for a task whose service nodes need in any case.
+    pub fn needed(
+        task: &Task,
+        service: Option<&Service>,
+        node: Option<&Node>,
+        network: &Network,
+    ) -> Option<Self> {
         let attachment = task.attachments.iter().find(|attachment| attachment.network == network.id)?;
         // Tasks of a node that is Down may still run. Other nodes get no endpoints for them, so that connections to
         // them are reset and do not hang.

@@ -58,6 +58,7 @@ impl Driver {
     }
 
     pub(super) fn want_networks(&mut self, turn: u64, set: Arc<NetworkSet>) {
+        self.agent.containers.set_networks(&set);
         self.networks.wanted = Some((turn, Arc::clone(&set)));
         self.networks.unkept = Some(set);
         self.apply_networks();

@@ -8,56 +8,14 @@ use futures::StreamExt;
 use swarm_types::container::health::HealthState;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::Network;
-use swarm_types::time::Timestamp;
-use tokio::sync::broadcast;
 
 use super::{Container, Shared, StandaloneContainers, State, lock};
-use crate::executor::image::ImageEvent;
-
-/// Size of the buffer of events. A slower reader loses the oldest ones.
-pub(super) const KEPT: usize = 1024;
-/// Number of past events that clients can request, as in Docker.
-const PAST: usize = 256;
-
-/// Change of a container, a network or an image.
-#[derive(Debug, Clone)]
-pub struct Event {
-    /// Time of the change.
-    pub at: Timestamp,
-    /// Docker's name for the event.
-    pub action: &'static str,
-    /// Object that changed.
-    pub subject: Subject,
-}
-
-/// Object of an event.
-#[derive(Debug, Clone)]
-pub enum Subject {
-    /// A container, in its state after the change.
-    Container(Box<Container>),
-    /// A network that this node has alone.
-    Network {
-        /// The network itself.
-        network: Arc<Network>,
-        /// Container that was connected or disconnected; empty for other events.
-        container_id: String,
-    },
-    /// An image of this node, or one of its names.
-    Image(ImageEvent),
-}
+use crate::event_log::{EventLog, Subject, health_event};
 
 impl StandaloneContainers {
-    /// Returns the container events that happen from now on.
-    pub fn events(&self) -> broadcast::Receiver<Event> {
-        self.shared.events.subscribe()
-    }
-
-    /// Returns the events since a time that are still known, and those that happen from now on. None is missing between
-    /// them.
-    pub fn events_since(&self, since: Timestamp) -> (Vec<Event>, broadcast::Receiver<Event>) {
-        let past = lock(&self.shared.past);
-        let known = past.iter().filter(|event| event.at >= since).cloned().collect();
-        (known, self.shared.events.subscribe())
+    /// Returns the log of the node's events.
+    pub fn events(&self) -> &Arc<EventLog> {
+        &self.shared.events
     }
 
     /// Sends the event of a restart, after the container was stopped and started again by one command.
@@ -70,18 +28,7 @@ impl StandaloneContainers {
 
 impl Shared {
     pub(super) fn tell(&self, action: &'static str, container: &Container) {
-        self.send(action, Subject::Container(Box::new(container.clone())));
-    }
-
-    fn send(&self, action: &'static str, subject: Subject) {
-        let event = Event { at: self.clock.now(), action, subject };
-        let mut past = lock(&self.past);
-        if past.len() >= PAST {
-            past.pop_front();
-        }
-        past.push_back(event.clone());
-        // Fails only if there is no receiver.
-        let _unheard = self.events.send(event);
+        self.events.send(action, Subject::Container(Box::new(container.clone())));
     }
 
     /// Sends the events of this node's images from now on, until the daemon ends.
@@ -90,14 +37,14 @@ impl Shared {
         self.spawn(async move {
             while let Some(event) = images.next().await {
                 let Some(shared) = shared.upgrade() else { return };
-                shared.send(event.action, Subject::Image(event));
+                shared.events.send(event.action, Subject::Image(event));
             }
         });
     }
 
     /// Sends an event of a network. `container_id`: container that was connected or disconnected, or else empty.
     pub(super) fn send_of_network(&self, action: &'static str, network: Arc<Network>, container_id: &str) {
-        self.send(action, Subject::Network { network, container_id: container_id.to_owned() });
+        self.events.send(action, Subject::Network { network, container_id: container_id.to_owned() });
     }
 
     /// Sends the events for the difference between two states of a container. As in Docker, a container is connected
@@ -121,6 +68,13 @@ impl Shared {
         }
     }
 
+    /// Sends the event of a signal.
+    pub(super) fn send_kill(&self, id: TaskId, signal: i32) {
+        if let Some(entry) = lock(&self.all).by_id.get(&id) {
+            self.events.send("kill", Subject::Signal(Box::new(entry.container.clone()), signal));
+        }
+    }
+
     /// Sends an event for each change of a running container's health. Never returns.
     pub(super) async fn watch_health(&self, id: TaskId) -> Infallible {
         let (mut changes, mut last) = (self.executor.health_changes(), HealthState::Starting);
@@ -135,14 +89,6 @@ impl Shared {
                 std::future::pending().await
             }
         }
-    }
-}
-
-fn health_event(state: HealthState) -> &'static str {
-    match state {
-        HealthState::Starting => "health_status: starting",
-        HealthState::Healthy => "health_status: healthy",
-        HealthState::Unhealthy => "health_status: unhealthy",
     }
 }
 
@@ -176,10 +122,11 @@ mod tests {
     use swarm_types::id::Seed;
     use swarm_types::network::Attachment;
     use swarm_types::task::ContainerStatus;
-    use swarm_types::time::Clock;
+    use swarm_types::time::{Clock, Timestamp};
 
     use super::super::tests::Still;
     use super::*;
+    use crate::event_log::{Event, PAST};
     use crate::fake::FakeExecutor;
 
     #[tokio::test]
@@ -190,13 +137,13 @@ mod tests {
             StandaloneContainers::open(dir.path().into(), executor, Arc::new(Still), Seed(7)).unwrap();
         let container = |n: usize| Container { container_id: n.to_string(), ..Container::default() };
         (0..=PAST).for_each(|n| daemon.shared.tell("start", &container(n)));
-        let (past, mut next) = daemon.events_since(Still.now());
+        let (past, mut next) = daemon.events().since(Still.now());
         let id = |event: &Event| match &event.subject {
             Subject::Container(container) => container.container_id.clone(),
             other => panic!("{other:?}"),
         };
         assert_eq!((past.len(), id(&past[0]).as_str()), (PAST, "1"));
-        assert!(daemon.events_since(Timestamp(Still.now().0 + 1)).0.is_empty());
+        assert!(daemon.events().since(Timestamp(Still.now().0 + 1)).0.is_empty());
         daemon.shared.tell("die", &container(7));
         assert_eq!(next.try_recv().map(|event| id(&event)).unwrap(), "7");
         assert!(next.try_recv().is_err(), "the past events come once");

@@ -29,7 +29,7 @@ impl StandaloneContainers {
     /// Connects a container to a network: immediately if it runs, and at each start.
     ///
     /// # Errors
-    /// The container does not exist, is connected already, or shares the network of the host or of another
+    /// The container does not exist, runs and is connected already, or shares the network of the host or of another
     /// container; or a manager refuses.
     pub async fn join(&self, container_id: &str, place: AttachmentSpec) -> Result<(), Refusal> {
         self.ready().await;
@@ -49,9 +49,9 @@ impl StandaloneContainers {
         if is_of_node(network) {
             return self.join_own(container_id, &task, place).await;
         }
-        if task.spec.networks.iter().any(|known| known.network == network) {
+        if pid(&task).is_some() && task.spec.networks.iter().any(|known| known.network == network) {
             return Err(Refusal::Conflict(format!(
-                "endpoint with name {name} already exists in network {network}"
+                "container {name} is already attached to network {network}"
             )));
         }
         let mut given = None;
@@ -62,7 +62,12 @@ impl StandaloneContainers {
         }
         self.shared.change(container_id, |entry| {
             let task = &mut entry.container.task;
-            Arc::make_mut(&mut task.spec).networks.push(place);
+            let networks = &mut Arc::make_mut(&mut task.spec).networks;
+            // As in Docker, connecting a stopped container again replaces its settings.
+            match networks.iter_mut().find(|known| known.network == network) {
+                Some(known) => *known = place,
+                None => networks.push(place),
+            }
             if let Some(status) = &mut task.status.container {
                 status.attachments.extend(given);
             }

@@ -480,11 +480,17 @@ fn why_a_started_task_does_not_count_as_running_is_reported_until_it_does() {
     b.finished("a", Op::Prepare, Outcome::Done);
     b.taken("a", TaskState::Preparing);
     b.taken("a", TaskState::Starting);
-    let waits = || Input::Waits("a".into(), "not healthy yet".into());
+    let waits = || Input::Waits("a".into(), "not healthy yet".into(), None);
     let err = |b: &Bench| b.agent.task("a".into()).unwrap().task().status.err.clone();
     assert_eq!(b.does(waits()), "report a=starting");
     assert_eq!(err(&b), "not healthy yet");
     assert_eq!(b.does(waits()), "", "it was said");
+    b.taken("a", TaskState::Starting);
+    let container = ContainerStatus { container_id: "a".into(), pid: 7, ..ContainerStatus::default() };
+    let runs = Input::Waits("a".into(), "not healthy yet".into(), Some(Box::new(container.clone())));
+    assert_eq!(b.does(runs), "report a=starting");
+    assert_eq!(b.does(waits()), "", "the container stays");
+    assert_eq!(b.agent.task("a".into()).unwrap().task().status.container, Some(container));
     b.finished("a", Op::Start, Outcome::Started(ContainerStatus::default()));
     assert_eq!((b.does(waits()).as_str(), err(&b).as_str()), ("", ""), "it runs");
 }

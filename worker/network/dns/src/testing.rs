@@ -28,6 +28,7 @@ pub fn network(set: &mut NetworkSet, name: &str, number: u8) -> NetworkId {
         mtu: 0,
         options: BTreeMap::new(),
         config_from: String::new(),
+        details: Default::default(),
     };
     change(set, NetworkChange::PutNetwork(Arc::new(part)));
     id

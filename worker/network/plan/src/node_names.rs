@@ -57,6 +57,7 @@ fn part(network: &Network) -> NetworkPart {
         mtu: spec.mtu,
         options: BTreeMap::new(),
         config_from: String::new(),
+        details: Default::default(),
     }
 }
 

@@ -77,6 +77,7 @@ impl World {
             mtu: 0,
             options: BTreeMap::new(),
             config_from: String::new(),
+            details: Default::default(),
         };
         change(&mut part);
         let (endpoints, services) = (BTreeMap::new(), BTreeMap::new());

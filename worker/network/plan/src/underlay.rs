@@ -251,6 +251,7 @@ mod tests {
             mtu: 0,
             options: BTreeMap::new(),
             config_from: String::new(),
+            details: Default::default(),
         }
     }
 

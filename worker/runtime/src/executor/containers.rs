@@ -3,14 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_types::id::TaskId;
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::usage_history::UsageHistory;
+use tokio::sync::broadcast;
 
 use super::access::UsageMeter;
 use super::work::WorkCounter;
 use super::{Settings, temporary};
 use crate::container::{self, Containers, Exit, OpenError, SignalError, State, WaitError};
+
+/// Number of changes that wait for the agent. If there are more, it reads all containers again.
+const CHANGES: usize = 256;
 
 /// Both kinds of containers, with folders and control groups of their own. Cheap to clone.
 #[derive(Clone)]
@@ -25,6 +30,8 @@ pub(super) struct NodeContainers {
     pub(super) history: Option<Arc<UsageHistory>>,
     /// Number of operations on containers.
     pub(super) work: Arc<WorkCounter>,
+    /// Sends the tasks whose program has started, or whose health state has changed.
+    pub(super) changes: broadcast::Sender<TaskId>,
 }
 
 impl NodeContainers {
@@ -41,7 +48,14 @@ impl NodeContainers {
         let history =
             history.inspect_err(|e| tracing::warn!(error = %e, "usage history is not recorded on this node"));
         let history = history.ok().map(Arc::new);
-        Ok(Self { tasks, standalone, usage: Arc::default(), history, work: Arc::default() })
+        Ok(Self {
+            tasks,
+            standalone,
+            usage: Arc::default(),
+            history,
+            work: Arc::default(),
+            changes: broadcast::Sender::new(CHANGES),
+        })
     }
 
     /// Returns the set to which the container `id` belongs, or will belong.

@@ -147,7 +147,12 @@ impl HealthChecks {
     }
 
     fn note(&self, task: TaskId, known: Known) {
-        self.known.write().expect("no code panics while it holds them").insert(task, known);
+        let state = |known: &Known| known.health.as_ref().map(|health| health.state);
+        let now = state(&known);
+        let before = self.known.write().expect("no code panics while it holds them").insert(task, known);
+        if before.as_ref().and_then(state) != now {
+            let _no_agent = self.containers.changes.send(task);
+        }
         self.results.send_modify(|count| *count += 1);
     }
 

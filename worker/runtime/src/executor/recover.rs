@@ -63,7 +63,7 @@ impl RuntimeExecutor {
         (TaskId::new(&found.id), Found { container: status(&found.id, pid), state })
     }
 
-    fn with_links(&self, (id, mut found): (TaskId, Found)) -> (TaskId, Found) {
+    pub(super) fn with_links(&self, (id, mut found): (TaskId, Found)) -> (TaskId, Found) {
         let links = self.networks.links(id);
         found.container.security = self.security_labels(id.as_str());
         (found.container.ports, found.container.attachments) = (links.ports, links.given);

@@ -60,6 +60,7 @@ impl RuntimeExecutor {
         self.starts.tried(task.id, started.is_ok());
         if started.is_ok() {
             self.volumes.note_start(&id);
+            let _no_agent = self.containers.changes.send(task.id);
         }
         let pid = match started {
             Ok(started) => started.init.pid,

@@ -330,6 +330,7 @@ pub(super) fn network(view: &View, rights: &Rights, spec: &NetworkSpec) -> Optio
         mtu: _,
         options,
         config_from,
+        ipam_options: _,
     } = spec;
     let settings = [
         (*driver != NetworkDriver::Overlay, "a driver other than overlay"),

@@ -13,10 +13,8 @@ use swarm_types::service::Service;
 use crate::domain::label_domain::middleware;
 use crate::store::View;
 
-/// Nodes know only the tasks of services that have a domain or a published port.
 fn is_reachable(view: &View, name: &str) -> bool {
-    view.service_by_name(name)
-        .is_some_and(|service| !service.spec.domains.is_empty() || !service.spec.endpoint.ports.is_empty())
+    view.service_by_name(name).is_some_and(|service| service.spec.can_authenticate())
 }
 
 /// Returns the domains whose authentication service nodes can reach in `before` but not in `after`, each with its own service and

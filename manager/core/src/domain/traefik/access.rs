@@ -157,10 +157,8 @@ fn near<'a>(address: Label<'_>, origin: Origin, all: &Middlewares<'a>) -> Vec<&'
 fn service(host: &str, address: Label<'_>, origin: Origin, all: &Middlewares<'_>) -> Result<String, String> {
     let name = |spec: &ServiceSpec| spec.annotations.name.to_ascii_lowercase();
     // The site gets its domain by this router.
-    let is_reached = |spec: &&ServiceSpec| {
-        !spec.domains.is_empty() || !spec.endpoint.ports.is_empty() || name(spec) == name(all.site)
-    };
-    if all.shared.services.iter().copied().filter(is_reached).any(|spec| name(spec) == host) {
+    let is_exposed = |spec: &&ServiceSpec| spec.is_exposed() || name(spec) == name(all.site);
+    if all.shared.services.iter().copied().filter(is_exposed).any(|spec| name(spec) == host) {
         return Ok(host.to_owned());
     }
     let near = near(address, origin, all);
@@ -172,13 +170,20 @@ fn service(host: &str, address: Label<'_>, origin: Origin, all: &Middlewares<'_>
         });
         attachments.any(|one| one.aliases.iter().any(|alias| alias.eq_ignore_ascii_case(host)))
     };
-    let candidates = all.shared.services_for(all.site).into_iter();
-    let found: Vec<String> = candidates.filter(is_reached).filter(has_alias).map(name).collect();
-    match found.as_slice() {
+    let candidates = all.shared.services_for(all.site);
+    // Exposed services come first, so that a service without a domain or port cannot take over a site that works.
+    let rules: [&dyn Fn(&&ServiceSpec) -> bool; 3] = [
+        &|spec| is_exposed(spec) && has_alias(spec),
+        &|spec| spec.can_authenticate() && has_alias(spec),
+        &|spec| spec.can_authenticate() && name(spec) == host,
+    ];
+    let found =
+        rules.iter().map(|rule| candidates.iter().copied().filter(rule).map(name).collect::<Vec<_>>());
+    match found.into_iter().find(|found| !found.is_empty()).unwrap_or_default().as_slice() {
         [] => Err(format!(
-            "no service {host} has a domain or a published port through which nodes could reach it. An \
-             alias applies only on the networks of the site and of the service with the middleware: \
-             otherwise use the full name in the address"
+            "nodes can reach no service {host}: it needs an overlay network that is not internal, a domain or a \
+             published port. An alias applies only on the networks of the site and of the service with the \
+             middleware: otherwise use the full name in the address"
         )),
         [only] => Ok(only.clone()),
         all => Err(format!("{host} may be {}: use the full name in the address", all.join(" or "))),

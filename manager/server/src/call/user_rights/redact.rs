@@ -120,6 +120,9 @@ fn of_settings(rpc: &str) -> Option<Rule> {
                 r.volumes.iter_mut().for_each(|one| pairs(&mut one.options, redact::volume_option));
             })
         },
+        "NodeApi/ListTaskContainers" => {
+            |s, m| edit(m, |r: &mut v1::ListTaskContainersResponse| s.tasks(&mut r.containers))
+        }
         "Standalone/ListContainers" => |s, m| {
             edit(m, |r: &mut v1::ListContainersResponse| {
                 s.tasks(r.containers.iter_mut().flat_map(|one| &mut one.task).chain(&mut r.tasks));

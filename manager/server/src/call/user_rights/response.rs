@@ -82,11 +82,20 @@ fn of_node(rpc: &str) -> Option<Filter> {
                 r.tasks.retain(|one| s.has_task(one));
             })
         },
+        "NodeApi/ListTaskContainers" => |s, m| {
+            edit(m, |r: &mut v1::ListTaskContainersResponse| {
+                r.containers.retain(|one| s.has_task(one));
+                r.networks.retain(|one| s.has_network(one));
+            })
+        },
         "Standalone/ListNetworks" => |_, _| Some(Vec::new()),
         // The empty event separates past events from new ones.
-        "Standalone/WatchContainers" => |_, m| {
+        "Standalone/WatchContainers" => |s, m| {
             let one = v1::ContainerEvent::decode(m).ok()?;
-            one.action.is_empty().then(|| one.encode_to_vec())
+            let task = one.container.as_ref().and_then(|container| container.task.as_ref());
+            let is_own =
+                task.is_some_and(|task| task.service_id != swarm_types::task::STANDALONE && s.has_task(task));
+            (one.action.is_empty() || is_own).then(|| one.encode_to_vec())
         },
         _ => return None,
     };

@@ -97,6 +97,7 @@ mod tests {
             mtu,
             options,
             config_from,
+            details: Default::default(),
         }
     }
 

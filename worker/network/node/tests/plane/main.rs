@@ -99,6 +99,7 @@ fn network(id: &str, subnet: &str, gateway: &str, vni: u32) -> NetworkEntry {
         mtu: 0,
         options: BTreeMap::new(),
         config_from: String::new(),
+        details: Default::default(),
     };
     NetworkEntry { network: Arc::new(network), endpoints: BTreeMap::new(), services: BTreeMap::new() }
 }

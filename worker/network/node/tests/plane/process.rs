@@ -67,6 +67,7 @@ fn set(encrypted: bool) -> Arc<NetworkSet> {
         mtu: 0,
         options: BTreeMap::new(),
         config_from: String::new(),
+        details: Default::default(),
     };
     let mut set = NetworkSet { version: 1, own: Some(Arc::new(own)), ..NetworkSet::default() };
     let (endpoints, services) = (BTreeMap::new(), BTreeMap::new());

@@ -20,6 +20,8 @@ pub(super) struct Domains {
     /// Domains that [need resolving](middleware::needs_resolving), as nodes get them.
     resolved: BTreeMap<ServiceId, Vec<Domain>>,
     pub(super) former: Former,
+    /// Services that domains call for authentication. Nodes need their tasks even if they have no domain or port.
+    pub(super) logins: BTreeSet<ServiceId>,
     are_middlewares_due: bool,
     is_former_due: bool,
 }
@@ -51,6 +53,19 @@ impl Domains {
             }
             self.former = now;
         }
+        if !services.is_empty() {
+            let now = self.read_logins(view);
+            services.extend(now.symmetric_difference(&self.logins));
+            self.logins = now;
+        }
+    }
+
+    fn read_logins(&self, view: &View) -> BTreeSet<ServiceId> {
+        let stored = view.services().map(|service| &service.spec.domains);
+        let all = stored.chain(self.resolved.values()).chain(self.former.kept.values()).flatten();
+        let names = all.filter_map(|domain| domain.rules.login.as_ref()?.url.service());
+        let services = names.filter_map(|name| view.service_by_name(name));
+        services.filter(|service| service.spec.can_authenticate()).map(|service| service.id).collect()
     }
 
     /// Returns the domains that nodes serve for a service.

@@ -250,6 +250,7 @@ impl Topology {
                 dirty
                     .services
                     .extend(view.services().filter(|s| ServiceEndpoint::is_on(s, network)).map(|s| s.id));
+                dirty.services.extend(&self.domains.logins);
             }
         }
     }
@@ -262,6 +263,11 @@ impl Topology {
                 Some(superseded) => superseded.endpoint(network),
                 None => ServiceEndpoint::of(service?, network),
             });
+            if now.is_none() && self.domains.logins.contains(id) {
+                let ingress = stored.filter(|network| network.spec.ingress);
+                now =
+                    service.zip(ingress).map(|(service, network)| ServiceEndpoint::needed(service, network));
+            }
             if let Some((now, service)) = now.as_mut().zip(service) {
                 port_source::mark_allocated(&mut now.ports, &now.sources, &service.spec.endpoint.ports);
                 if !now.domains.is_empty() {
@@ -292,10 +298,13 @@ impl Topology {
             arrive(net, network, node, *id, delta);
             let endpoint = task.zip(view.network(&network)).and_then(|(task, network)| {
                 let node = view.node(&task.node).map(|n| &**n);
-                match self.superseded.get(&task.service) {
+                let service = view.service(&task.service).map(|s| &**s);
+                let endpoint = match self.superseded.get(&task.service) {
                     Some(superseded) => superseded.task_endpoint(task, node, network),
-                    None => TaskEndpoint::of(task, view.service(&task.service).map(|s| &**s), node, network),
-                }
+                    None => TaskEndpoint::of(task, service, node, network),
+                };
+                let is_login = self.domains.logins.contains(&task.service);
+                endpoint.or_else(|| is_login.then(|| TaskEndpoint::needed(task, service, node, network))?)
             });
             put_endpoint(net, network, *id, endpoint, delta);
         }
