@@ -106,6 +106,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns the current state of a task's container; `None` if it does not exist, or its files were removed.
     fn inspect(&self, task: TaskId) -> Result<Option<Inspected>, ExecError>;
 
+    /// False if the files of an ended container were removed. Costs less than [`Executor::inspect`].
+    fn has_files(&self, _: TaskId) -> bool {
+        true
+    }
+
     /// Returns the settings of a task's container on this node; `None` if its templates cannot be expanded.
     fn plan(&self, _: &Task) -> Option<ContainerPlan> {
         None
@@ -199,6 +204,12 @@ pub trait Executor: Send + Sync + 'static {
     /// Makes a running container of `docker run` look up names at 127.0.0.11 if it is on a network with names, else at the
     /// host's servers.
     fn use_node_names(&self, _: &Task, _has_names: bool) -> Result<(), ExecError> {
+        Ok(())
+    }
+
+    /// Makes a running container of `docker run` look up names at these servers, or at the host's if there is none. No effect on
+    /// one that uses 127.0.0.11.
+    fn use_resolvers(&self, _: &Task, _: &[std::net::IpAddr]) -> Result<(), ExecError> {
         Ok(())
     }
 

@@ -113,6 +113,8 @@ struct Entry {
     ends: u64,
     /// True while a start is in progress.
     starts: bool,
+    /// DNS servers of the cluster's networks to which it was connected while it ran.
+    resolvers: BTreeMap<swarm_types::id::NetworkId, Vec<std::net::IpAddr>>,
 }
 
 impl StandaloneContainers {
@@ -203,7 +205,7 @@ impl StandaloneContainers {
             is_free(&all, &task.service_annotations.name)?;
             self.shared.keep(&container)?;
             self.shared.tell("create", &container);
-            all.by_id.insert(id, Entry { container, ends: 0, starts: false });
+            all.by_id.insert(id, Entry { container, ends: 0, starts: false, resolvers: BTreeMap::new() });
         }
         self.shared.changes.send_replace(());
         self.shared.make_files(id).await?;

@@ -170,6 +170,9 @@ impl Executor for RuntimeExecutor {
     fn inspect(&self, task: TaskId) -> Result<Option<Inspected>, ExecError> {
         self.inspect(task)
     }
+    fn has_files(&self, task: TaskId) -> bool {
+        self.containers.tasks.check_layer(task.as_str()).is_ok()
+    }
     fn plan(&self, task: &Task) -> Option<ContainerPlan> {
         plan(task, &self.facts()).ok()
     }
@@ -248,6 +251,9 @@ impl Executor for RuntimeExecutor {
         self.etc_files
             .use_node_names(task.id.as_str(), &task.spec.container.dns, has_names)
             .map_err(temporary)
+    }
+    fn use_resolvers(&self, task: &Task, servers: &[std::net::IpAddr]) -> Result<(), ExecError> {
+        self.etc_files.use_resolvers(task.id.as_str(), &task.spec.container.dns, servers).map_err(temporary)
     }
     fn put_hosts(&self, task: TaskId, hosts: &[HostName]) -> Result<(), ExecError> {
         self.etc_files.put_hosts(task.as_str(), hosts).map_err(temporary)

@@ -4,14 +4,19 @@ use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
+use serde_json::json;
 use swarm_proto::v1::{ConnectContainerRequest, ConnectContainerResponse};
 
 use crate::client::{Client, on_this_machine};
+use crate::docker_api::{DockerApi, Route};
+use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 use crate::output;
 
 /// Directory in which `ip netns` stores its namespaces.
 const NAMED: &str = "/run/netns";
+/// Length of the IDs that `ps` prints. A shorter number may be a process ID.
+const SHORT_ID: usize = 12;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -40,12 +45,15 @@ pub(crate) struct Args {
     /// Name or ID of the network
     #[arg(value_name = "NETWORK")]
     network: String,
-    /// Process ID of the container; or its network namespace: a file, or a name listed by `ip netns`
+    /// Name or ID of a container of `run`. For another engine: its process ID, or its network namespace as a file or a name listed by `ip netns`
     #[arg(value_name = "CONTAINER")]
     container: String,
 }
 
-pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
+pub(crate) async fn run(args: Args, client: &Client, globals: &Globals) -> Outcome {
+    if find(&args.container).is_err() && is_standalone(client, globals, &args.container).await {
+        return connect_standalone(args, globals).await;
+    }
     let (namespace, name) = find(&args.container)?;
     let addrs = args.ip.map(|ip| ip.to_string()).into_iter().chain(args.ip6.map(|ip| ip.to_string()));
     let request = ConnectContainerRequest {
@@ -60,6 +68,23 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let ConnectContainerResponse { device, resolvers, .. } = connected;
     output::note(&format!("Its device is {device}; its DNS server is {}.", resolvers.join(", ")));
     Ok(())
+}
+
+/// True for the name or ID of a container that `run` has created on the called node.
+pub(super) async fn is_standalone(client: &Client, globals: &Globals, reference: &str) -> bool {
+    let is_it = |(id, name): &(String, String)| {
+        name == reference || reference.len() >= SHORT_ID && id.starts_with(reference)
+    };
+    client.standalone_containers(globals).await.iter().any(is_it)
+}
+
+/// Connects it as `docker network connect` does, so that it stays connected when it is started again.
+async fn connect_standalone(args: Args, globals: &Globals) -> Outcome {
+    let aliases: Vec<String> = args.name.into_iter().chain(args.alias).collect();
+    let addrs = json!({"IPv4Address": args.ip.map(|ip| ip.to_string()), "IPv6Address": args.ip6.map(|ip| ip.to_string())});
+    let body =
+        json!({"Container": args.container, "EndpointConfig": {"Aliases": aliases, "IPAMConfig": addrs}});
+    DockerApi::new(globals)?.post(Route::new(&["networks", &args.network, "connect"]), &body).await.map(drop)
 }
 
 pub(super) async fn ask(
@@ -87,7 +112,7 @@ fn find(container: &str) -> Outcome<(PathBuf, String)> {
     match found.0.is_file() {
         true => Ok(found),
         false => Err(Failure::NotFound(format!(
-            "no process, file or network namespace `{container}` on this machine: specify the PID of a process in the container (`docker inspect -f '{{{{.State.Pid}}}}' NAME`)"
+            "no container, process, file or network namespace `{container}` on this machine: for a container of another engine, specify the PID of one of its processes (`docker inspect -f '{{{{.State.Pid}}}}' NAME`)"
         ))),
     }
 }

@@ -57,9 +57,9 @@ pub(crate) async fn run(command: NetworkCommand, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     match command {
         NetworkCommand::Check(args) => check::run(args, &client).await,
-        NetworkCommand::Connect(args) => connect::run(args, &client).await,
+        NetworkCommand::Connect(args) => connect::run(args, &client, globals).await,
         NetworkCommand::Create(args) => create::run(*args, &client).await,
-        NetworkCommand::Disconnect(args) => disconnect::run(args, &client).await,
+        NetworkCommand::Disconnect(args) => disconnect::run(args, &client, globals).await,
         NetworkCommand::Exec(args) => exec::run(args, &client).await,
         NetworkCommand::Inspect(args) => inspect::run(args, &client).await,
         NetworkCommand::Ls(args) => ls::run(args, &client).await,

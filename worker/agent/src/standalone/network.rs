@@ -58,6 +58,10 @@ impl StandaloneContainers {
         if let Some(pid) = pid(&task) {
             let namespace = PathBuf::from(format!("/proc/{pid}/ns/net"));
             let connected = self.shared.executor.networks().connect(wish(&task, &place, namespace)).await?;
+            if cluster_networks(&task).next().is_none() {
+                self.shared.executor.use_resolvers(&task, &connected.resolvers)?;
+            }
+            self.shared.change(container_id, |entry| entry.resolvers.insert(network, connected.resolvers))?;
             given = Some(Attachment { network, addrs: connected.addrs, aliases: place.aliases.clone() });
         }
         self.shared.change(container_id, |entry| {
@@ -109,6 +113,13 @@ impl StandaloneContainers {
             if let Err(e) = networks.disconnect(network.to_string(), pid.to_string()).await {
                 tracing::info!(container.id = container_id, error = %e, "container was already disconnected");
             }
+            let next = cluster_networks(&task).find(|other| *other != network);
+            let known = |entry: &super::Entry| {
+                next.map_or(Some(Vec::new()), |next| entry.resolvers.get(&next).cloned())
+            };
+            if let Some(servers) = self.shared.look(container_id, known)? {
+                self.shared.executor.use_resolvers(&task, &servers)?;
+            }
         }
         self.shared.change(container_id, |entry| {
             let task = &mut entry.container.task;
@@ -118,6 +129,11 @@ impl StandaloneContainers {
             }
         })
     }
+}
+
+/// Returns the container's networks of the cluster. It looks up names on the first one.
+fn cluster_networks(task: &Task) -> impl Iterator<Item = NetworkId> {
+    task.spec.networks.iter().map(|place| place.network).filter(|id| !is_of_node(*id))
 }
 
 /// Returns the process id of the container's program, if it runs.

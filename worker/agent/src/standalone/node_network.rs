@@ -165,8 +165,9 @@ mod tests {
     use swarm_types::id::Seed;
     use swarm_types::time::{Clock, Timestamp};
 
-    use super::super::{Container, Subject};
+    use super::super::Container;
     use super::*;
+    use crate::event_log::Subject;
     use crate::fake::FakeExecutor;
 
     struct Still;
@@ -184,7 +185,7 @@ mod tests {
             StandaloneContainers::open(dir.path().join("records"), executor, Arc::new(Still), Seed(7))
                 .unwrap();
         daemon.restore().await;
-        let mut events = daemon.events();
+        let mut events = daemon.events().subscribe();
         let first = daemon.create_network(NetworkSpec::default()).await.unwrap();
         let event = events.recv().await.unwrap();
         assert!(

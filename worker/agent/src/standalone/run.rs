@@ -303,7 +303,9 @@ impl Shared {
                 "cannot write a container record, a restarted daemon will use the old one"
             );
         }
-        lock(&self.all).by_id.insert(id, Entry { container, ends: 0, starts: false });
+        lock(&self.all)
+            .by_id
+            .insert(id, Entry { container, ends: 0, starts: false, resolvers: BTreeMap::new() });
         match is_running {
             true => self.spawn(async move { shared.watch(id).await }),
             false => self.spawn(async move { shared.go_on(id, Some(next)).await }),

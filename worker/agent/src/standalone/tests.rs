@@ -52,7 +52,7 @@ async fn state(daemon: &StandaloneContainers, id: &str) -> Option<State> {
 async fn one_lives_and_goes() {
     let world = World::new();
     let daemon = world.daemon().await;
-    let mut events = daemon.events();
+    let mut events = daemon.events().subscribe();
     let id = daemon.create(container("box", "app", Restart::No, false)).await.unwrap();
     assert_eq!(id.len(), 64);
     let taken = daemon.create(container("box", "app", Restart::No, false)).await.unwrap_err();
@@ -77,7 +77,7 @@ async fn one_lives_and_goes() {
 async fn one_that_is_removed_while_it_runs_is_told_to_have_ended() {
     let world = World::new();
     let daemon = world.daemon().await;
-    let mut events = daemon.events();
+    let mut events = daemon.events().subscribe();
     for n in 0..20 {
         let id = daemon.create(container(&format!("box{n}"), "app", Restart::No, false)).await.unwrap();
         daemon.start(&id).await.unwrap();
@@ -158,7 +158,7 @@ async fn changes_of_the_health_are_events() {
     let daemon = world.daemon().await;
     let id = daemon.create(container("box", "app", Restart::No, false)).await.unwrap();
     daemon.start(&id).await.unwrap();
-    let (task, mut events) = (daemon.list().await[0].task.id, daemon.events());
+    let (task, mut events) = (daemon.list().await[0].task.id, daemon.events().subscribe());
     for (state, action) in [
         (HealthState::Healthy, "health_status: healthy"),
         (HealthState::Unhealthy, "health_status: unhealthy"),

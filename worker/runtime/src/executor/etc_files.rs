@@ -68,10 +68,7 @@ impl EtcFiles {
                 let text = match &resolvers {
                     Resolvers::Node => resolv_conf(&host_resolv_conf(), dns),
                     Resolvers::Host => of_host(without_loopback(&host_resolv_conf()), dns),
-                    Resolvers::These(all) => {
-                        let servers = if dns.servers.is_empty() { all.clone() } else { dns.servers.clone() };
-                        of_host(host_resolv_conf(), &DnsSettings { servers, ..dns.clone() })
-                    }
+                    Resolvers::These(all) => of_network(all, dns),
                 };
                 // Addresses of a container without networks are only for outgoing traffic: their IPv6 does not count.
                 let has_v6 = !plan.spec.networks.is_empty() && plan.addrs.iter().any(IpAddr::is_ipv6);
@@ -121,6 +118,16 @@ impl EtcFiles {
         )
     }
 
+    /// Changes the DNS servers of a container to those of a network of the cluster, or back to the host's if there is none.
+    pub(super) fn use_resolvers(&self, id: &str, dns: &DnsSettings, servers: &[IpAddr]) -> io::Result<()> {
+        let path = self.0.join(id).join("resolv.conf");
+        if fs::read_to_string(&path)?.contains(NODE_SERVER) {
+            return Ok(());
+        }
+        let of_host = || of_host(without_loopback(&host_resolv_conf()), dns);
+        fs::write(path, if servers.is_empty() { of_host() } else { of_network(servers, dns) })
+    }
+
     /// Changes the addresses of these names in a container's `/etc/hosts`, which stays the same file, too.
     pub(super) fn put_hosts(&self, id: &str, hosts: &[HostName]) -> io::Result<()> {
         let path = self.0.join(id).join("hosts");
@@ -168,6 +175,12 @@ impl EtcFiles {
 }
 
 /// Reads a file of the host; a missing one is empty.
+/// Returns `resolv.conf` with the servers of a network of the cluster, unless the container has its own.
+fn of_network(servers: &[IpAddr], dns: &DnsSettings) -> String {
+    let servers = if dns.servers.is_empty() { servers.to_vec() } else { dns.servers.clone() };
+    of_host(host_resolv_conf(), &DnsSettings { servers, ..dns.clone() })
+}
+
 fn read(path: &str) -> io::Result<String> {
     Ok(if_exists(fs::read_to_string(path))?.unwrap_or_default())
 }
