@@ -2,6 +2,7 @@
 //!
 //! To add one, add a row to [`PROOFS`].
 
+mod docker;
 mod fuzz;
 mod quick_start;
 mod reader;
@@ -88,6 +89,11 @@ const PROOFS: &[Proof] = &[
         name: "releases",
         about: "upgrades from every release, none of which can undo a setting; needs their binaries",
         run: |_, _| releases(),
+    },
+    Proof {
+        name: "docker/conformance",
+        about: "swarmd and a Docker 28 swarm respond alike to one scenario; needs its `dockerd` in PATH",
+        run: |_, _| docker::conformance(),
     },
     Proof {
         name: "properties",

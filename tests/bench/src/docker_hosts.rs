@@ -1,4 +1,4 @@
-//! Four hosts made of namespaces, each with its own `dockerd`: three managers and a worker of one swarm.
+//! Hosts made of namespaces, each with its own `dockerd`: the managers and a worker of one swarm.
 //!
 //! Everything has the name `swarm-bench-docker` and is removed with the value. No traffic leaves the machine:
 //! the hosts are connected to a bridge in a network namespace without a route out.
@@ -17,8 +17,10 @@ use super::program::{self, Running};
 use super::{cluster, cpu, place};
 
 const NAME: &str = "swarm-bench-docker";
+/// Three managers and a worker.
 const COUNT: usize = 4;
-const MANAGERS: usize = 3;
+/// Argument for [`serve`].
+pub(crate) const WORD: &str = "docker-swarm";
 const HOST: &str = include_str!("docker_host.sh");
 const LIMIT: Duration = Duration::from_secs(300);
 
@@ -30,17 +32,22 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     pub(crate) fn up() -> Result<Hosts> {
+        Hosts::with_count(COUNT)
+    }
+
+    /// Starts a swarm whose last host is the worker.
+    fn with_count(count: usize) -> Result<Hosts> {
         let mut all = Hosts { hosts: Vec::new(), dir: place::directory()? };
-        all.network().context("make the hosts' network")?;
+        Hosts::network(count).context("make the hosts' network")?;
         fs::write(all.dir.path().join("host.sh"), HOST)?;
-        for n in 0..COUNT {
+        for n in 0..count {
             let host = all.boot(n)?;
             all.hosts.push(host);
         }
         let archive = all.dir.path().join("image.tar");
         cluster::image(&archive)?;
         let image = fs::read(&archive)?;
-        for n in 0..COUNT {
+        for n in 0..count {
             all.await_daemon(n)?;
             all.api(n)?.call("POST", "/images/load?quiet=1", "application/x-tar", &image)?;
         }
@@ -108,13 +115,13 @@ impl Hosts {
         pids.filter(ours).collect()
     }
 
-    fn network(&self) -> Result<()> {
+    fn network(count: usize) -> Result<()> {
         remove_network();
         let ip = |words: &str| program::run(Command::new("ip").args(words.split(' ')));
         ip(&format!("netns add {NAME}"))?;
         ip(&format!("-n {NAME} link add br0 type bridge"))?;
         ip(&format!("-n {NAME} link set br0 up"))?;
-        for n in 0..COUNT {
+        for n in 0..count {
             let ns = namespace(n);
             ip(&format!("netns add {ns}"))?;
             ip(&format!("-n {ns} link set lo up"))?;
@@ -164,16 +171,16 @@ impl Hosts {
         let mut first = self.api(0)?;
         first.post("/swarm/init", &listen(0))?;
         let tokens = first.get("/swarm")?["JoinTokens"].clone();
-        for n in 1..COUNT {
+        for n in 1..self.count() {
             let mut body = listen(n);
             body["RemoteAddrs"] = json!([format!("{}:2377", address(0))]);
-            body["JoinToken"] = tokens[if n < MANAGERS { "Manager" } else { "Worker" }].clone();
+            body["JoinToken"] = tokens[if n + 1 < self.count() { "Manager" } else { "Worker" }].clone();
             self.api(n)?.post("/swarm/join", &body)?;
         }
         until("all nodes to be ready", || {
             let nodes = first.get("/nodes")?;
             let ready = |node: &&Value| node["Status"]["State"] == "ready";
-            Ok(nodes.as_array().is_some_and(|nodes| nodes.iter().filter(ready).count() == COUNT))
+            Ok(nodes.as_array().is_some_and(|nodes| nodes.iter().filter(ready).count() == self.count()))
         })
     }
 }
@@ -189,6 +196,15 @@ impl Drop for Hosts {
         }
         remove_network();
     }
+}
+
+/// Runs a manager and a worker until standard input ends, for the comparison of Docker's API. Prints the path of each
+/// one's socket.
+pub(crate) fn serve() -> Result<()> {
+    let hosts = Hosts::with_count(2)?;
+    (0..hosts.count()).for_each(|n| println!("{}", hosts.socket(n).display()));
+    std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).context("read standard input")?;
+    Ok(())
 }
 
 /// Polls until the condition holds.

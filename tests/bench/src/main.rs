@@ -156,6 +156,9 @@ fn run(words: &[String]) -> Result<()> {
     {
         return start::serve(rest);
     }
+    if words == [docker_hosts::WORD] {
+        return docker_hosts::serve();
+    }
     if let [first, rest @ ..] = words
         && let Some(ended) = network::part(first, rest)
     {
