@@ -291,6 +291,7 @@ mod tests {
         ] {
             assert_eq!(of_manager(text).as_deref(), addr, "{text}");
         }
+        assert_eq!(of_manager("[2001:db8::1]").as_deref(), Some("[2001:db8::1]:2377"));
     }
 
     #[test]
@@ -319,6 +320,7 @@ mod tests {
         assert_eq!((said("10.0.0.1:2377"), said("127.0.0.1:2377")), (None, None));
         assert!(said("192.0.2.1:2377").unwrap().contains("10.0.0.1 (eth0)"));
         assert_eq!(detour("127.0.0.1:2377", ANY), None);
+        assert_eq!(detour("127.0.0.1:2400", ANY).unwrap().1, "127.0.0.1:2377", "only the port is forwarded");
         let around = detour("192.0.2.1:2377", "127.0.0.1:99").unwrap();
         assert_eq!(around, ("192.0.2.1:2377".into(), "127.0.0.1:99".into()));
         assert!(detour("192.0.2.1:2377", "0.0.0.0:99").unwrap().1.ends_with(":99"));

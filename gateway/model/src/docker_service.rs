@@ -28,6 +28,15 @@ pub fn service(service: &Service, networks: &[Network], with_defaults: bool) -> 
 fn as_sent(shown: &mut Value, spec: &ServiceSpec, with_defaults: bool) {
     if !with_defaults {
         sent::omit(shown, &spec.sent);
+        // Managers add `Follow`, and keep it through updates without it. Terraform would plan to remove the options.
+        let mounts =
+            shown.pointer_mut("/TaskTemplate/ContainerSpec/Mounts").filter(|_| !spec.sent.is_empty());
+        for mount in
+            mounts.and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
+        {
+            let is_added = |options: &Value| *options == json!({"Follow": "require"});
+            mount.retain(|name, value| name != "VolumeOptions" || !is_added(value));
+        }
         if let Some(fields) = shown.as_object_mut().filter(|_| spec.rollback.is_none()) {
             fields.shift_remove("RollbackConfig");
         }

@@ -252,15 +252,27 @@ async fn a_link_may_lead_to_a_container_that_follows() {
 async fn a_prune_names_the_freed_bytes() {
     let container = standalone("tool", State::Exited);
     let id = container.task.clone().unwrap().id;
-    let usage = v1::GetDiskUsageResponse { container_bytes: [(id, 4096)].into(), ..Default::default() };
+    let usage = v1::GetDiskUsageResponse {
+        container_bytes: [(id, 4096), ("ended".into(), 4)].into(),
+        ..Default::default()
+    };
+    let of_task = |id: &str, state| {
+        let mut task = Task { id: id.into(), service: "s1".into(), ..Task::default() };
+        task.status.state = state;
+        task.status.container = Some(ContainerStatus { container_id: id.into(), ..Default::default() });
+        v1::Task::from(&task)
+    };
+    use swarm_types::task::state::TaskState::{Complete, Ready, Running};
+    let containers = vec![of_task("ended", Complete), of_task("next", Ready), of_task("runs", Running)];
     let services = node(container)
+        .answer("NodeApi/ListTaskContainers", v1::ListTaskContainersResponse { containers, networks: vec![] })
         .answer("NodeApi/GetDiskUsage", usage)
         .answer("Standalone/RemoveContainer", v1::RemoveContainerResponse::default())
-        .answer("NodeApi/PruneImages", v1::PruneImagesResponse { reclaimed_bytes: 4, ..Default::default() });
+        .answer("NodeApi/RemoveTaskContainer", v1::RemoveTaskContainerResponse {});
     let pruned = World::new(services).post("/containers/prune", "").await.json();
     assert_eq!(
         (&pruned["SpaceReclaimed"], pruned["ContainersDeleted"].as_array().map(Vec::len)),
-        (&json!(4100), Some(1))
+        (&json!(4100), Some(2))
     );
 }
 
@@ -341,9 +353,13 @@ async fn the_restart_of_a_task_names_the_command_for_its_service() {
     let mut task = Task { id: "t1".into(), service: "s1".into(), slot: 1, ..Task::default() };
     std::sync::Arc::make_mut(&mut task.service_annotations).name = "web".into();
     task.status.container = Some(ContainerStatus { container_id: "f".repeat(64), ..Default::default() });
-    let containers = v1::ListContainersResponse { containers: vec![], tasks: vec![(&task).into()] };
+    let containers = v1::ListTaskContainersResponse { containers: vec![(&task).into()], networks: vec![] };
     let worker = Services::default().answer("LocalNode/Info", info("active", false));
-    let world = World::new(worker.answer("Standalone/ListContainers", containers));
+    let world = World::new(
+        worker
+            .answer("Standalone/ListContainers", v1::ListContainersResponse::default())
+            .answer("NodeApi/ListTaskContainers", containers),
+    );
     for (name, status, has_command) in
         [("web.1.t1", 409, true), ("web.1", 404, true), ("web", 404, true), ("web.2", 404, false)]
     {
@@ -358,11 +374,15 @@ async fn a_worker_names_the_task_of_a_global_service_as_managers_do() {
     let mut task = Task { id: "t1".into(), service: "s1".into(), node: "n1".into(), ..Task::default() };
     std::sync::Arc::make_mut(&mut task.service_annotations).name = "web".into();
     task.status.container = Some(ContainerStatus { container_id: "f".repeat(64), ..Default::default() });
-    let containers = v1::ListContainersResponse { containers: vec![], tasks: vec![(&task).into()] };
+    let containers = v1::ListTaskContainersResponse { containers: vec![(&task).into()], networks: vec![] };
     let worker = Services::default()
         .answer("LocalNode/Info", info("active", false))
         .answer("Standalone/ListNetworks", v1::ListNetworksResponse::default());
-    let world = World::new(worker.answer("Standalone/ListContainers", containers));
+    let world = World::new(
+        worker
+            .answer("Standalone/ListContainers", v1::ListContainersResponse::default())
+            .answer("NodeApi/ListTaskContainers", containers),
+    );
     let listed = world.get("/v1.50/containers/json?all=1").await.json();
     assert_eq!(listed[0]["Names"], json!(["/web.n1.t1"]), "{listed}");
     assert_eq!(listed[0]["Labels"]["com.docker.swarm.node.id"], "n1");

@@ -85,6 +85,15 @@ async fn info_lists_devices_that_vendors_describe() {
     assert_eq!(info["CDISpecDirs"], json!(["/etc/cdi", "/var/run/cdi"]));
 }
 
+#[tokio::test]
+async fn a_manager_has_control_before_its_agent_has_a_session() {
+    let starting = v1::InfoResponse { error: "dial manager: timed out".into(), ..info("active", true) };
+    let services = manager()
+        .answer("LocalNode/Info", starting)
+        .answer("LocalNode/ListOwnImages", v1::ListOwnImagesResponse::default());
+    assert_eq!(World::new(services).get("/info").await.json()["Swarm"]["ControlAvailable"], true);
+}
+
 /// Request of Docker 28.2 for `docker service create --name web --replicas 2 --network front`.
 #[tokio::test]
 async fn a_service_is_created_as_it_was_asked_for() {

@@ -109,7 +109,15 @@ impl Services {
         let message = body.get(5..).unwrap_or_default();
         self.asked.lock().unwrap().push((path.clone(), message.to_vec()));
         let answer = self.answers.get(path.as_str());
-        let answer = answer.map_or_else(|| Err(Status::unimplemented(path)), |answer| answer(message));
+        // A node has no tasks unless the test gives it some.
+        let unset = || {
+            if path == "NodeApi/ListTaskContainers" {
+                Ok(vec![Vec::new()])
+            } else {
+                Err(Status::unimplemented(&path))
+            }
+        };
+        let answer = answer.map_or_else(unset, |answer| answer(message));
         let (mut frames, mut trailers) = (Vec::new(), HeaderMap::new());
         match answer {
             Ok(messages) => {

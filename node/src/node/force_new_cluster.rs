@@ -96,10 +96,12 @@ async fn has_others(active: &Member) -> Result<bool, Status> {
     let Some(role) = &active.manager else { return Ok(true) };
     let status = role.manager.raft().status();
     let others = status.members.len() > 1;
-    // The last known leader may have lost its quorum a moment ago.
-    let is_confirmed = others && status.leader.is_some() && role.manager.raft().read_barrier().await.is_ok();
+    if others && status.leader.is_some() {
+        // The leader may have lost its quorum a moment ago. Then this read fails, after the leader has stepped down.
+        let _unconfirmed = role.manager.raft().read_barrier().await;
+    }
     match role.manager.raft().status().leader {
-        Some(leader) if is_confirmed => Err(Status::failed_precondition(format!(
+        Some(leader) if others => Err(Status::failed_precondition(format!(
             "The managers of this swarm still have a quorum ({} is the leader): remove the lost managers \
              with \"swarmctl node demote\" and \"swarmctl node rm\"",
             leader.address

@@ -34,6 +34,15 @@ fn ranges_lead_to_one_port() {
 }
 
 #[test]
+fn the_mode_overlay_is_ingress_but_a_mistyped_mode_is_an_error() {
+    let with_mode =
+        |mode: &str| Machine::new(&web(&format!("[{{target: 80, published: 8080, mode: {mode}}}]")));
+    assert_eq!(ports(&with_mode("overlay"), &["compose.yaml"]), ["8080:80/tcp ingress"]);
+    assert!(with_mode("overlay").warnings().contains("published in mode `ingress`"));
+    assert!(with_mode("hots").errors().contains("is not one of `ingress` `host`"));
+}
+
+#[test]
 fn a_container_of_one_node_keeps_its_range() {
     let project = |machine: &Machine, files: &[&str]| {
         let files = files.iter().map(|file| (*file).to_owned()).collect();

@@ -369,11 +369,8 @@ async fn a_manager_goes_on_alone() {
     for lost in ["m2", "m3"] {
         cluster.host_mut(lost).kill().await;
     }
-    let answer = eventually("m1 goes on alone", || async {
-        cluster.host("m1").local().init(force()).await.map_err(|e| e.message().to_owned())
-    })
-    .await
-    .into_inner();
+    // At once, while m1 still knows a leader.
+    let answer = cluster.host("m1").local().init(force()).await.unwrap().into_inner();
     assert_eq!((answer.node_id, answer.warnings.len()), (own_id, 1));
     assert_eq!(answer.worker_token, before.worker);
     eventually("the tasks run on what is left", || async {

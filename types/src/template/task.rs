@@ -241,3 +241,12 @@ pub fn is_released(text: &str) -> bool {
         RELEASED.contains(&action) || label.is_some_and(is_plain)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn in_a_check_every_label_has_a_value() {
+        let name = super::check_name(r#"{{index .Service.Labels "com.docker.stack.namespace"}}_data"#);
+        assert_eq!(name.unwrap(), "xx_data");
+    }
+}

@@ -52,7 +52,7 @@ impl TaskContainers {
         all.retain_mut(|task| {
             // The executor removes the files of ended containers on its own, and reports no single health check.
             if task.status.state.is_terminal() {
-                return self.refresh(task.id).is_some();
+                return self.executor.has_files(task.id) || self.refresh(task.id).is_some();
             }
             if let Some((container, health)) =
                 task.status.container.as_mut().zip(self.executor.health(task.id))

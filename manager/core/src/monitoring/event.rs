@@ -75,6 +75,10 @@ pub fn describe(event: &Event) -> Option<ClusterEvent> {
             let is_changed = |old: &Cluster| old.spec != cluster.spec;
             matches!(old, Some(Object::Cluster(old)) if is_changed(old)).then_some(described)
         }
+        // The allocator writes a network whenever it assigns or releases an address.
+        Object::Network(network) if matches!(old, Some(Object::Network(old)) if action == "update" && old.spec == network.spec) => {
+            None
+        }
         Object::Network(network) => plain("network", network.id.to_string(), &network.spec.annotations.name),
         Object::Data(data) => plain(data.kind.as_str(), data.id.to_string(), &data.spec.annotations.name),
         Object::Volume(volume) if action == "update" => {

@@ -23,6 +23,7 @@ pub(super) fn full_network() -> Network {
         mtu: 1400,
         options: [("parent".into(), "eth0".into())].into(),
         config_from: "rack".into(),
+        ipam_options: [("a".into(), "b".into())].into(),
         overlap: true,
     };
     let subnet = |net: &str, gateway: &str| Subnet {
@@ -89,6 +90,12 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
         mtu: 1300,
         options: [("o".into(), "p".into())].into(),
         config_from: "rack".into(),
+        details: swarm_types::network::set::NetworkDetails {
+            created_at: swarm_types::time::Timestamp(7),
+            labels: [("team".into(), "shop".into())].into(),
+            attachable: true,
+            ipam_options: [("a".into(), "b".into())].into(),
+        },
     };
     let endpoint = TaskEndpoint {
         task: "t".into(),

@@ -103,14 +103,38 @@ fn a_site_is_not_served_if_nodes_do_not_reach_its_login_service() {
     let middleware = ("http.middlewares.in.forwardauth.address", "http://sso:4181");
     world.create(spec("sso", &[middleware, ("http.services.sso.loadbalancer.server.port", "4181")]));
     world.create(site("web", "in", &[]));
-    assert!(
-        world.unserved().contains("no service sso has a domain or a published port"),
-        "{}",
-        world.unserved()
-    );
+    assert!(world.unserved().contains("nodes can reach no service sso"), "{}", world.unserved());
     // Its own router may use the middleware.
     world.update(site("sso", "in", &[middleware]));
     assert_eq!(world.domains("web"), "web.example,forward-auth=http://sso:4181/");
+}
+
+#[test]
+fn a_login_service_needs_only_outbound_access_but_an_exposed_one_comes_first() {
+    let mut world = Testbed::new();
+    let network = world.run(|draft, ctx| {
+        let mut spec = swarm_types::network::NetworkSpec::default();
+        spec.annotations.name = "app".into();
+        crate::control::network::create(draft, spec, ctx)
+    });
+    let network = network.unwrap();
+    let with_alias = |mut spec: ServiceSpec, alias: &str| {
+        let place = swarm_types::network::AttachmentSpec {
+            network,
+            aliases: vec![alias.into()],
+            ..Default::default()
+        };
+        std::sync::Arc::make_mut(&mut spec.task).networks = vec![place];
+        spec
+    };
+    world.create(with_alias(
+        site("web", "in", &[("http.middlewares.in.forwardauth.address", "http://sso:4181")]),
+        "web",
+    ));
+    world.create(with_alias(spec("app_sso", &[]), "sso"));
+    assert_eq!(world.domains("web"), "web.example,forward-auth=http://app_sso:4181/");
+    world.create(with_alias(site("exposed", "", &[]), "sso"));
+    assert_eq!(world.domains("web"), "web.example,forward-auth=http://exposed:4181/");
 }
 
 #[test]

@@ -365,4 +365,25 @@ mod tests {
             (None, vec![cluster.network("new")])
         );
     }
+
+    #[test]
+    fn nodes_get_a_service_without_a_port_while_a_domain_calls_it_for_authentication() {
+        let mut cluster = Observed::new(web("sso:1", |_, task| {
+            task.container.network = swarm_types::container::ContainerNetwork::Bridge
+        }));
+        let site = |domain: &str| {
+            testing::service("site").with(|spec, _| spec.domains = vec![domain.parse().unwrap()]).build()
+        };
+        let known = |cluster: &Observed| {
+            let tasks = cluster.topology.networks[&cluster.network("ingress")].endpoints.values();
+            (cluster.endpoint("ingress").is_some(), tasks.filter(|task| task.service == cluster.id).count())
+        };
+        assert_eq!(known(&cluster), (false, 0));
+        cluster.deploy(site("a.example,forward-auth=http://web:4181"));
+        assert_eq!(known(&cluster), (true, 2));
+        cluster.topology = Topology::restore(&cluster.world.view());
+        assert_eq!(known(&cluster), (true, 2));
+        cluster.deploy(site("a.example"));
+        assert_eq!(known(&cluster), (false, 0));
+    }
 }
