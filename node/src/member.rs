@@ -1,5 +1,6 @@
 //! A node that belongs to a cluster: its agent, its manager if it is one, and the renewal of its certificate and role.
 
+mod agent;
 mod authority;
 mod data_key;
 mod handover;
@@ -20,16 +21,18 @@ use swarm_sys::error::chain;
 use swarm_sys::file::if_exists;
 use swarm_types::node::Role;
 use swarm_types::time::{Clock, Timestamp};
+use swarm_worker_agent::Handle as AgentHandle;
 use swarm_worker_agent::executor::Executor;
-use swarm_worker_agent::{Agent, Dialer, Handle as AgentHandle, Settings as AgentSettings};
+use swarm_worker_agent::task_containers::TaskContainers;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::agent::{ended, start_agent};
 use crate::addr;
 use crate::api_router::{ManagerCalls, Place};
 use crate::connect::Connector;
 use crate::docker_api::RemoteDockerApi;
-use crate::entropy::{self, NoEntropy};
+use crate::entropy::NoEntropy;
 use crate::join;
 use crate::listen::SharedCalls;
 use crate::manager_role::{Candidate, ManagerRole, Outside};
@@ -39,7 +42,7 @@ use crate::worker_port::WorkerPort;
 
 /// Parts of a node that do not depend on its cluster.
 pub(crate) struct Machine {
-    pub(crate) task_containers: Arc<swarm_worker_agent::task_containers::TaskContainers>,
+    pub(crate) task_containers: Arc<TaskContainers>,
     pub(crate) state: StateDir,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) executor: Arc<dyn Executor>,
@@ -362,40 +365,7 @@ pub(crate) fn not_running(why: &str) -> String {
     format!("This node is a swarm manager, but its manager is not running: {why}")
 }
 
-pub(crate) fn ended(agent: Result<(), tokio::task::JoinError>) {
-    // Cancelled only when the async runtime shuts down, which is no error.
-    if let Err(e) = agent
-        && !e.is_cancelled()
-    {
-        tracing::error!(error = %e, "agent stopped with an error");
-    }
-}
-
 fn remove_folder(path: std::path::PathBuf) -> Result<(), StateDirError> {
     if_exists(std::fs::remove_dir_all(&path)).map_err(|e| StateDirError::Write(path, e))?;
     Ok(())
-}
-
-/// Starts the agent of this node. `group` has the addresses of managers besides those in the record.
-pub(crate) fn start_agent(
-    machine: &Machine,
-    dialer: Arc<dyn Dialer>,
-    record: &NodeRecord,
-    group: Vec<String>,
-    stop: &CancellationToken,
-) -> Result<(AgentHandle, JoinHandle<()>), MemberError> {
-    machine.executor.set_node(record.node());
-    machine.executor.networks().set_data_addr(record.data_path_addr);
-    let state_dir = machine.state.join("worker");
-    std::fs::create_dir_all(&state_dir).map_err(|e| MemberError::Folder(state_dir.clone(), e))?;
-    let mut managers = record.managers.clone();
-    managers.extend(group.into_iter().filter(|addr| !record.managers.contains(addr)));
-    let settings = AgentSettings { node: record.node(), state_dir, managers };
-    let seed = entropy::seed()?;
-    let (agent, handle) = Agent::new(settings, dialer, machine.executor.clone(), machine.clock.clone(), seed);
-    let agent = agent.with_containers(machine.task_containers.clone());
-    let stop = stop.clone();
-    // The task belongs to `Member`, which waits for it.
-    let task = machine.agent_runtime.spawn(async move { agent.run(stop).await });
-    Ok((handle, task))
 }

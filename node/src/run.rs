@@ -109,13 +109,10 @@ pub async fn run(
     let manager_calls = ManagerCalls::default();
     let remote = ApiRouter { local: None, manager: manager_calls.clone() };
     let remote_docker = RemoteDockerApi::default();
-    let containers = StandaloneContainers::open(
-        settings.state_dir.join("standalone").join("records"),
-        executor.clone(),
-        clock.clone(),
-        crate::entropy::seed().context("read random numbers")?,
-    );
-    let containers = containers.context("open the records of containers that users started")?;
+    let records = settings.state_dir.join("standalone").join("records");
+    let seed = crate::entropy::seed().context("read random numbers")?;
+    let containers = StandaloneContainers::open(records, executor.clone(), clock.clone(), seed)
+        .context("open the records of containers that users started")?;
     let task_containers = TaskContainers::new(executor.clone(), containers.events().clone());
     let machine = Machine {
         task_containers: task_containers.clone(),
