@@ -175,7 +175,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("tests/bench", 48),
     ("tests/sim", 189),
     ("types", 14),
-    ("worker/agent", 67),
+    ("worker/agent", 62),
     ("worker/archive", 1),
     ("worker/network/dns", 188),
     ("worker/network/https", 14),

@@ -253,6 +253,7 @@ fn cluster() -> Services {
     nodes[0].description.engine_labels = annotations("", "gpu").labels;
     (nodes[1].role, nodes[1].spec.role) = (Role::Manager, Role::Manager);
     let nodes = nodes.iter().map(|node| v1::NodeEntry { node: Some(node.into()), ..Default::default() });
+    let own = v1::ListTaskContainersResponse { containers: vec![(&tasks[0]).into()], networks: vec![] };
     let list = move |asked: v1::ListTasksRequest| {
         let is_wanted = |task: &&Task| {
             let name = |node: &str| if node == "n1" { "w1" } else { "" }.to_owned();
@@ -267,6 +268,7 @@ fn cluster() -> Services {
     Services::default()
         .answer("LocalNode/Info", info("active", true))
         .reply("Control/ListTasks", list)
+        .answer("NodeApi/ListTaskContainers", own)
         .answer("Control/ListServices", v1::ListServicesResponse { services: services.collect() })
         .answer("Control/ListNodes", v1::ListNodesResponse { nodes: nodes.collect() })
 }

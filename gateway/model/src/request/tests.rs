@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use swarm_types::container::{ContainerNetwork, MountKind};
 use swarm_types::network::Network;
 use swarm_types::network::endpoint::Balance;
@@ -63,9 +63,15 @@ fn capabilities_are_read_in_any_case() {
     assert_eq!(spec.task.container.privileges.cap_drop, ["ALL"]);
 }
 
+/// Returns the specification after a client has sent it back once, with the fields that it had omitted at first.
+fn sent_back(body: Value) -> ServiceSpec {
+    let first = service::read(body, &[front()]).unwrap();
+    service::read(crate::inspect::spec(&first), &[front()]).unwrap()
+}
+
 #[test]
 fn what_a_client_did_not_change_stays() {
-    let mut stored = service::read(sent(), &[front()]).unwrap();
+    let mut stored = sent_back(sent());
     stored.endpoint.balance = Balance::Sticky;
     let task = Arc::make_mut(&mut stored.task);
     task.container.shm_bytes = 1 << 20;
@@ -113,10 +119,9 @@ fn sources_of_a_port_survive_an_update_of_the_image() {
 #[test]
 fn a_service_without_networks_has_a_way_out() {
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "x"}}});
-    let spec = service::read(spec, &[]).unwrap();
-    assert_eq!(spec.task.container.network, ContainerNetwork::Bridge);
+    assert_eq!(service::read(spec.clone(), &[]).unwrap().task.container.network, ContainerNetwork::Bridge);
     // An existing service without access to external networks stays without it.
-    let mut quiet = ServiceSpec::clone(&spec);
+    let mut quiet = sent_back(spec);
     Arc::make_mut(&mut quiet.task).container.network = ContainerNetwork::Loopback;
     let shown = crate::inspect::spec(&quiet);
     assert_eq!(service::read_change(shown, &quiet, &[]).unwrap(), quiet);

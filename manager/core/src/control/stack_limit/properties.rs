@@ -30,6 +30,9 @@ const LOGIN: &str = "traefik.http.middlewares.login.forwardauth.address";
 type Site = (Domain, Option<String>);
 type Setting = fn(&mut ServiceSpec, &mut TaskSpec);
 
+/// Without a network, a domain or a port, a service cannot authenticate requests.
+const UNREACHABLE: Setting = |_, task| task.networks.clear();
+
 fn label(spec: &mut ServiceSpec, key: &str, value: &str) {
     spec.annotations.labels.insert(key.into(), value.into());
 }
@@ -486,7 +489,9 @@ fn the_user_cannot_remove_the_authentication_service_of_another_stack() {
         world.deploy(true, spec("shop", "web", [OWN[0]])).unwrap();
         world.deploy(false, spec("office", "next", [site])).unwrap();
         assert_eq!(world.deploy(true, spec("shop", "web", [OWN[0], OWN[6]])), Ok(()));
-        for refused in [world.deploy(true, spec("shop", "web", [])), world.remove(true, "shop_web")] {
+        for refused in
+            [world.deploy(true, spec("shop", "web", [UNREACHABLE])), world.remove(true, "shop_web")]
+        {
             assert!(refused.unwrap_err().contains("next.test, which another stack serves"));
         }
         world.remove(false, "office_next").unwrap();
@@ -659,7 +664,7 @@ fn an_automatic_rollback_keeps_what_the_sites_of_another_stack_need() {
     ];
     for (by_user, needed, site) in cases {
         let mut world = World::new();
-        world.deploy(by_user, spec("shop", "web", [])).unwrap();
+        world.deploy(by_user, spec("shop", "web", [UNREACHABLE])).unwrap();
         world.deploy(by_user, spec("shop", "web", [needed])).unwrap();
         world.deploy(false, spec("office", "next", [site])).unwrap();
         let user = swarm_types::cluster::admin_certificate::AdminCertificate {
