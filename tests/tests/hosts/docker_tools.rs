@@ -87,7 +87,7 @@ fn connected_later(h: &Hosts) {
     let before = resolvers();
     h.ok("m1", "network connect tools debug");
     until("the container reaches the service", || {
-        h.ctl("m1", "exec debug -- timeout 3 wget -qO- http://site/").code == 0
+        h.ctl("m1", "exec debug -- busybox timeout 3 wget -qO- http://site/").code == 0
     });
     h.refused("m1", "network connect tools debug", "is already attached to network");
     h.ok("m1", "network disconnect tools debug");

@@ -48,6 +48,8 @@ fn a_pull_without_space_frees_what_is_unused_and_nothing_else() {
     h.ok("m1", "exec web sh -c 'echo -n kept >/data/row; dd if=/dev/zero of=/cache bs=1M count=15'");
     let first = h.running("m1", "web").remove(0).id;
     h.ok("m1", "service update -q --no-resolve-image --image demo:1 web");
+    let is_listed = |host| h.ok(host, "docker ps -aq --no-trunc").contains(&first);
+    assert!(is_listed("m1") && is_listed("w1"));
     h.ok("w1", &format!("build -q --build-arg SIZE=14 -t own:1 {}", h.scratch().join("app").display()));
     h.ok("m1", "image rm own:1");
     // Below the limit of the cleanup. The release needs the space of the old image, the old task and the build cache.
@@ -55,8 +57,9 @@ fn a_pull_without_space_frees_what_is_unused_and_nothing_else() {
     ok(&h, &format!("service update -q --with-registry-auth --image {APP}:50 web"));
     assert_eq!(h.ok("m1", "exec web cat /data/row"), "kept");
     assert_eq!(h.ok("m1", "service logs web").matches("started").count(), 3);
+    assert!(!is_listed("m1") && !is_listed("w1"));
     let changes = h.docker("w1", &format!("diff web.1.{first}"));
-    assert!(changes.err.contains("removed to free disk space"), "{changes}");
+    assert!(changes.err.contains("No such container"), "as after `docker container prune`: {changes}");
 
     ok(&h, &format!("service update -d --with-registry-auth --image {APP}:40 web"));
     until("the task names the disk", || {
