@@ -18,7 +18,6 @@ use swarm_types::task::TaskSpec;
 
 /// Change that a user, or the leader's driver, wants written.
 #[derive(Debug, Clone)]
-#[expect(clippy::large_enum_variant, reason = "a run has few commands, and most of them have a spec")]
 pub enum Command {
     Create(ServiceSpec),
     /// Replaces the spec of a service, but not its name.
