@@ -63,7 +63,11 @@ impl Failure {
     }
     /// Prints the error, unless that was done already.
     pub(crate) fn print(&self) {
-        self.line().iter().for_each(|line| crate::output::note(line));
+        if let Some(line) =
+            self.line().filter(|_| !crate::output::message::send_text("error", &self.to_string()))
+        {
+            crate::output::note(&line);
+        }
     }
     /// Returns the error with another exit code.
     pub(crate) fn with_code(self, code: u8) -> Self {

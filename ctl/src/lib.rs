@@ -70,8 +70,10 @@ pub fn main() -> ExitCode {
     match runtime.block_on(command::run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            let line = failure.line().map(|line| if is_docker { docker_name::renamed(&line) } else { line });
-            line.iter().for_each(|line| output::note(line));
+            match failure.line().filter(|_| is_docker) {
+                Some(line) => output::note(&docker_name::renamed(&line)),
+                None => failure.print(),
+            }
             ExitCode::from(failure.exit_code())
         }
     }
@@ -86,7 +88,7 @@ fn refuse(said: &clap::Error, words: &[OsString], is_docker: bool) -> ExitCode {
     if is_docker {
         let text = docker_name::help(&said.render().to_string(), &command::docker::plugin::installed);
         if said.use_stderr() { output::error_bytes(text.as_bytes()) } else { output::text(&text) }
-    } else {
+    } else if !output::message::send_text("error", said.render().to_string().trim_start_matches("error: ")) {
         // Fails if the terminal was closed.
         let _gone = said.print();
     }

@@ -5,6 +5,7 @@ pub(crate) mod difference;
 pub(crate) mod human;
 pub(crate) mod json;
 pub(crate) mod listing;
+pub(crate) mod message;
 pub(crate) mod port;
 pub(crate) mod pretty;
 #[cfg(test)]
@@ -65,7 +66,9 @@ pub(crate) fn bytes(bytes: &[u8]) {
 
 /// Writes a line to standard error. Ignores errors, which could not be reported anywhere.
 pub(crate) fn note(line: &str) {
-    error_bytes(format!("{}\n", harmless(line)).as_bytes());
+    if !message::send_text("note", line) {
+        error_bytes(format!("{}\n", harmless(line)).as_bytes());
+    }
 }
 
 /// Escapes control characters, because names from outside (a file in an archive, an image) could contain terminal
@@ -97,13 +100,17 @@ fn escape(text: &str, kept: &[char]) -> String {
 
 /// Prints an error.
 pub(crate) fn error(text: &str) {
-    note(&format!("Error: {text}"));
+    if !message::send_text("error", text) {
+        note(&format!("Error: {text}"));
+    }
 }
 
 /// Prints warnings.
 pub(crate) fn warnings(texts: &[String]) {
     for text in texts {
-        note(&format!("Warning: {text}"));
+        if !message::send_text("warning", text) {
+            note(&format!("Warning: {text}"));
+        }
     }
 }
 

@@ -47,7 +47,10 @@ pub const ACTIONS: &[Action] = &[
     action("node update", "UpdateNode", &["--availability=", "--label-add=", "--move-volumes"]),
     action("volume move", "MoveVolume", &["--to="]),
     Action { confirmed_flags: Some(&[]), ..action("node rm", "RemoveNode", &[]) },
-    Action { confirmed_flags: Some(&["--force"]), ..action("volume restore", "RestoreVolume", &["--at="]) },
+    Action {
+        confirmed_flags: Some(&["--force"]),
+        ..action("volume restore", "RestoreVolume", &["--id=", "--node=", "--together"])
+    },
 ];
 
 impl Action {

@@ -18,8 +18,8 @@ const MOST_PROCESSES: usize = 32;
 pub(crate) struct Processes(Mutex<JoinSet<()>>);
 
 impl Processes {
-    /// Starts a command. The receiver gets `{"output": LINE}` and `{"note": LINE}` for standard output and error, and last
-    /// `{"code": EXIT_CODE}`. `only_reads`: the command is killed when the receiver is dropped.
+    /// Starts a command. The receiver gets `{"output": LINE}` for standard output, the objects that `swarmctl` writes to standard
+    /// error (`{"note": LINE}` for other lines), and last `{"code": EXIT_CODE}`. `only_reads`: the command is killed when the receiver is dropped.
     pub(crate) fn start(&self, command: Command, only_reads: bool) -> Result<mpsc::Receiver<Value>, Status> {
         let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         while tasks.try_join_next().is_some() {}
@@ -42,18 +42,26 @@ impl Processes {
 
 async fn follow(mut child: Child, sender: &mpsc::Sender<Value>) {
     let (output, notes) = (child.stdout.take(), child.stderr.take());
-    tokio::join!(send_lines("output", output, sender), send_lines("note", notes, sender));
+    let of_output = |line: &str| json!({ "output": line });
+    let of_error = |line: &str| {
+        serde_json::from_str(line).ok().filter(Value::is_object).unwrap_or_else(|| json!({ "note": line }))
+    };
+    tokio::join!(send_lines(of_output, output, sender), send_lines(of_error, notes, sender));
     let code = child.wait().await.ok().and_then(|status| status.code());
     // Without a code, a signal has ended it.
     sender.send(json!({ "code": code.unwrap_or(-1) })).await.ok();
 }
 
 /// Reads to the end even if the page has gone, because a closed pipe would end the command.
-async fn send_lines(key: &str, pipe: Option<impl AsyncRead + Unpin>, sender: &mpsc::Sender<Value>) {
+async fn send_lines(
+    message: fn(&str) -> Value,
+    pipe: Option<impl AsyncRead + Unpin>,
+    sender: &mpsc::Sender<Value>,
+) {
     let Some(pipe) = pipe else { return };
     let mut lines = BufReader::new(pipe).split(b'\n');
     while let Ok(Some(line)) = lines.next_segment().await {
-        sender.send(json!({ key: String::from_utf8_lossy(&line) })).await.ok();
+        sender.send(message(&String::from_utf8_lossy(&line))).await.ok();
     }
 }
 
@@ -70,7 +78,9 @@ mod tests {
     #[tokio::test]
     async fn lines_arrive_before_the_exit_code() {
         let processes = Processes::default();
-        let mut messages = processes.start(shell("printf 'no \\377' >&2; exit 3"), false).unwrap();
+        let mut messages =
+            processes.start(shell(r#"printf '{"warning":"a"}\nno \377' >&2; exit 3"#), false).unwrap();
+        assert_eq!(messages.recv().await, Some(json!({ "warning": "a" })));
         assert_eq!(messages.recv().await, Some(json!({ "note": "no \u{fffd}" })));
         assert_eq!(messages.recv().await, Some(json!({ "code": 3 })));
     }

@@ -31,6 +31,8 @@ const VERSIONS: &str = "swarmctl/Versions";
 const RUN: &str = "swarmctl/Run";
 /// The call that runs `events --audit`, because the API does not compute the differences. Its request is a time, such as `24h`.
 const AUDIT: &str = "swarmctl/Audit";
+/// The call that runs `volume history`. Its request is the name of the volume.
+const HISTORY: &str = "swarmctl/VolumeHistory";
 
 /// Most bytes of a response that the page has not yet processed, so that a flood of logs cannot delay other calls.
 pub(crate) const WINDOW: usize = 256 << 10;
@@ -74,6 +76,10 @@ pub(crate) async fn run(
         let since = format!("--since={}", String::from_utf8_lossy(&request));
         process(&server, &["events".into(), "--audit".into(), "--format=json".into(), since], true, &reply)
             .await
+    } else if target.method == HISTORY {
+        let words =
+            ["volume", "history", "--format=json", "--", &String::from_utf8_lossy(&request)].map(Into::into);
+        process(&server, &words, true, &reply).await
     } else if CALLS.lines().any(|call| call == target.method) {
         forward(channel, &target, body(request, input), &reply).await
     } else {

@@ -86,7 +86,7 @@ impl Cluster for Selected {
         // This link stays valid when an upgrade replaces the file.
         let mut program = Command::new("/proc/self/exe");
         let variables = VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
-        program.arg0("swarmctl").env_clear().envs(variables);
+        program.arg0("swarmctl").env_clear().envs(variables).env(output::message::VARIABLE, "1");
         program.args(self.globals.context.iter().map(|name| format!("--context={name}")));
         program.args(self.globals.host.iter().map(|url| format!("-H{url}")));
         Ok(program)

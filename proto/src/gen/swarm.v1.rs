@@ -5752,6 +5752,10 @@ pub struct RestoreVolumeRequest {
     /// managers restore none of them.
     #[prost(message, repeated, tag = "600")]
     pub volumes: ::prost::alloc::vec::Vec<RestoreSource>,
+    /// Also restores the other volumes of the same services that were saved together with one of these. Older managers refuse to
+    /// leave out such a volume of a running task.
+    #[prost(bool, tag = "1090")]
+    pub together: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreSource {

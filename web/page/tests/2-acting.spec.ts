@@ -1,7 +1,7 @@
 // Continues with the services and faults of 1-reading.spec.ts.
 
 import { expect, type Locator, type Page } from "@playwright/test";
-import { create, heading, problem, swarmctl, test, Ui } from "./fixtures";
+import { create, heading, problem, screenshots, swarmctl, test, Ui, UNMONITORED } from "./fixtures";
 
 const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
 const sheet = (page: Page) => page.locator("dialog.sheet");
@@ -129,6 +129,60 @@ test("a drain moves the volume and the tasks of a node", async ({ page, ui }) =>
   await button(page, "Activate").click();
   await apply(page);
   expect(swarmctl("node inspect m2 --format {{.Spec.Availability}}")).toBe("active\n");
+});
+
+test.describe("in another time zone", () => {
+  test.use({ timezoneId: "Asia/Kathmandu" });
+
+  test("a restore takes the chosen entry with the volumes saved together, and is undone", async ({
+    page,
+    ui,
+  }) => {
+    for (const volume of ["ledger", "wal"]) swarmctl(`volume create --snapshots ${volume}`);
+    const mounts = "--mount source=ledger,target=/a --mount source=wal,target=/b";
+    swarmctl(
+      `service create --no-resolve-image ${UNMONITORED} --name books --stop-signal KILL ${mounts} demo:1`,
+    );
+    const write = (text: string) => swarmctl("exec books sh -c", `echo ${text} > /a/f; echo ${text} > /b/f`);
+    const expectData = async (text: string) => {
+      const read = () => swarmctl("exec books sh -c", "cat /a/f /b/f");
+      await expect(() => expect(read()).toBe(`${text}\n${text}\n`)).toPass();
+    };
+    const [older = "", newer = ""] = ["older", "newer"].map((text) => {
+      write(text);
+      return swarmctl("volume snapshot -q ledger wal").trim();
+    });
+    write("unsaved");
+    const takenAt = swarmctl("volume history ledger --format {{.TakenAt}}").trim().split("\n").at(-1) ?? "";
+    const local = new Date(takenAt).toLocaleTimeString("en-GB", { timeZone: "Asia/Kathmandu" });
+
+    await page.goto(await ui.link("/data"));
+    await button(page.getByRole("row", { name: "ledger" }), "Restore").click();
+    await expect(sheet(page)).toContainText(`swarmctl volume restore --together --id ${newer} ledger`);
+    const entries = sheet(page).getByRole("radiogroup").locator("label");
+    await expect(entries).toHaveText([/snapshot/, new RegExp(`${local} · snapshot`)]);
+    await entries.last().click();
+    await expect(sheet(page)).toContainText(`Volume wal would get snapshot ${older}`);
+    await sheet(page).getByLabel("to confirm").fill("ledger");
+    await screenshots(page, "restore");
+    await apply(page);
+    await expectData("older");
+
+    await button(sheet(page), "Undo").click();
+    await expect(sheet(page)).toContainText("Volume wal would get");
+    await sheet(page).getByLabel("to confirm").fill("ledger");
+    await apply(page);
+    await expectData("unsaved");
+
+    // The replaced data is listed, but it is not the default.
+    await page.keyboard.press("Escape");
+    await page.keyboard.press("Control+k");
+    await page.keyboard.type("restore ledger");
+    await page.getByRole("option", { name: "Restore ledger" }).click();
+    await expect(entries.first()).toContainText("replaced");
+    await expect(sheet(page)).toContainText(`--id ${newer} ledger`);
+    swarmctl("service rm books");
+  });
 });
 
 test("removing a node needs its name, and other arguments are refused", async ({ page, ui }) => {

@@ -76,3 +76,19 @@ export const dev = (verb: string, host: string) =>
 export const UNMONITORED = "--update-monitor 1ms --rollback-monitor 1ms";
 export const create = (flags: string, ...rest: string[]) =>
   swarmctl(`service create -d --no-resolve-image ${UNMONITORED} ${flags}`, ...rest);
+
+/** Saves the page in light, dark and narrow to the directory in `SCREENSHOTS`, if that is set. */
+export async function screenshots(page: Page, name: string): Promise<void> {
+  const [directory, usual] = [process.env.SCREENSHOTS, page.viewportSize()];
+  if (!directory || !usual) return;
+  const looks = [
+    ["narrow", "light", { width: 360, height: 740 }],
+    ["dark", "dark", usual],
+    ["light", "light", usual],
+  ] as const;
+  for (const [look, colorScheme, size] of looks) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize(size);
+    await page.screenshot({ path: `${directory}/${name}-${look}.png` });
+  }
+}

@@ -37,7 +37,7 @@ pub(crate) struct Shown {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let request = SaveVolumesNowRequest { volumes: args.volumes.clone() };
     let steps = client.control().save_volumes_now(request).await?.into_inner();
-    let done = follow(steps, &args.shown, "saving", args.volumes.len()).await?;
+    let done = follow(steps, &args.shown, "saving").await?;
     // As many as there are different volumes: one may have been named twice.
     match done {
         0 => Err(Failure::Refused(
@@ -47,17 +47,16 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
 }
 
-/// Prints the steps until they end, and returns the number of volumes that are done. `count`: the number that is expected.
+/// Prints the steps until they end, and returns the number of volumes that are done.
 pub(super) async fn follow(
     mut steps: Streaming<VolumeBackupProgress>,
     shown: &Shown,
     doing: &str,
-    count: usize,
 ) -> Outcome<usize> {
     let (mut done, mut last, mut replaced) = (0, None, Vec::new());
     loop {
         let step = steps.message().await;
-        let Some(progress) = step.inspect_err(|_| output::progress(""))? else { return Ok(done) };
+        let Some(progress) = step.inspect_err(|_| output::progress(""))? else { break };
         if !progress.warning.is_empty() {
             output::progress("");
             output::warnings(&[progress.warning]);
@@ -78,20 +77,28 @@ pub(super) async fn follow(
             if !progress.replaced.is_empty() || !progress.replaced_snapshot_id.is_empty() {
                 replaced.push(progress.clone());
             }
-            if done == count && shown.format != "json" && !shown.quiet {
-                match replaced.as_slice() {
-                    [] => {}
-                    [one] => output::note(&way_back(one)),
-                    several => output::note(&way_back_together(several.iter().map(|one| {
-                        (one.volume.as_str(), format!("{}{}", one.replaced, one.replaced_snapshot_id))
-                    }))),
-                }
-            }
             if shown.format != "json" {
                 output::line(&progress.volume);
             }
         }
     }
+    if shown.format != "json" && !shown.quiet {
+        print_way_back(&replaced);
+    }
+    Ok(done)
+}
+
+/// Prints how to bring back the data that a restore has replaced.
+fn print_way_back(replaced: &[VolumeBackupProgress]) {
+    let id = |one: &VolumeBackupProgress| format!("{}{}", one.replaced, one.replaced_snapshot_id);
+    match replaced {
+        [] => return,
+        [one] => output::note(&way_back(one)),
+        several => output::note(&way_back_together(several.iter().map(|one| (one.volume.as_str(), id(one))))),
+    }
+    let first = &replaced[0];
+    let node = if first.replaced.is_empty() { "" } else { &first.node };
+    output::message::send("replaced", &json!({ "volume": first.volume, "id": id(first), "node": node }));
 }
 
 /// Returns where the replaced data is, and the command that brings it back.

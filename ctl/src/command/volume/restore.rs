@@ -19,7 +19,7 @@ use crate::flags::{since, time_of_day};
              \x20 swarmctl volume restore db-data                                 the newest backup\n\
              \x20 swarmctl volume restore --at 14:02 db-data                      the last snapshot or backup until then\n\
              \x20 swarmctl volume restore --as db-copy db-data                    into a new volume\n\
-             \x20 swarmctl volume restore --at 14:02 db-data db-wal               volumes that were saved together\n\
+             \x20 swarmctl volume restore --at 14:02 --together db-data           also the volumes that were saved with it\n\
              \n\
              The tasks that use the volume stop, and start with the restored data. If anything fails before it is in place, they\n\
              continue with their previous data. The replaced data is kept on the node for 7 days, so there must be space for both.\n\
@@ -40,6 +40,9 @@ pub(crate) struct Args {
     /// Node that gets the data [default: the one that has the volume, or another one if that is down]
     #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
     node: Option<String>,
+    /// Also restore the other volumes of the same services that were saved together with these
+    #[arg(long, conflicts_with = "new_name")]
+    together: bool,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
@@ -82,8 +85,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         Box::pin(crate::level::check_leader(client, "restoring several volumes")).await?;
     }
     if args.new_name.is_none() && !args.force && !args.dry_run && any_exists(client, &args.volumes).await? {
+        let others = if args.together { " and of the volumes that were saved with it" } else { "" };
         let question = format!(
-            "WARNING! This will replace the data of volume {volume} with an earlier state, and temporarily stop the tasks that use it. The current data is kept for 7 days."
+            "WARNING! This will replace the data of volume {volume}{others} with an earlier state, and temporarily stop the tasks that use it. The current data is kept for 7 days."
         );
         if !confirmed(&question)? {
             return Err(Failure::Refused("volume restore has been cancelled".into()));
@@ -98,14 +102,15 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         new_name: args.new_name.unwrap_or_default(),
         node,
         snapshots: args.cluster.is_none(),
+        together: args.together,
     };
     if args.dry_run {
         let format = StepFormat::of_progress(&args.shown.format);
         return dry_run::run(client, vec![Command::RestoreVolume(request)], &format).await;
     }
     let steps = client.control().restore_volume(request).await?.into_inner();
-    match follow(steps, &args.shown, "restoring", count).await? {
-        0 if count > 1 => Err(Failure::Refused(format!(
+    match follow(steps, &args.shown, "restoring").await? {
+        0 if count > 1 || args.together => Err(Failure::Refused(format!(
             "lost the connection to the manager during the restore of volumes {volume}, whose tasks may stay stopped: try again"
         ))),
         0 => Err(Failure::Refused(format!(

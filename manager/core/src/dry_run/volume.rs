@@ -30,7 +30,7 @@ pub(super) fn advance(draft: &mut Draft) -> Vec<Step> {
             Purpose::Restore => {
                 let restore = Restore { id: volume.id, moving, is_new: false, generation: volume.generation };
                 let restored = volume::backup::restored(draft, &restore).ok();
-                restored.map(|()| (Action::Restore, "from its backup".to_owned()))
+                restored.map(|()| (Action::Restore, "with its earlier data".to_owned()))
             }
             Purpose::Save => {
                 volume::backup::release(draft, &[(volume.id, moving)]);

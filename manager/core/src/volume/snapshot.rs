@@ -107,6 +107,24 @@ pub fn used_beside(view: &View, name: &str) -> BTreeMap<String, String> {
     others
 }
 
+/// Returns the other volumes that are written together with this one, also by a service that has no running task.
+pub fn written_with(view: &View, name: &str) -> BTreeSet<String> {
+    let mut others = BTreeSet::new();
+    for service in view.services().filter(|service| service.spec.uses_volume(&service.id, name)) {
+        let owner = Owner { service: &service.id, annotations: &service.spec.annotations, slot: 1 };
+        let of_tasks = view.tasks_of_service(&service.id).filter(|task| task.is_wanted());
+        let of_tasks = of_tasks.map(|task| (&task.spec, Owner::of(task)));
+        for (spec, owner) in of_tasks.chain([(&service.spec.task, owner)]) {
+            let written = volumes(spec, owner).filter(|volume| !volume.read_only);
+            let mut names: BTreeSet<String> = written.map(|volume| volume.name.into_owned()).collect();
+            if names.remove(name) {
+                others.extend(names);
+            }
+        }
+    }
+    others
+}
+
 /// Returns the newest snapshot whose id begins with `id`, and that is not later than `until` unless that is zero.
 ///
 /// # Errors
@@ -134,11 +152,13 @@ pub fn chosen<'a>(
 
 #[cfg(test)]
 mod tests {
+    use swarm_types::container::{Mount, MountKind, VolumeMount};
     use swarm_types::testing;
     use swarm_types::volume::VolumeCopy;
 
     use super::*;
     use crate::store::Draft;
+    use crate::testbed::Testbed;
 
     #[test]
     fn the_nearest_earlier_snapshot_is_chosen() {
@@ -166,6 +186,23 @@ mod tests {
             assert_eq!(found.map(|(_, one)| one.id.as_str()), expected, "{id} {until}");
         }
         assert!(matches!(chosen(&all, "a", Timestamp::ZERO), Err(Denied::Ambiguous { matches: 2, .. })));
+    }
+
+    #[test]
+    fn the_volumes_of_a_stopped_service_belong_together() {
+        let mount = |source: &str, read_only| Mount {
+            source: source.into(),
+            target: format!("/{source}"),
+            read_only,
+            kind: MountKind::Volume(VolumeMount::default()),
+        };
+        let mounts = vec![mount("data", false), mount("wal", false), mount("seed", true)];
+        let mut world = Testbed::new(&["w1"]);
+        world.service(
+            testing::service("db").replicas(0).with(|_, task| task.container.mounts = mounts).build(),
+        );
+        assert_eq!(written_with(&world.view(), "data"), ["wal".to_owned()].into());
+        assert!(written_with(&world.view(), "seed").is_empty());
     }
 
     #[test]

@@ -4,9 +4,10 @@ import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { isPermitted, nodeApi } from "../connection/api";
 import { navigate, SCREENS } from "../router";
-import { nodeActions, open, serviceActions, type Action } from "../state/actions";
+import { isOffered, nodeActions, open, serviceActions, type Action } from "../state/actions";
 import { nodePath, nodes, servicePath, services } from "../state/cluster";
 import { nameOf, useData, type Data } from "../state/data";
+import { restore } from "../state/restore";
 import { isLive } from "../state/store";
 import { Dialog } from "./dialog";
 
@@ -25,8 +26,10 @@ function entries(data: Data): Entry[] {
   const inData = (kind: string, names: string[] = []) =>
     names.map((name) => link(kind, name, `/data?q=${encodeURIComponent(name)}`));
   const stacks = [...new Set(services.value.map((view) => view.stack))].filter(Boolean);
+  const volumes = data.volumes.value?.filter((view) => !view.isShared) ?? [];
+  const restores = volumes.map(({ name }) => restore(name)).filter(isOffered);
   const actions = isLive.value
-    ? [...services.value.flatMap(serviceActions), ...nodes.value.flatMap(nodeActions)]
+    ? [...services.value.flatMap(serviceActions), ...nodes.value.flatMap(nodeActions), ...restores]
     : [];
   return [
     ...SCREENS.map(({ path, label }) => link("screen", label, path)),

@@ -1,6 +1,6 @@
 // A dry run: its steps as a list, and its tasks as cells on their nodes.
 
-import type { Plan, Step } from "../connection/commands";
+import type { Note, Plan, Step } from "../connection/commands";
 import { compare, counted, groupBy, withLocalTimes, withoutDigest } from "../format";
 import type { Task } from "../gen/objects_pb";
 import { nameOfNode, services, type ServiceView } from "../state/cluster";
@@ -10,14 +10,12 @@ const MOST_STEPS = 50;
 const MOST_NODES = 12;
 const MOST_PLANNED = 24;
 
-export const isWarning = (line: string) => line.startsWith("Warning");
-
-export function Notes({ notes }: { notes: string[] }) {
+export function Notes({ notes }: { notes: Note[] }) {
   return (
     <>
-      {notes.map((note, at) => (
-        <p key={at} class={isWarning(note) ? "note warning" : "note"}>
-          {withLocalTimes(note)}
+      {notes.map(({ text, isWarning }, at) => (
+        <p key={at} class={isWarning ? "note warning" : "note"}>
+          {withLocalTimes(isWarning ? `Warning: ${text}` : text)}
         </p>
       ))}
     </>

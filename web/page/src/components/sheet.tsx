@@ -1,16 +1,26 @@
 // The preview of an action: its commands and their dry runs, and after Apply the real tasks.
 
 import { useEffect, useState } from "preact/hooks";
-import { dryRun, lineOf, permitted, run, type Plan, type Step, type Words } from "../connection/commands";
+import {
+  dryRun,
+  lineOf,
+  permitted,
+  run,
+  type Note,
+  type Plan,
+  type Step,
+  type Words,
+} from "../connection/commands";
 import { messageOf, sleep } from "../connection/polling";
 import { session } from "../connection/socket";
-import { sentence } from "../format";
-import { opened, type Action, type Field } from "../state/actions";
+import { opened, type Action } from "../state/actions";
 import { summary } from "../state/cluster";
+import { undoRestore } from "../state/restore";
 import { isLive, objects } from "../state/store";
 import { Command } from "./command";
 import { Dialog } from "./dialog";
-import { affectedBy, isWarning, Notes, Picture, Steps } from "./plan";
+import { Input, Refusal } from "./field";
+import { affectedBy, Notes, Picture, Steps } from "./plan";
 
 const TYPING_MS = 300;
 const MOST_LINES = 200;
@@ -26,7 +36,8 @@ interface Progress {
   steps: Step[];
   /** IDs of the tasks from before. */
   earlier: Set<string>;
-  lines: string[];
+  lines: Note[];
+  undo?: Action;
   error?: string;
 }
 
@@ -62,7 +73,7 @@ function Content({ action }: { action: Action }) {
   const [confirmation, setConfirmation] = useState("");
   const [attempt, setAttempt] = useState(0);
   const [progress, setProgress] = useState<Progress>();
-  const isMissing = field && field.type !== "checkbox" && !field.placeholder && !value.trim();
+  const isMissing = field && field.type !== "checkbox" && !value.trim();
   const commands = isMissing ? [] : action.commands(value.trim());
   const subjects = commands
     .filter((words) => words[0] === "service")
@@ -90,8 +101,12 @@ function Content({ action }: { action: Action }) {
     const update = (change: Partial<Progress>) => setProgress((current = { ...current, ...change }));
     update({});
     try {
-      for (const words of commands)
-        await run(words, confirmation, (line) => update({ lines: [...current.lines, line] }));
+      for (const words of commands) {
+        const replaced = await run(words, confirmation, (line) =>
+          update({ lines: [...current.lines, line] }),
+        );
+        if (replaced) update({ undo: undoRestore(replaced) });
+      }
       update({ state: "done" });
     } catch (error) {
       update({ state: "failed", error: messageOf(error) });
@@ -107,7 +122,7 @@ function Content({ action }: { action: Action }) {
         }}
       >
         <div class="body">
-          <h2 tabIndex={-1} autofocus={!field}>
+          <h2 tabIndex={-1} autofocus={!field || field.type === "list"}>
             {title}
           </h2>
           {description && <p class="muted">{description}</p>}
@@ -122,7 +137,7 @@ function Content({ action }: { action: Action }) {
               The next deploy of stack {stack} may revert this, unless you change its file too.
             </p>
           )}
-          <h3>{progress ? "Tasks" : "Dry run"}</h3>
+          {!isMissing && <h3>{progress ? "Tasks" : "Dry run"}</h3>}
           <Picture
             views={views}
             steps={progress && progress.state !== "running" ? [] : steps}
@@ -136,10 +151,15 @@ function Content({ action }: { action: Action }) {
                 </p>
               ))}
               {progress.error && <Refusal text={progress.error} />}
-              <Notes notes={progress.lines.filter(isWarning)} />
+              <Notes notes={progress.lines.filter((line) => line.isWarning)} />
               <details>
                 <summary>Output</summary>
-                <code class="output">{progress.lines.slice(-MOST_LINES).join("\n")}</code>
+                <code class="output">
+                  {progress.lines
+                    .slice(-MOST_LINES)
+                    .map((line) => line.text)
+                    .join("\n")}
+                </code>
               </details>
             </>
           ) : (
@@ -166,6 +186,11 @@ function Content({ action }: { action: Action }) {
           <button type="button" onClick={close}>
             {progress ? "Close" : "Cancel"}
           </button>
+          {progress?.undo && (
+            <button type="button" onClick={() => (opened.value = progress.undo)}>
+              Undo
+            </button>
+          )}
           {isRefused && !progress && (
             <button type="button" onClick={() => setAttempt(attempt + 1)}>
               Try again
@@ -188,14 +213,6 @@ function statusOf(progress: Progress | undefined): string {
   return { running: "Running. It continues if you close this.", done: "Applied.", failed: "Failed." }[
     progress.state
   ];
-}
-
-function Refusal({ text }: { text: string }) {
-  return (
-    <p class="refusal" role="alert">
-      {sentence(text)}
-    </p>
-  );
 }
 
 function Previews({ commands, previews }: { commands: Words[]; previews?: Preview[] }) {
@@ -221,45 +238,5 @@ function Previews({ commands, previews }: { commands: Words[]; previews?: Previe
         </div>
       ))}
     </>
-  );
-}
-
-interface InputProps {
-  field: Field;
-  value: string;
-  isLocked: boolean;
-  onChange: (value: string) => void;
-}
-
-function Input({ field: { type, label, placeholder }, value, isLocked, onChange }: InputProps) {
-  if (type === "checkbox")
-    return (
-      <label class="check">
-        <input
-          type="checkbox"
-          disabled={isLocked}
-          checked={value !== ""}
-          onChange={(event) => onChange(event.currentTarget.checked ? "on" : "")}
-        />
-        {label}
-      </label>
-    );
-  return (
-    <label class="field">
-      {label}
-      <input
-        {...(type === "number" ? { type, min: 0 } : { type })}
-        autofocus
-        autocapitalize="off"
-        spellcheck={false}
-        placeholder={placeholder}
-        disabled={isLocked}
-        value={value}
-        onFocus={(event) => {
-          if (type === "number") event.currentTarget.select();
-        }}
-        onInput={(event) => onChange(event.currentTarget.value)}
-      />
-    </label>
   );
 }

@@ -5,11 +5,33 @@ import { call, session } from "./socket";
 /** The words after `swarmctl`: a command, its flags, and its argument last. */
 export type Words = string[];
 
-/** A line of standard output or standard error, or the end. */
+/** A message of standard error, which ctl/src/output/message.rs writes. */
+export interface Note {
+  text: string;
+  isWarning: boolean;
+}
+
+/** The data that a restore has replaced. */
+export interface Replaced {
+  volume: string;
+  id: string;
+  /** Empty for a snapshot. */
+  node: string;
+}
+
+/** A line of standard output, a message of standard error, or the end. */
 interface Message {
   output?: string;
   note?: string;
+  warning?: string;
+  error?: string;
+  replaced?: Replaced;
   code?: number;
+}
+
+function notesOf({ note, warning }: Message): Note[] {
+  const text = warning ?? note;
+  return text ? [{ text, isWarning: warning !== undefined }] : [];
 }
 
 /** A row of `--dry-run`. */
@@ -24,7 +46,16 @@ export interface Step {
 
 export interface Plan {
   steps: Step[];
-  notes: string[];
+  notes: Note[];
+}
+
+/** A row of `volume history`. */
+export interface HistoryEntry {
+  ID: string;
+  Kind: string;
+  Where: string;
+  Size: string;
+  TakenAt: string;
 }
 
 /** A line of `events --audit`. */
@@ -63,27 +94,33 @@ async function follow(
   const receive = (bytes: Uint8Array) => {
     const message = JSON.parse(new TextDecoder().decode(bytes)) as Message;
     code = message.code;
-    if (message.note !== undefined && (errors.length > 0 || /^error: /i.test(message.note)))
-      errors.push(message.note.replace(/^error: /i, ""));
+    if (message.error !== undefined) errors.push(message.error);
     else onMessage(message);
   };
   await call({ method }, new TextEncoder().encode(request), receive, abort);
   if (code !== 0) throw new Error(errors.join("\n").trim() || `swarmctl exited with code ${code ?? -1}`);
 }
 
-export function run(words: Words, confirmation: string, onLine: (line: string) => void): Promise<void> {
-  return follow("swarmctl/Run", JSON.stringify({ words, confirmation }), ({ output, note }) => {
-    const line = output ?? note;
-    if (line) onLine(line);
+/** Passes on the output and the notes of a command. Returns the data that it has replaced. */
+export async function run(
+  words: Words,
+  confirmation: string,
+  onNote: (note: Note) => void,
+): Promise<Replaced | undefined> {
+  let replaced: Replaced | undefined;
+  await follow("swarmctl/Run", JSON.stringify({ words, confirmation }), (message) => {
+    replaced ??= message.replaced;
+    notesOf({ note: message.output, ...message }).forEach(onNote);
   });
+  return replaced;
 }
 
 /** Returns the JSON lines of a command's output, and its notes. */
 async function read(method: string, request: string, abort: AbortSignal) {
-  const [rows, notes]: [unknown[], string[]] = [[], []];
-  const receive = ({ output, note }: Message) => {
-    if (output) rows.push(JSON.parse(output));
-    if (note) notes.push(note);
+  const [rows, notes]: [unknown[], Note[]] = [[], []];
+  const receive = (message: Message) => {
+    if (message.output) rows.push(JSON.parse(message.output));
+    notes.push(...notesOf(message));
   };
   await follow(method, request, receive, abort);
   return { rows, notes };
@@ -97,4 +134,10 @@ export async function dryRun(words: Words, abort: AbortSignal): Promise<Plan> {
 export async function readAuditLog(sinceMs: number, abort: AbortSignal) {
   const { rows, notes } = await read("swarmctl/Audit", new Date(sinceMs).toISOString(), abort);
   return { records: rows as AuditRecord[], notes };
+}
+
+/** Returns the snapshots, backups and replaced data of a volume, the newest first. */
+export async function readVolumeHistory(volume: string, abort: AbortSignal) {
+  const { rows, notes } = await read("swarmctl/VolumeHistory", volume, abort);
+  return { entries: rows as HistoryEntry[], notes };
 }

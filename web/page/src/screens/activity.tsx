@@ -5,7 +5,7 @@ import { Choice, matches, Search } from "../components/controls";
 import { Empty } from "../components/empty";
 import { difference, differencesOf, EventText, type Happening } from "../components/event";
 import { Notes } from "../components/plan";
-import { readAuditLog } from "../connection/commands";
+import { readAuditLog, type Note } from "../connection/commands";
 import { usePolled } from "../connection/polling";
 import { session } from "../connection/socket";
 import { counted, time } from "../format";
@@ -130,7 +130,7 @@ function AuditLog({ lengthMs }: { lengthMs: number }) {
   return <Entries entries={entries.filter(isMatch).reverse()} notes={value.notes} />;
 }
 
-function Entries({ entries, notes }: { entries: Entry[]; notes: string[] }) {
+function Entries({ entries, notes }: { entries: Entry[]; notes: Note[] }) {
   const brief = (lines: string[]) =>
     lines.length > MOST_LINES + 1 && !parameter("q")
       ? [...lines.slice(0, MOST_LINES), `and ${counted(lines.length - MOST_LINES, "more field")}`]

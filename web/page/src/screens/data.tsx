@@ -10,9 +10,9 @@ import type { DataEntry } from "../gen/control_pb";
 import type { Network } from "../gen/objects_pb";
 import { NetworkSpec_Driver, Port_Mode } from "../gen/specs_pb";
 import { parameter } from "../router";
-import { restore } from "../state/actions";
 import { nameOfNode, nodePath, services } from "../state/cluster";
 import { nameOf, useData, useSnapshots, type VolumeView } from "../state/data";
+import { restore } from "../state/restore";
 
 const MOST_ROWS = 100;
 /** The axis of ages is logarithmic, from a second to a month. */
@@ -135,7 +135,7 @@ function volumeCells(
         ))}
       </span>
     ),
-    (!!snapshot || backupAt > 0) && <ActionButtons actions={[restore(name)]} />,
+    !isShared && <ActionButtons actions={[restore(name)]} />,
   ];
 }
 

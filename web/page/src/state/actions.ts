@@ -2,19 +2,27 @@
 
 import { signal } from "@preact/signals";
 import { control, isPermitted, unary } from "../connection/api";
-import { permitted, wordsOf, type Words } from "../connection/commands";
+import { permitted, wordsOf, type Note, type Words } from "../connection/commands";
 import { withoutDigest } from "../format";
 import type { Remedy } from "../gen/control_pb";
 import { Availability } from "../gen/specs_pb";
 import type { NodeView, ServiceView } from "./cluster";
 
+export interface Option {
+  value: string;
+  label: string;
+  detail: string;
+  /** It is selected at first, unless an earlier one is. */
+  isDefault: boolean;
+}
+
 export interface Field {
-  type: "number" | "text" | "checkbox";
+  type: "number" | "text" | "checkbox" | "list";
   label: string;
   /** A checkbox has `on`, or nothing. */
   initial: string;
-  /** If there is one, the field may stay empty. */
-  placeholder?: string;
+  /** Returns the entries of a list. */
+  load?: (abort: AbortSignal) => Promise<{ options: Option[]; notes: Note[] }>;
 }
 
 export interface Action {
@@ -125,19 +133,6 @@ export function nodeActions(view: NodeView): Action[] {
   ];
   return all.filter(isOffered);
 }
-
-export const restore = (volume: string): Action => ({
-  label: "Restore",
-  title: `Restore ${volume}`,
-  field: {
-    type: "text",
-    label: "Snapshot or backup from before",
-    initial: "",
-    placeholder: "now; or 2h, 14:02",
-  },
-  loss: `Services lose all that they have written to ${volume} since then. The replaced data is kept on its node for 7 days.`,
-  commands: (at) => [["volume", "restore", ...(at ? ["--at", at] : []), volume]],
-});
 
 /** Returns undefined if a step is not a command, such as starting a machine. */
 export function ofRemedy(subject: string, { steps, effect }: Remedy): Action | undefined {

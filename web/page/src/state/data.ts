@@ -4,6 +4,7 @@ import { control, isPermitted, unary } from "../connection/api";
 import { loadEach, usePolled, type Polled } from "../connection/polling";
 import { compare } from "../format";
 import type { VolumeEntry } from "../gen/control_pb";
+import { SnapshotKind } from "../gen/node_pb";
 import type { Volume } from "../gen/objects_pb";
 import { DataKind } from "../gen/specs_pb";
 import { isLive } from "./store";
@@ -85,7 +86,8 @@ export function useSnapshots(names: string[]): Map<string, number> | undefined {
   const newest = async (reference: string, abort: AbortSignal) => {
     const { entries, warnings } = await unary(control.listVolumeSnapshots, { reference }, { abort });
     if (entries.length === 0 && warnings.length > 0) throw new Error(warnings.join());
-    return Number(entries[0]?.snapshot?.takenAtMs ?? 0);
+    const taken = entries.find(({ snapshot }) => snapshot?.kind !== SnapshotKind.REPLACED);
+    return Number(taken?.snapshot?.takenAtMs ?? 0);
   };
   return usePolled(`${String(isLive.value)} ${names.join()}`, NODES_POLL_MS, (abort) =>
     loadEach(isPermitted(control.listVolumeSnapshots) ? names : [], abort, newest),

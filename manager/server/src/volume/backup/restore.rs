@@ -69,7 +69,12 @@ impl CheckedRestore {
     /// Returns the kind, id and time of the data, for users.
     pub(crate) fn describe(&self) -> String {
         match &self.source {
-            Source::Backup(copy) => format!("backup {} of {}", copy.snapshot_id, Timestamp(copy.taken_at_ms)),
+            Source::Backup(copy) => {
+                // As `volume history` lists it. The name of kept data has no short form.
+                let length = if replaced_at(&copy.snapshot_id).is_some() { usize::MAX } else { 8 };
+                let id: String = copy.snapshot_id.chars().take(length).collect();
+                format!("backup {id} of {}", Timestamp(copy.taken_at_ms))
+            }
             Source::Snapshot((_, one)) => format!("snapshot {} of {}", one.id, one.taken_at),
         }
     }

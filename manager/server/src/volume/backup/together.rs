@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_manager_core::volume::backup::place;
-use swarm_manager_core::volume::snapshot::used_beside;
+use swarm_manager_core::volume::snapshot::{used_beside, written_with};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -34,6 +34,9 @@ pub(crate) async fn check(
         }
         checked.push(Box::pin(restore::check(shared, one)).await?);
     }
+    if request.together {
+        Box::pin(add_others(shared, &request, &mut checked)).await?;
+    }
     let names: Vec<String> = checked.iter().map(|one| one.name.clone()).collect();
     for one in &mut checked {
         if !one.is_new {
@@ -41,6 +44,29 @@ pub(crate) async fn check(
         }
     }
     Ok(checked)
+}
+
+/// Adds the volumes that are written and were saved together with one of `checked`, and in turn those of the added ones.
+async fn add_others(
+    shared: &Arc<Shared>,
+    request: &v1::RestoreVolumeRequest,
+    checked: &mut Vec<CheckedRestore>,
+) -> Result<(), Status> {
+    let mut at = 0;
+    while at < checked.len() && !checked[at].is_new {
+        for volume in written_with(&shared.state.view(), &checked[at].name) {
+            if checked.iter().any(|one| one.name == volume)
+                || saved_with(shared, &checked[at], &volume).await?.is_none()
+            {
+                continue;
+            }
+            let mut other = v1::RestoreVolumeRequest { volume, ..request.clone() };
+            Box::pin(follow(shared, &mut checked[at], &mut other)).await?;
+            checked.push(Box::pin(restore::check(shared, other)).await?);
+        }
+        at += 1;
+    }
+    Ok(())
 }
 
 /// Takes the volumes out of a request.
