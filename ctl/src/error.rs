@@ -1,5 +1,7 @@
 //! Errors of commands: messages for users and exit codes for scripts.
 
+use std::sync::Mutex;
+
 /// Reason why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
@@ -33,6 +35,14 @@ pub(crate) enum Failure {
 /// Exit code for an invalid command line.
 pub(crate) const USAGE: u8 = 125;
 
+/// The first printed error about a missing object. Commands with several objects print theirs at once and continue.
+static MISSING: Mutex<Option<String>> = Mutex::new(None);
+
+/// Returns the first printed error about a missing object.
+pub(crate) fn take_missing() -> Option<String> {
+    swarm_sys::lock(&MISSING).take()
+}
+
 /// Result of a command.
 pub(crate) type Outcome<T = ()> = Result<T, Failure>;
 
@@ -63,6 +73,9 @@ impl Failure {
     }
     /// Prints the error, unless that was done already.
     pub(crate) fn print(&self) {
+        if let Failure::NotFound(text) = self {
+            swarm_sys::lock(&MISSING).get_or_insert_with(|| text.clone());
+        }
         if let Some(line) =
             self.line().filter(|_| !crate::output::message::send_text("error", &self.to_string()))
         {

@@ -67,12 +67,16 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(said) => return refuse(&said, &words, is_docker),
     };
+    let globals = cli.globals();
     match runtime.block_on(command::run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             match failure.line().filter(|_| is_docker) {
                 Some(line) => output::note(&docker_name::renamed(&line)),
                 None => failure.print(),
+            }
+            if !is_docker {
+                runtime.block_on(command::similar_name::print(&globals));
             }
             ExitCode::from(failure.exit_code())
         }

@@ -1,5 +1,7 @@
 //! Parses the command line with those features of Docker's CLI that scripts need and clap lacks.
 
+mod hint;
+
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -92,7 +94,8 @@ fn advised(mut said: Error, command: Command, words: &[OsString]) -> Error {
     match said.kind() {
         ErrorKind::UnknownArgument if names_a_flag(&said) => {
             let flag = text(ContextKind::InvalidArg);
-            if let Some(why) = docker::flag_of(&walk(command, words).path, &flag) {
+            let path = walk(command.clone(), words).path;
+            if let Some(why) = docker::flag_of(&path, &flag).or_else(|| hint::flag(&command, &path, &flag)) {
                 let mut refused = Error::raw(said.kind(), format!("{why}\n"));
                 refused.insert(ContextKind::InvalidArg, ContextValue::String(flag));
                 return refused;
@@ -101,7 +104,9 @@ fn advised(mut said: Error, command: Command, words: &[OsString]) -> Error {
         }
         ErrorKind::InvalidSubcommand => {
             let name = text(ContextKind::InvalidSubcommand);
-            if let Some(why) = docker::command(&walk(command, words).path, &name) {
+            let path = walk(command.clone(), words).path;
+            if let Some(why) = docker::command(&path, &name).or_else(|| hint::command(&command, &path, &name))
+            {
                 return Error::raw(said.kind(), format!("{why}\n"));
             }
         }

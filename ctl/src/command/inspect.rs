@@ -52,7 +52,7 @@ impl Found {
     pub(crate) fn print(self, flags: &InspectFlags, pretty: bool) -> Outcome {
         output::text(&text(&self, flags, pretty)?);
         for missing in &self.missing {
-            output::error(missing);
+            Failure::NotFound(missing.clone()).print();
         }
         if self.missing.is_empty() { Ok(()) } else { Err(Failure::Exit(1)) }
     }

@@ -28,6 +28,7 @@ mod reference;
 mod remedy;
 mod schedule;
 pub(crate) mod service;
+pub(crate) mod similar_name;
 mod stack;
 mod swarm;
 mod system;
@@ -188,6 +189,11 @@ impl Cli {
             crate::docker_name::select_daemon(&mut self.globals, env);
         }
         self
+    }
+
+    /// Returns the flags that select the daemon.
+    pub(crate) fn globals(&self) -> Globals {
+        self.globals.clone()
     }
 
     /// Returns the address in `--host`.

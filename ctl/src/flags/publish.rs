@@ -37,11 +37,20 @@ impl Removal {
         if ports.iter().any(|port| self.fits(port)) {
             return None;
         }
-        let asked = self.ports.first()?.target;
-        let hint = ports.iter().find(|p| p.published == asked);
+        let target = self.ports.first()?.target;
+        let published = self.ports.first()?.published;
+        if let Some(port) =
+            ports.iter().find(|p| p.target == target && published != 0 && p.published != published)
+        {
+            let own = port.published;
+            return Some(format!(
+                "no published port matches --publish-rm {published}:{target} (port {target} is published as {own})"
+            ));
+        }
+        let hint = ports.iter().find(|p| p.published == target);
         let hint =
-            hint.map(|p| format!(" (the flag takes the target port: for {asked} that is {})", p.target));
-        Some(format!("no published port matches --publish-rm {asked}{}", hint.unwrap_or_default()))
+            hint.map(|p| format!(" (the flag takes the target port: for {target} that is {})", p.target));
+        Some(format!("no published port matches --publish-rm {target}{}", hint.unwrap_or_default()))
     }
 
     pub(super) fn fits(&self, port: &Port) -> bool {

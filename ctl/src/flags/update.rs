@@ -249,6 +249,7 @@ mod tests {
         assert_eq!((spec.task.networks.len(), spec.endpoint.ports.len()), (0, 1));
         let in_vain = |text| publish::removal(text).unwrap().in_vain(&publish::parse("8080:80").unwrap().0);
         assert_eq!(in_vain("80"), None);
+        assert!(in_vain("8002:80").unwrap().ends_with("8002:80 (port 80 is published as 8080)"));
         assert_eq!(in_vain("81").unwrap(), "no published port matches --publish-rm 81");
         assert!(in_vain("8080").unwrap().ends_with("(the flag takes the target port: for 8080 that is 80)"));
         assert_eq!(update(&spec, &["--publish-rm=81"]).unwrap().endpoint.ports, []);

@@ -1,6 +1,7 @@
 //! `swarmctl node rm`: removes nodes from the cluster.
 
 use swarm_proto::v1::RemoveNodeRequest;
+use swarm_types::node::{NodeState, Role};
 
 use super::volumes;
 use crate::client::Client;
@@ -38,6 +39,13 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         if let Some(removed) = several.note(removed.map_err(Failure::from)) {
             output::line(&node);
             output::warnings(&removed.into_inner().warnings);
+        } else if let Ok((found, _)) = super::get(client, &node).await
+            && !args.force
+            && (found.role, found.status.state) == (Role::Worker, NodeState::Ready)
+        {
+            output::note(&format!(
+                "Drain it with `swarmctl node update --availability drain {node}`, run `swarmctl leave` on {node}, and try again."
+            ));
         }
     }
     several.finish()
