@@ -13,6 +13,8 @@ use crate::executor::{ExecError, Executor, LogLine, LogOptions, LogStream};
 use crate::log_source::{self, Read};
 use crate::task_states::TaskStates;
 
+const ESCAPE: u8 = 0x1b;
+const BELL: u8 = 7;
 /// Most lines in one message.
 const MAX_LINES: usize = 512;
 /// Most bytes of text in one message; a single longer line is sent anyway.
@@ -132,8 +134,31 @@ impl Reader {
     }
 }
 
-/// True if a line contains the text. A line may contain any bytes.
+/// True if a line contains the text, as it is stored or as a terminal shows it.
 fn contains(line: &[u8], text: &str) -> bool {
+    has_bytes(line, text) || (line.contains(&ESCAPE) && has_bytes(&without_escapes(line), text))
+}
+
+/// Removes the sequences for colors and cursor movements (CSI), and for titles and links (OSC).
+fn without_escapes(line: &[u8]) -> Vec<u8> {
+    let mut parts = line.split(|byte| *byte == ESCAPE);
+    let mut shown = parts.next().unwrap_or_default().to_vec();
+    for part in parts {
+        let end = match part {
+            [b'[', rest @ ..] => rest.iter().position(|byte| (b'@'..=b'~').contains(byte)),
+            [b']', rest @ ..] => rest.iter().position(|byte| *byte == BELL),
+            _ => {
+                shown.extend(part.strip_prefix(b"\\").unwrap_or(part));
+                continue;
+            }
+        };
+        shown.extend(end.map_or(&[][..], |end| &part[end + 2..]));
+    }
+    shown
+}
+
+/// A line may contain any bytes.
+fn has_bytes(line: &[u8], text: &str) -> bool {
     match std::str::from_utf8(line) {
         Ok(line) => line.contains(text),
         Err(_) => text.is_empty() || line.windows(text.len()).any(|part| part == text.as_bytes()),
@@ -205,6 +230,20 @@ mod tests {
         let end = reader.end();
         assert_eq!(text(&end), [("rest".into(), false)]);
         assert_eq!(end.warnings, ["read logs of task gone: damaged"]);
+    }
+
+    #[test]
+    fn a_search_ignores_colors_and_links() {
+        for line in [
+            "\x1b[1;31mERROR\x1b[0m payment timeout",
+            "ERROR \x1b]8;;https://a.example\x1b\\payment\x1b]8;;\x07 timeout\x1b[",
+        ] {
+            assert!(contains(line.as_bytes(), "ERROR payment timeout"), "{line:?}");
+            assert!(
+                contains(line.as_bytes(), "\x1b[") && !contains(line.as_bytes(), "ERRORpayment"),
+                "{line:?}"
+            );
+        }
     }
 
     #[test]
