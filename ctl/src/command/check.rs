@@ -7,6 +7,7 @@ mod image;
 mod level;
 mod limit;
 mod open_port;
+mod released;
 mod screen;
 mod service;
 

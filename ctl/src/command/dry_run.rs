@@ -1,7 +1,9 @@
-//! `--dry-run`: shows the tasks that a command would start and stop.
+//! `--dry-run`: shows the fields that a command would change, and the tasks that it would start and stop.
 //!
 //! The commands go to the managers in a call of its own, not with a flag in the real calls: a manager of an earlier
 //! release would ignore the flag, and carry them out.
+
+mod change;
 
 use serde_json::json;
 use swarm_proto::v1::cluster_change::Change;
@@ -10,6 +12,8 @@ use swarm_proto::v1::{
     ApplyRequest, ClusterChange, DryRunCommand, DryRunRequest, DryRunResponse, DryRunStep,
 };
 use tonic::{Code, Status};
+
+pub(super) use change::{name_versions, print_fields};
 
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
@@ -54,16 +58,28 @@ pub(super) fn apply(changes: Vec<Change>) -> Command {
     Command::Apply(ApplyRequest { changes, dry_run: true, ..ApplyRequest::default() })
 }
 
-/// Prints the warnings and the steps of the commands. Fails if the real ones would be refused.
+/// Prints the changed fields, the warnings and the steps of the commands. Fails if the real ones would be refused.
 pub(super) async fn run(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
-    let response = request(client, commands).await.map_err(failure)?;
+    let mut response = request(client, commands, true).await.map_err(failure)?;
+    Box::pin(change::print(client, std::mem::take(&mut response.changes))).await?;
+    output::warnings(&response.warnings);
+    print(&response, format)
+}
+
+/// Does the same as [`run`] for a command that has printed its changes.
+pub(super) async fn run_without_changes(
+    client: &Client,
+    commands: Vec<Command>,
+    format: &StepFormat,
+) -> Outcome {
+    let response = request(client, commands, false).await.map_err(failure)?;
     output::warnings(&response.warnings);
     print(&response, format)
 }
 
 /// Prints the steps after the output of a command whose `--dry-run` also works with earlier releases.
 pub(super) async fn append(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
-    match request(client, commands).await {
+    match request(client, commands, false).await {
         Ok(response) => {
             if !format.is_given() {
                 output::line("");
@@ -78,7 +94,7 @@ pub(super) async fn append(client: &Client, commands: Vec<Command>, format: &Ste
 
 /// Does the same as [`append`] on standard error, for a command whose output is a list that scripts read.
 pub(super) async fn note(client: &Client, commands: Vec<Command>) -> Outcome {
-    match request(client, commands).await {
+    match request(client, commands, false).await {
         Ok(response) => {
             output::note(text(&response, &StepFormat::default())?.trim_end());
             warn_of_limit(&response);
@@ -108,10 +124,14 @@ fn failure(status: Status) -> Failure {
     }
 }
 
-async fn request(client: &Client, commands: Vec<Command>) -> Result<DryRunResponse, Status> {
+async fn request(
+    client: &Client,
+    commands: Vec<Command>,
+    with_changes: bool,
+) -> Result<DryRunResponse, Status> {
     let commands = commands.into_iter().map(|command| DryRunCommand { command: Some(command) }).collect();
     let mut control = client.control();
-    Ok(Box::pin(control.dry_run(DryRunRequest { commands })).await?.into_inner())
+    Ok(Box::pin(control.dry_run(DryRunRequest { commands, with_changes })).await?.into_inner())
 }
 
 /// True for the answers of a manager that does not have the call, or does not allow it for this user.
@@ -123,7 +143,7 @@ fn unsupported(status: &Status) -> String {
     let why = if status.message().is_empty() { status.code().description() } else { status.message() };
     let needs = match status.code() {
         Code::PermissionDenied => {
-            "permission for the real command, and a certificate that is not limited to stacks"
+            "permission for the real command; older managers also refuse a certificate that is limited to stacks"
         }
         _ => "managers on this release (`swarmctl node ls`)",
     };

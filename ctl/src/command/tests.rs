@@ -262,6 +262,8 @@ fake! {
     list_tasks ListTasksRequest ListTasksResponse,
     get_task GetTaskRequest GetTaskResponse,
     get_reasons GetReasonsRequest GetReasonsResponse,
+    list_verdicts ListVerdictsRequest ListVerdictsResponse,
+    preview_node_loss PreviewNodeLossRequest PreviewNodeLossResponse,
     create_data CreateDataRequest CreateDataResponse,
     list_data ListDataRequest ListDataResponse,
     get_data GetDataRequest GetDataResponse,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarm_proto::v1::{Finding, GetReasonsRequest, Remedy};
+use swarm_proto::v1::{Finding, GetReasonsRequest, GetReasonsResponse, Remedy};
 use swarm_types::service::Service;
 use tonic::{Code, Status};
 
@@ -36,7 +36,13 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
-    let findings = match get(&client, &args.kind.unwrap_or_default(), &args.reference).await {
+    let GetReasonsResponse { findings, verdict } = match get(
+        &client,
+        &args.kind.unwrap_or_default(),
+        &args.reference,
+    )
+    .await
+    {
         Err(status) if status.code() == Code::Unimplemented => {
             return Err(Failure::Refused(format!(
                 "the manager runs an older version that does not report reasons: see `swarmctl service ps --no-trunc \
@@ -46,8 +52,13 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         }
         other => other?,
     };
-    for finding in &findings {
-        output::line(&if args.format.is_some() { as_json(finding).to_string() } else { as_text(finding) });
+    for (at, finding) in findings.iter().enumerate() {
+        let mut json = as_json(finding);
+        if let Some(verdict) = verdict.as_ref().filter(|_| at == 0) {
+            json["Health"] = json!(verdict.health().as_str_name().to_lowercase());
+            json["Cause"] = json!(verdict.cause);
+        }
+        output::line(&if args.format.is_some() { json.to_string() } else { as_text(finding) });
     }
     Ok(())
 }
@@ -56,7 +67,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
 /// manager, or if the manager is busy: the list has the short reasons.
 pub(super) async fn print_problems(client: &Client, service: &Service) {
     let found = tokio::time::timeout(PATIENCE, get(client, "service", service.id.as_str())).await;
-    let Ok(Ok(findings)) = found else { return };
+    let Ok(Ok(GetReasonsResponse { findings, .. })) = found else { return };
     let problems: Vec<&Finding> = findings.iter().filter(|finding| finding.is_problem).collect();
     problems.iter().take(MOST_NOTES).for_each(|finding| output::note(&as_text(finding)));
     if problems.len() > MOST_NOTES {
@@ -64,9 +75,9 @@ pub(super) async fn print_problems(client: &Client, service: &Service) {
     }
 }
 
-async fn get(client: &Client, kind: &str, reference: &str) -> Result<Vec<Finding>, Status> {
+async fn get(client: &Client, kind: &str, reference: &str) -> Result<GetReasonsResponse, Status> {
     let request = GetReasonsRequest { reference: reference.to_owned(), kind: kind.to_owned() };
-    Ok(client.control().get_reasons(request).await?.into_inner().findings)
+    Ok(client.control().get_reasons(request).await?.into_inner())
 }
 
 /// Returns the lines of a finding. Errors of tasks contain the output of programs, so control characters are escaped.
@@ -85,7 +96,10 @@ fn as_text(finding: &Finding) -> String {
 }
 
 fn as_json(finding: &Finding) -> Value {
-    let remedy = |remedy: &Remedy| json!({ "Steps": remedy.steps, "Effect": remedy.effect });
+    let remedy = |remedy: &Remedy| {
+        let arguments = Vec::from_iter(remedy.commands.iter().map(|command| &command.arguments));
+        json!({ "Steps": remedy.steps, "Arguments": arguments, "Effect": remedy.effect })
+    };
     json!({
         "Subject": finding.subject,
         "Topic": finding.topic,
@@ -111,6 +125,7 @@ mod tests {
             remedies: vec![Remedy {
                 steps: vec!["first".into(), "second".into()],
                 effect: "it starts".into(),
+                ..Remedy::default()
             }],
             ..Finding::default()
         };

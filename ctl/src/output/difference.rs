@@ -12,6 +12,11 @@ pub(crate) fn lines(differences: &[Difference]) -> String {
     differences.iter().map(line).collect()
 }
 
+/// Returns a difference for the web interface.
+pub(crate) fn as_json(Difference { field, old, new }: &Difference) -> serde_json::Value {
+    serde_json::json!({ "field": field, "old": old, "new": new })
+}
+
 /// Hides the values of environment variables. They may be passwords, and the output often ends up in deployment logs.
 pub(crate) fn hide_variables(differences: &mut [Difference]) {
     for difference in differences.iter_mut().filter(|one| one.field.starts_with("environment.")) {

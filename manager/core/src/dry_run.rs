@@ -10,6 +10,7 @@
 //! an update or a task waits for one.
 
 mod agent;
+pub mod loss;
 mod step;
 mod volume;
 

@@ -3,13 +3,14 @@
 //! Reads:   the store and its events.
 //! Writes:  nothing.
 //! Never:   sends a message.
-//! Start:   [`why`], [`alert`].
+//! Start:   [`verdict`], [`why`], [`alert`].
 //!
-//! Files in reading order: `event.rs`, `audit.rs`, `rollout.rs`, `why.rs`, `alert.rs`. In other crates:
+//! Files in reading order: `event.rs`, `audit.rs`, `rollout.rs`, `verdict.rs`, `why.rs`, `alert.rs`. In other crates:
 //! `types/src/alert.rs`, `manager/server/src/monitoring.rs`.
 
 pub mod alert;
 pub mod audit;
 pub mod event;
 pub mod rollout;
+pub mod verdict;
 pub mod why;

@@ -11,6 +11,7 @@ mod domain;
 mod dry_run;
 mod history;
 mod image;
+mod loss;
 mod middleware;
 mod network;
 mod node;
@@ -189,8 +190,8 @@ impl v1::control_server::Control for ControlApi {
     ) -> Answer<v1::GetBackupKeysResponse> {
         answer(backup::keys(&self.shared, r.into_inner()).await)
     }
-    async fn list_alerts(&self, _: Request<v1::ListAlertsRequest>) -> Answer<v1::ListAlertsResponse> {
-        answer(Ok(alert::list(&self.view().await?)))
+    async fn list_alerts(&self, r: Request<v1::ListAlertsRequest>) -> Answer<v1::ListAlertsResponse> {
+        answer(alert::list(&self.shared, self.view().await?, r.into_inner()).await)
     }
     async fn change_alerts(&self, r: Request<v1::ChangeAlertsRequest>) -> Answer<v1::ChangeAlertsResponse> {
         answer(alert::change(&self.shared, r.into_inner()).await)
@@ -212,6 +213,12 @@ impl v1::control_server::Control for ControlApi {
         r: Request<v1::PreviewNodeLeaveRequest>,
     ) -> Answer<v1::PreviewNodeLeaveResponse> {
         answer(node::preview_leave(&self.shared, &self.read(&r).await?, &r.into_inner()))
+    }
+    async fn preview_node_loss(
+        &self,
+        r: Request<v1::PreviewNodeLossRequest>,
+    ) -> Answer<v1::PreviewNodeLossResponse> {
+        answer(loss::preview(&self.shared, self.view().await?, r.into_inner()).await)
     }
     async fn remove_node(&self, r: Request<v1::RemoveNodeRequest>) -> Answer<v1::RemoveNodeResponse> {
         answer(node::remove(&self.shared, r.into_inner()).await)
@@ -431,6 +438,9 @@ impl v1::control_server::Control for ControlApi {
     }
     async fn get_task(&self, r: Request<v1::GetTaskRequest>) -> Answer<v1::GetTaskResponse> {
         answer(task::get(&self.shared, &self.read(&r).await?, &r.into_inner()))
+    }
+    async fn list_verdicts(&self, r: Request<v1::ListVerdictsRequest>) -> Answer<v1::ListVerdictsResponse> {
+        answer(why::verdicts(&self.shared, self.read(&r).await?).await)
     }
     async fn get_reasons(&self, r: Request<v1::GetReasonsRequest>) -> Answer<v1::GetReasonsResponse> {
         answer(why::get(&self.shared, self.read(&r).await?, r.into_inner()).await)

@@ -162,6 +162,7 @@ impl Manager {
             image_transfers: crate::image::transfer::ImageTransfers::default(),
             dry_runs: Arc::new(Semaphore::new(1)),
             reason_threads: Arc::new(Semaphore::new(2)),
+            calming_alerts: Mutex::default(),
             sent_images: SentImages::default(),
             leader: line,
             leases: TermLeases::default(),

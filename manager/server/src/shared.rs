@@ -1,5 +1,6 @@
 //! [`Shared`]: everything that the services of a manager need: the state, the log, the time, the other managers.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use swarm_manager_core::store::{Draft, Refused, View};
 use swarm_manager_raft::RaftHandle;
 use swarm_manager_raft::node::ProposeError;
 use swarm_proto::{LEADER_METADATA, Traffic, v1};
+use swarm_types::alert::AlertKey;
 use swarm_types::id::{ClusterId, IdSource, NodeId, Seed, SessionId};
 use swarm_types::node::Role;
 use swarm_types::time::{Clock, Timestamp};
@@ -66,6 +68,8 @@ pub(crate) struct Shared {
     pub(crate) dry_runs: Arc<Semaphore>,
     /// Permits for the threads that find the reasons of `swarmctl why`.
     pub(crate) reason_threads: Arc<Semaphore>,
+    /// Alerts whose condition was not met when this leader last looked.
+    pub(crate) calming_alerts: Mutex<BTreeSet<AlertKey>>,
     pub(crate) sent_images: SentImages,
     pub(crate) passing: TransientStatus,
     pub(crate) network_problems: NetworkProblems,

@@ -4755,11 +4755,19 @@ pub mod local_node_server {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListAlertsRequest {}
+pub struct ListAlertsRequest {
+    /// Leaves out the alerts that repeat a verdict of ListVerdicts. Older managers ignore it.
+    #[prost(bool, tag = "1090")]
+    pub without_verdicts: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListAlertsResponse {
+    /// Those whose condition is met now.
     #[prost(message, optional, tag = "1")]
     pub alerts: ::core::option::Option<Alerts>,
+    /// Those whose condition is gone, until the receivers are notified of their end. Their texts are empty.
+    #[prost(message, repeated, tag = "1090")]
+    pub recovered: ::prost::alloc::vec::Vec<Alert>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeAlertsRequest {
@@ -4990,6 +4998,113 @@ pub struct PreviewNodeLeaveResponse {
     /// A volume that no other node can take. There are no moves then.
     #[prost(string, tag = "601")]
     pub immovable_volume: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewNodeLossRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreviewNodeLossResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub effects: ::prost::alloc::vec::Vec<LossEffect>,
+}
+/// The effect of a lost host on the managers, on one service or on one volume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LossEffect {
+    #[prost(enumeration = "loss_effect::Kind", tag = "1")]
+    pub kind: i32,
+    /// Of the service or volume.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "loss_effect::Severity", tag = "3")]
+    pub severity: i32,
+    #[prost(string, tag = "4")]
+    pub text: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `LossEffect`.
+pub mod loss_effect {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Managers = 0,
+        Service = 1,
+        Volume = 2,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Managers => "MANAGERS",
+                Self::Service => "SERVICE",
+                Self::Volume => "VOLUME",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "MANAGERS" => Some(Self::Managers),
+                "SERVICE" => Some(Self::Service),
+                "VOLUME" => Some(Self::Volume),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Severity {
+        /// Clients notice nothing that lasts.
+        Harmless = 0,
+        /// An interruption, or a loss of capacity or of recent data.
+        Warning = 1,
+        /// It lasts until the host returns or a user acts.
+        Failure = 2,
+    }
+    impl Severity {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Harmless => "HARMLESS",
+                Self::Warning => "WARNING",
+                Self::Failure => "FAILURE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "HARMLESS" => Some(Self::Harmless),
+                "WARNING" => Some(Self::Warning),
+                "FAILURE" => Some(Self::Failure),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SuggestedMove {
@@ -5811,6 +5926,9 @@ pub struct DryRunRequest {
     /// One after the other, as separate calls.
     #[prost(message, repeated, tag = "1")]
     pub commands: ::prost::alloc::vec::Vec<DryRunCommand>,
+    /// Also returns the specs that the commands change.
+    #[prost(bool, tag = "1090")]
+    pub with_changes: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DryRunCommand {
@@ -5855,6 +5973,19 @@ pub struct DryRunResponse {
     /// Choices that are no steps, such as the backup for a restore.
     #[prost(string, repeated, tag = "4")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only if they were requested. Older managers send none.
+    #[prost(message, repeated, tag = "1090")]
+    pub changes: ::prost::alloc::vec::Vec<ServiceChange>,
+}
+/// The spec of a service before and after a command. A release that waits for its pre-deploy step counts as done.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceChange {
+    /// Absent: the service is created.
+    #[prost(message, optional, tag = "1")]
+    pub before: ::core::option::Option<ServiceSpec>,
+    /// Absent: the service is removed.
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<ServiceSpec>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DryRunStep {
@@ -5992,6 +6123,93 @@ pub struct GetReasonsRequest {
 pub struct GetReasonsResponse {
     #[prost(message, repeated, tag = "1")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// Only for a service, and without findings of its own.
+    #[prost(message, optional, tag = "1090")]
+    pub verdict: ::core::option::Option<Verdict>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListVerdictsRequest {}
+/// One for each service.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListVerdictsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub verdicts: ::prost::alloc::vec::Vec<Verdict>,
+}
+/// The health of a service now. Failures from which it has recovered do not count.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Verdict {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(enumeration = "verdict::Health", tag = "3")]
+    pub health: i32,
+    #[prost(uint64, tag = "4")]
+    pub running_tasks: u64,
+    /// Without those that have done their work.
+    #[prost(uint64, tag = "5")]
+    pub wanted_tasks: u64,
+    /// The main reason for a problem; otherwise empty.
+    #[prost(string, tag = "6")]
+    pub cause: ::prost::alloc::string::String,
+    /// Beginning of the problem, as far as the task history reaches; 0: not known.
+    #[prost(uint64, tag = "7")]
+    pub since_ms: u64,
+    /// The task whose failure is the cause; empty: none.
+    #[prost(string, tag = "8")]
+    pub failed_task_id: ::prost::alloc::string::String,
+    /// The figures and remedies of a problem. Only the first 50 problems of a response have them.
+    #[prost(message, repeated, tag = "9")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+}
+/// Nested message and enum types in `Verdict`.
+pub mod verdict {
+    /// The last two are problems.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Health {
+        Healthy = 0,
+        /// Tasks are starting or being replaced, and nothing has failed.
+        Changing = 1,
+        /// Some tasks run, and others are missing or failing, or a change has failed.
+        Degraded = 2,
+        /// No task keeps running.
+        Failed = 3,
+    }
+    impl Health {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Healthy => "HEALTHY",
+                Self::Changing => "CHANGING",
+                Self::Degraded => "DEGRADED",
+                Self::Failed => "FAILED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "HEALTHY" => Some(Self::Healthy),
+                "CHANGING" => Some(Self::Changing),
+                "DEGRADED" => Some(Self::Degraded),
+                "FAILED" => Some(Self::Failed),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Finding {
@@ -6012,13 +6230,22 @@ pub struct Finding {
     #[prost(message, repeated, tag = "6")]
     pub remedies: ::prost::alloc::vec::Vec<Remedy>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Remedy {
     /// Commands, or instructions for a machine. All are needed, in this order.
     #[prost(string, repeated, tag = "1")]
     pub steps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "2")]
     pub effect: ::prost::alloc::string::String,
+    /// One for each step. Older managers send none.
+    #[prost(message, repeated, tag = "1090")]
+    pub commands: ::prost::alloc::vec::Vec<RemedyCommand>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemedyCommand {
+    /// Those of `swarmctl`, without quoting; none if the step is an instruction.
+    #[prost(string, repeated, tag = "1")]
+    pub arguments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetTaskRequest {
@@ -6050,7 +6277,7 @@ pub struct WatchRequest {
     /// Also send the rollout of that service: before `synced`, and whenever it changes. Older managers send none.
     #[prost(bool, tag = "2")]
     pub rollout: bool,
-    /// Tasks have only the reservations of their spec, only the stack's label, and no attachments. Older managers send all.
+    /// Tasks have only the image name and the reservations of their spec, only the stack's label, and no attachments. Older managers send all.
     #[prost(bool, tag = "3")]
     pub brief_tasks: bool,
 }
@@ -7137,6 +7364,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "PreviewNodeLeave"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns what the loss of a node's host would do to the quorum, the services and the volumes. Changes nothing.
+        pub async fn preview_node_loss(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewNodeLossRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewNodeLossResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/PreviewNodeLoss",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "PreviewNodeLoss"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn create_service(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateServiceRequest>,
@@ -8177,6 +8429,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "GetReasons"));
             self.inner.unary(req, path, codec).await
         }
+        /// The health of each service now, with the cause and the remedies of each problem.
+        pub async fn list_verdicts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListVerdictsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVerdictsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ListVerdicts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ListVerdicts"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The state now, then every change, with no gap between.
         pub async fn watch(
             &mut self,
@@ -8650,6 +8927,14 @@ pub mod control_server {
             tonic::Response<super::PreviewNodeLeaveResponse>,
             tonic::Status,
         >;
+        /// Returns what the loss of a node's host would do to the quorum, the services and the volumes. Changes nothing.
+        async fn preview_node_loss(
+            &self,
+            request: tonic::Request<super::PreviewNodeLossRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewNodeLossResponse>,
+            tonic::Status,
+        >;
         async fn create_service(
             &self,
             request: tonic::Request<super::CreateServiceRequest>,
@@ -8985,6 +9270,14 @@ pub mod control_server {
             request: tonic::Request<super::GetReasonsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetReasonsResponse>,
+            tonic::Status,
+        >;
+        /// The health of each service now, with the cause and the remedies of each problem.
+        async fn list_verdicts(
+            &self,
+            request: tonic::Request<super::ListVerdictsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVerdictsResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Watch method.
@@ -9904,6 +10197,51 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PreviewNodeLeaveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/PreviewNodeLoss" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewNodeLossSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::PreviewNodeLossRequest>
+                    for PreviewNodeLossSvc<T> {
+                        type Response = super::PreviewNodeLossResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewNodeLossRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::preview_node_loss(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewNodeLossSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11828,6 +12166,51 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetReasonsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ListVerdicts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListVerdictsSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ListVerdictsRequest>
+                    for ListVerdictsSvc<T> {
+                        type Response = super::ListVerdictsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListVerdictsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::list_verdicts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListVerdictsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -23,7 +23,7 @@ async fn places(control: &Control) -> Places {
 
 async fn dry_run(control: &Control, command: Command) -> Result<v1::DryRunResponse, Status> {
     let commands = vec![v1::DryRunCommand { command: Some(command) }];
-    Ok(control.clone().dry_run(v1::DryRunRequest { commands }).await?.into_inner())
+    Ok(control.clone().dry_run(v1::DryRunRequest { commands, with_changes: false }).await?.into_inner())
 }
 
 /// Returns the places after a command, according to its dry run, which must have this number of steps.

@@ -11,6 +11,7 @@ use swarm_identity::tls::TlsIdentity;
 use swarm_proto::docker_route::ROUTES;
 use swarm_proto::rights::{InStacks, RIGHTS};
 use swarm_proto::v1;
+use swarm_proto::v1::cluster_change::Change;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_tests::harness::{Cluster, PATIENCE, eventually, patient, service, wire};
 use swarm_types::meta::STACK_LABEL;
@@ -194,6 +195,55 @@ async fn a_stack_is_the_limit_also_through_a_follower() {
     let request = v1::RenewAdminCertificateRequest { csr: key.request().unwrap().into() };
     let renewed = complete(key, &control.renew_admin_certificate(request).await.unwrap().into_inner());
     assert_eq!(renewed.identity().unwrap().rights.to_string(), "operator,stack=shop");
+}
+
+#[tokio::test]
+async fn verdicts_and_dry_runs_show_nothing_of_other_stacks() {
+    let cluster = Cluster::with(1, 0, patient()).await;
+    cluster.any().control().create_service(web("blog")).await.unwrap();
+    let (credentials, leader) = (user(&cluster, "operator,stack=shop").await, cluster.leader().await);
+    let mut control = ControlClient::new(connect(&cluster, &leader, &credentials).await);
+    let dry_run = |change| {
+        let changes = vec![v1::ClusterChange { change: Some(change) }];
+        let command =
+            Some(v1::dry_run_command::Command::Apply(v1::ApplyRequest { changes, ..Default::default() }));
+        let request = v1::DryRunRequest { commands: vec![v1::DryRunCommand { command }], with_changes: true };
+        let mut control = control.clone();
+        async move { control.dry_run(request).await.map(tonic::Response::into_inner) }
+    };
+    let own = dry_run(Change::CreateService(web("shop"))).await.unwrap();
+    assert_eq!(
+        (own.changes.len(), Vec::from_iter(own.steps.iter().map(|step| &*step.name))),
+        (1, vec!["shop_web.1"])
+    );
+    let foreign = dry_run(Change::CreateService(web("wiki"))).await.unwrap_err();
+    assert!(foreign.message().contains("begins with `shop_`"), "{foreign}");
+    let removal = Change::RemoveService(v1::RemoveServiceRequest { reference: "blog_web".into() });
+    assert_eq!(dry_run(removal).await.unwrap_err().code(), Code::NotFound);
+
+    control.create_service(web("shop")).await.unwrap();
+    let verdicts = control.list_verdicts(v1::ListVerdictsRequest {}).await.unwrap().into_inner().verdicts;
+    assert_eq!(Vec::from_iter(verdicts.iter().map(|one| &one.service_name)), ["shop_web"]);
+    eventually("the loss of the host concerns the service", || async {
+        let request = v1::PreviewNodeLossRequest { reference: leader.clone() };
+        let effects = format!("{:?}", control.clone().preview_node_loss(request).await.unwrap().into_inner());
+        assert!(!effects.contains("blog"), "{effects}");
+        if effects.contains("shop_web") { Ok(()) } else { Err(effects) }
+    })
+    .await;
+    for (kind, reference, code) in [
+        ("", "shop_web", Code::Ok),
+        ("", "shop_web.1", Code::Ok),
+        ("", "blog_web", Code::NotFound),
+        ("task", "blog_web.1", Code::NotFound),
+        ("", &leader, Code::NotFound),
+        ("node", &leader, Code::PermissionDenied),
+    ] {
+        let answer = control
+            .get_reasons(v1::GetReasonsRequest { kind: kind.into(), reference: reference.into() })
+            .await;
+        assert_eq!(answer.err().map_or(Code::Ok, |e| e.code()), code, "{kind} {reference}");
+    }
 }
 
 /// Returns the requests of Traefik and Portainer about a service with a task, each with a part of its answer.

@@ -72,6 +72,7 @@ mod steady_load;
 mod task_access;
 mod tutorial;
 mod upgrade;
+mod verdict;
 mod volume_snapshots;
 mod volumes;
 mod web;

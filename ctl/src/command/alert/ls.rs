@@ -1,7 +1,7 @@
 //! `swarmctl alert ls`: lists what is wrong now.
 
 use serde_json::json;
-use swarm_proto::v1::ListAlertsRequest;
+use swarm_proto::v1::{self, ListAlertsRequest};
 use swarm_types::alert::Alerts;
 use swarm_types::time::Timestamp;
 
@@ -26,11 +26,19 @@ const COLUMNS: &[Column] = &[
 ];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let answer = client.control().list_alerts(ListAlertsRequest {}).await?.into_inner();
+    let answer = client.control().list_alerts(ListAlertsRequest::default()).await?.into_inner();
     let alerts: Alerts = answer.alerts.unwrap_or_default().into();
     let now = crate::system::now();
     output::text(&listing(&alerts, now).render(&args.format)?);
     if args.format.format.is_none() && !args.format.quiet {
+        let recovered = Alerts::from(v1::Alerts { all: answer.recovered, ..v1::Alerts::default() });
+        for (key, alert) in &recovered.all {
+            let (kind, since) = (key.kind.as_str(), human::ago(alert.since, now).to_lowercase());
+            output::note(&format!(
+                "Resolved: {} (began {since})",
+                format!("{kind} {}", alert.name).trim_end()
+            ));
+        }
         silences(&alerts, now).iter().for_each(|line| output::note(line));
         output::warnings(
             &alerts.troubles.iter().map(|(name, one)| of_trouble(name, one)).collect::<Vec<_>>(),

@@ -95,7 +95,7 @@ fn added_text(what: &str, name: &str, replaced: Option<&str>) -> String {
 }
 
 async fn alerts(client: &Client) -> Outcome<Alerts> {
-    let alerts = client.control().list_alerts(ListAlertsRequest {}).await?.into_inner().alerts;
+    let alerts = client.control().list_alerts(ListAlertsRequest::default()).await?.into_inner().alerts;
     Ok(alerts.unwrap_or_default())
 }
 

@@ -204,7 +204,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
         (
             "alerts",
             alert::findings(cluster),
-            readable(cluster.alerts.as_ref().err(), "none for services, volumes or domains"),
+            readable(cluster.alerts.as_ref().err(), "none that the other checks do not report"),
         ),
     ];
     let lines = checks.into_iter().flat_map(|(check, wrong, summary)| {

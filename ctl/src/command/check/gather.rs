@@ -137,13 +137,18 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         deadline.limit(balancer::findings(client)),
         deadline.limit(level::findings(client)),
         deadline.limit(image::findings(client)),
-        deadline.limit(service::troubled(client)),
+        deadline.limit(service::read(client)),
     );
     let (nodes, has_leader) = nodes?;
     let has_new_leader =
         nodes.iter().any(|facts| leads(facts.manager.as_ref()) && Some(facts.node.id) != former_leader);
     let (alerts, is_limited) = alerts.unwrap_or_else(|| (Err(LATE.to_owned()), false));
-    let services = services.map(|entries| service::findings(entries, alerts.as_ref().ok()));
+    let services = if has_leader {
+        services.unwrap_or_else(|| Err(LATE.to_owned()))
+    } else {
+        Err("needs a leader".into())
+    };
+    let services = Some(service::findings(services, alerts.as_ref().ok()));
     let spec = cluster.spec.unwrap_or_default();
     let cluster = Cluster {
         closed: closed.unwrap_or_else(|| Err(LATE.to_owned())),
@@ -219,7 +224,7 @@ async fn nodes(client: &Client, known: Entries, end: Instant) -> Outcome<(Vec<No
 
 /// Returns the alerts, and true if the user is limited to stacks: all others may read them.
 async fn alerts(client: &Client) -> (Result<Alerts, String>, bool) {
-    match client.control().list_alerts(v1::ListAlertsRequest {}).await {
+    match client.control().list_alerts(v1::ListAlertsRequest { without_verdicts: true }).await {
         Ok(answer) => (Ok(Alerts::from(answer.into_inner().alerts.unwrap_or_default())), false),
         // Older managers have no alerts.
         Err(e) if e.code() == Code::Unimplemented || Refusal::of(&e) == Some(Refusal::UnknownCall) => {

@@ -1,85 +1,91 @@
-//! Finds services that lack replicas or whose update is paused, without waiting for their alerts.
+//! The managers' verdicts of services as results of `swarmctl check`.
 
-use futures::{StreamExt, stream};
-use swarm_proto::v1::{GetServiceRequest, ListServicesRequest, ServiceEntry};
-use swarm_types::alert::{AlertKind, Alerts};
-use swarm_types::service::rollout::{Cause, Rollout};
-use swarm_types::service::{Service, UpdateState};
+use swarm_proto::refusal::Refusal;
+use swarm_proto::v1::verdict::Health;
+use swarm_proto::v1::{self, ListVerdictsRequest, ServiceEntry};
+use swarm_types::alert::Alerts;
+use tonic::Code;
 
 use super::finding::{Finding, Verdict};
+use super::released;
 use crate::client::Client;
 
-/// Most services that are read at the same time.
-const AT_ONCE: usize = 8;
-
-/// Returns the services that may have a finding, with the state of their rollouts. Other checks report a missing leader.
-pub(super) async fn troubled(client: &Client) -> Vec<ServiceEntry> {
-    let listed = client.control().list_services(ListServicesRequest {}).await;
-    let entries = listed.map(|answer| answer.into_inner().services).unwrap_or_default();
-    let ids = entries.into_iter().filter_map(|entry| {
-        let is_lacking = entry.running_tasks < entry.desired_tasks;
-        let service = Service::try_from(entry.service?).ok()?;
-        let state = service.update_status.map(|status| status.state);
-        let is_paused = matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused));
-        (is_paused || is_lacking && !service.spec.mode.is_job()).then(|| service.id.to_string())
-    });
-    let read = |reference| async move {
-        client.control().get_service(GetServiceRequest { reference }).await.ok()?.into_inner().entry
-    };
-    let read: Vec<Option<ServiceEntry>> = stream::iter(ids).map(read).buffered(AT_ONCE).collect().await;
-    read.into_iter().flatten().collect()
+/// What the managers report of services.
+pub(super) enum Services {
+    Verdicts(Vec<v1::Verdict>),
+    Released(Vec<ServiceEntry>),
 }
 
-/// Returns a finding for each service whose rollout has failed, unless an alert reports it. Tasks that may still start are none.
-pub(super) fn findings(entries: Vec<ServiceEntry>, alerts: Option<&Alerts>) -> Vec<Finding> {
-    let has_alert = |name: &str| {
-        let kinds = [AlertKind::TasksMissing, AlertKind::WaitsForData, AlertKind::UpdateFailed];
-        let mut all = alerts.iter().flat_map(|alerts| &alerts.all);
-        all.any(|(key, alert)| alert.name == name && kinds.contains(&key.kind))
+/// Fails with the reason why the services cannot be read.
+pub(super) async fn read(client: &Client) -> Result<Services, String> {
+    match client.control().list_verdicts(ListVerdictsRequest {}).await {
+        Ok(answer) => Ok(Services::Verdicts(answer.into_inner().verdicts)),
+        // Every role may call it, but a released manager refuses a call that it has no row for.
+        Err(e)
+            if matches!(e.code(), Code::Unimplemented | Code::PermissionDenied)
+                || Refusal::of(&e) == Some(Refusal::UnknownCall) =>
+        {
+            Ok(Services::Released(released::troubled(client).await))
+        }
+        Err(e) => Err(format!("cannot be read: {}", e.message())),
+    }
+}
+
+/// Returns a line for each service with a problem, or else one for all.
+pub(super) fn findings(services: Result<Services, String>, alerts: Option<&Alerts>) -> Vec<Finding> {
+    let line =
+        |result, found, remedy| Finding { check: "services", result, node: String::new(), found, remedy };
+    let all = match services {
+        Ok(Services::Verdicts(all)) => all,
+        Ok(Services::Released(entries)) => return released::findings(entries, alerts),
+        Err(why) => return vec![line(Verdict::Unknown, why, String::new())],
     };
-    let finding = |entry: ServiceEntry| {
-        let (running, desired) = (entry.running_tasks, entry.desired_tasks);
-        let Rollout::Failed(failure) = Rollout::try_from(entry.rollout?).ok()? else { return None };
-        let name = Service::try_from(entry.service?).ok()?.spec.annotations.name;
-        ((running < desired || failure.cause == Cause::Paused) && !has_alert(&name)).then(|| Finding {
-            check: "services",
-            result: Verdict::Wrong,
-            node: String::new(),
-            found: format!("{name}: {running} of {desired} tasks running: {}", failure.message),
-            remedy: format!("swarmctl why {name} shows the reasons"),
-        })
+    let count = |health| all.iter().filter(|one| one.health() == health).count();
+    let (healthy, changing) = (count(Health::Healthy), count(Health::Changing));
+    if healthy + changing == all.len() {
+        let changing = if changing == 0 { String::new() } else { format!(", {changing} changing") };
+        return vec![line(
+            Verdict::Right,
+            format!("{healthy} of {} healthy{changing}", all.len()),
+            String::new(),
+        )];
+    }
+    let problem = |one: &v1::Verdict| {
+        let v1::Verdict { service_name: name, running_tasks: running, wanted_tasks: wanted, cause, .. } = one;
+        let tasks =
+            if *wanted == 0 { String::new() } else { format!("{running} of {wanted} tasks running: ") };
+        let remedy = match one.findings.iter().flat_map(|finding| &finding.remedies).next() {
+            Some(remedy) => format!("{}; swarmctl why {name} shows more", remedy.steps.join("; ")),
+            None => format!("swarmctl why {name} shows the reasons"),
+        };
+        line(Verdict::Wrong, format!("{name}: {tasks}{cause}"), remedy)
     };
-    entries.into_iter().filter_map(finding).collect()
+    all.iter().filter(|one| matches!(one.health(), Health::Degraded | Health::Failed)).map(problem).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::alert::{Alert, AlertKey};
-    use swarm_types::service::rollout::RolloutFailure;
-    use swarm_types::testing;
-
     use super::*;
 
-    fn found(running_tasks: u64, cause: Option<Cause>, alerts: Option<&Alerts>) -> String {
-        let failure =
-            |cause| RolloutFailure { cause, task: "t".into(), attempts: 1, message: "reason".into() };
-        let rollout = cause.map(failure).map_or(Rollout::InProgress, Rollout::Failed);
-        let service = Service { id: "s".into(), spec: testing::service("web").build(), ..Service::default() };
-        let (service, rollout) = (Some((&service).into()), Some((&rollout).into()));
-        let entry =
-            ServiceEntry { service, rollout, running_tasks, desired_tasks: 2, ..ServiceEntry::default() };
-        findings(vec![entry], alerts).into_iter().map(|finding| finding.found).collect()
-    }
-
     #[test]
-    fn missing_replicas_and_paused_updates_are_reported_once() {
-        assert_eq!(found(1, Some(Cause::NoNode), None), "web: 1 of 2 tasks running: reason");
-        assert_eq!(found(2, Some(Cause::Paused), None), "web: 2 of 2 tasks running: reason");
-        assert_eq!(found(0, None, None), "", "the rollout is in progress");
-        assert_eq!(found(2, Some(Cause::RolledBack), None), "");
-        let mut alerts = Alerts::default();
-        let key = AlertKey { kind: AlertKind::TasksMissing, subject: "s".into() };
-        alerts.all.insert(key, Alert { name: "web".into(), ..Alert::default() });
-        assert_eq!(found(1, Some(Cause::NoNode), Some(&alerts)), "");
+    fn each_problem_has_a_line_with_its_first_remedy() {
+        let lines = |all: &[Health]| {
+            let remedy = v1::Remedy { steps: vec!["one".into(), "two".into()], ..v1::Remedy::default() };
+            let verdict = |health: &Health| v1::Verdict {
+                service_name: "web".into(),
+                health: (*health).into(),
+                wanted_tasks: 2,
+                cause: "reason".into(),
+                findings: vec![v1::Finding { remedies: vec![remedy.clone()], ..v1::Finding::default() }],
+                ..v1::Verdict::default()
+            };
+            let found = findings(Ok(Services::Verdicts(all.iter().map(verdict).collect())), None);
+            Vec::from_iter(found.iter().map(|one| format!("{:?} {} [{}]", one.result, one.found, one.remedy)))
+        };
+        assert_eq!(lines(&[Health::Healthy, Health::Changing]), ["Right 1 of 2 healthy, 1 changing []"]);
+        assert_eq!(
+            lines(&[Health::Healthy, Health::Failed]),
+            ["Wrong web: 0 of 2 tasks running: reason [one; two; swarmctl why web shows more]"]
+        );
     }
 }

@@ -1,9 +1,11 @@
 //! `swarmctl node update`, `promote` and `demote`: change nodes.
 
 use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use swarm_proto::v1::{MoveVolumeRequest, UpdateNodeRequest};
+use swarm_stack::plan::Difference;
 use swarm_types::node::{Availability, Node, NodeSpec, Role};
 
 use super::volumes;
@@ -33,7 +35,7 @@ pub(crate) struct Args {
     /// Before draining, move the volumes that services would otherwise wait for to other nodes
     #[arg(long)]
     move_volumes: bool,
-    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    /// Only show the fields that would change, and the tasks that would start and stop
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -44,7 +46,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Nodes {
-    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    /// Only show the fields that would change, and the tasks that would start and stop
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -185,18 +187,46 @@ async fn change(
     }
 }
 
-/// Returns the request of [`change`] as a command of a dry run.
+/// Prints the fields that [`change`] would change, and returns its request as a command of a dry run.
 async fn dry_command(
     client: &Client,
     reference: &str,
     edit: impl Fn(&mut NodeSpec) -> bool,
 ) -> Outcome<Option<Command>> {
     let (mut node, _) = super::get(client, reference).await?;
+    let before = node.spec.clone();
     if !edit(&mut node.spec) {
         return Ok(None);
     }
+    if before != node.spec {
+        dry_run::print_fields(
+            '~',
+            &format!("node {}", node.display_name()),
+            &differences(&before, &node.spec),
+        );
+    }
     let (node_id, version) = (node.id.to_string(), node.meta.version);
     Ok(Some(Command::UpdateNode(UpdateNodeRequest { node_id, version, spec: Some((&node.spec).into()) })))
+}
+
+fn differences(old: &NodeSpec, new: &NodeSpec) -> Vec<Difference> {
+    let fields = |spec: &NodeSpec| -> BTreeMap<String, String> {
+        let labels = spec
+            .annotations
+            .labels
+            .iter()
+            .map(|(key, value)| (format!("labels.{key}"), format!("{value:?}")));
+        let own = [("availability", spec.availability.as_str()), ("role", spec.role.as_str())];
+        labels.chain(own.map(|(field, value)| (field.to_owned(), value.to_owned()))).collect()
+    };
+    let (old, new) = (fields(old), fields(new));
+    let names: BTreeSet<&String> =
+        old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)).collect();
+    let difference = |name: &String| {
+        let [old, new] = [&old, &new].map(|fields| fields.get(name).cloned().unwrap_or_default());
+        Difference { field: output::one_line(name), old, new }
+    };
+    names.into_iter().map(difference).collect()
 }
 
 fn role_word(text: &str) -> Result<Role, String> {

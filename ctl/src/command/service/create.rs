@@ -42,7 +42,7 @@ pub(crate) struct Args {
     /// Store your registry credentials in the cluster, so that nodes can pull the image
     #[arg(long)]
     with_registry_auth: bool,
-    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    /// Only show the fields that would change, and the tasks that would start and stop
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

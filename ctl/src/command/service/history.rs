@@ -76,9 +76,12 @@ pub(crate) async fn as_json(client: &Client, reference: &str) -> Outcome<serde_j
     let (_, entries) = list(client, reference).await?;
     let networks = network::list(client).await?;
     let befores = [None].into_iter().chain(entries.iter().map(Some));
-    let rows = entries.iter().zip(befores).map(|(Entry { version, missing }, before)| {
-        let changed = before.map(|before| changes(&before.version.spec, &version.spec, &networks));
-        let changed = changed.into_iter().flatten();
+    let changed = |(entry, before): (&Entry, Option<&Entry>)| {
+        before.map(|before| changes(&before.version.spec, &entry.version.spec, &networks)).unwrap_or_default()
+    };
+    let mut changed: Vec<Vec<Difference>> = entries.iter().zip(befores).map(changed).collect();
+    crate::command::dry_run::name_versions(client, Vec::from_iter(changed.iter_mut().flatten())).await;
+    let rows = entries.iter().zip(changed).map(|(Entry { version, missing }, changed)| {
         json!({
             "number": version.number,
             "at": version.at.0,
@@ -86,7 +89,7 @@ pub(crate) async fn as_json(client: &Client, reference: &str) -> Outcome<serde_j
             "machine": version.author.machine,
             "image": version.spec.task.container.image,
             "missing": missing,
-            "changes": Vec::from_iter(changed.map(|one| json!({ "field": one.field, "old": one.old, "new": one.new }))),
+            "changes": Vec::from_iter(changed.iter().map(difference::as_json)),
         })
     });
     Ok(rows.collect())
@@ -132,7 +135,11 @@ pub(super) fn as_update(wanted: &ServiceSpec, now: &ServiceSpec) -> ServiceSpec 
 }
 
 /// Returns the differences between two specs as they are printed.
-pub(super) fn changes(old: &ServiceSpec, new: &ServiceSpec, networks: &[Network]) -> Vec<Difference> {
+pub(in crate::command) fn changes(
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+    networks: &[Network],
+) -> Vec<Difference> {
     let mut differences = swarm_stack::plan::differences(old, new, networks);
     difference::hide_variables(&mut differences);
     difference::escape(&mut differences);

@@ -17,7 +17,7 @@ use crate::progress::{Wait, WaitFlags};
 pub(crate) struct Args {
     #[command(flatten)]
     wait: WaitFlags,
-    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    /// Only show the fields that would change, and the tasks that would start and stop
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -38,7 +38,7 @@ pub(crate) struct Args {
     /// Undo the last change of the service
     #[arg(long)]
     rollback: bool,
-    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    /// Only show the fields that would change, and the tasks that would start and stop
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(crate) struct RollbackArgs {
     /// Roll back to this version from `service history`, with its secrets and configs
     #[arg(long, value_name = "VERSION")]
     to: Option<u64>,
-    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    /// Only show the fields that would change, and the tasks that would start and stop
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -135,6 +135,7 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
         };
         let mut differences = swarm_stack::plan::differences(&before.spec, previous, &networks);
         output::difference::hide_variables(&mut differences);
+        dry_run::name_versions(client, &mut differences).await;
         let lines = output::difference::lines(&differences);
         let heading = match super::history::skipped_to(client, &before, previous).await {
             Some(number) => format!("returns to version {number}, the last one that worked"),
@@ -161,7 +162,9 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
     if !args.wait.quiet {
         // Only for their names: the update has begun.
         let networks = network::list(client).await.unwrap_or_default();
-        let lines = output::difference::lines(&super::history::changes(&before.spec, &wanted, &networks));
+        let mut differences = super::history::changes(&before.spec, &wanted, &networks);
+        dry_run::name_versions(client, &mut differences).await;
+        let lines = output::difference::lines(&differences);
         output::note(format!("returns to version {number}:\n{lines}").trim_end());
     }
     if let Some(note) = super::pre_deploy::migration_note(&before, &wanted) {

@@ -49,7 +49,7 @@ async fn show(stacks: &[String], format: &dry_run::StepFormat, client: &Client) 
         let now = steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
         commands.push(dry_run::apply(now.map(change::wire).collect()));
     }
-    dry_run::run(client, commands, format).await
+    dry_run::run_without_changes(client, commands, format).await
 }
 
 /// Returns the steps that remove a stack; prints a note if there are none.

@@ -37,7 +37,7 @@ pub(crate) struct Args {
     /// Do not prompt for confirmation of --data
     #[arg(short, long, requires = "data")]
     yes: bool,
-    /// Only show the tasks that would start and stop, with their nodes, order and reasons
+    /// Only show the fields that would change, and the tasks that would start and stop
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -3,15 +3,16 @@
 //! Reads:   cluster, nodes, services, tasks; what the leader measures on the nodes.
 //! Writes:  nothing: `control::alert` stores the changes.
 //! Never:   sends a message; warns of use alone: busy is not broken.
-//! Start:   [`Watcher::look`].
+//! Start:   [`Watcher::look`] for notifications, [`current()`] for lists.
 
 mod admin_certificate;
 mod backup;
 mod cause;
 mod certificate;
 pub mod control_loop;
-mod data;
-mod job_run;
+mod current;
+pub(super) mod data;
+pub(super) mod job_run;
 mod machine;
 mod manager;
 mod missing;
@@ -26,7 +27,7 @@ mod standby;
 mod tests;
 mod volume_backup;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swarm_types::alert::{Alert, AlertKey, AlertKind};
@@ -34,10 +35,12 @@ use swarm_types::id::{NodeId, TaskId};
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::time::Timestamp;
 
+use super::why::Query;
 use crate::node::dispatcher::Overload;
 use crate::store::View;
 use cause::Explained;
 pub use certificate::{OwnCertificate, Served, outdated};
+pub use current::{Current, current};
 pub use missing::wanted;
 pub use request::Answers;
 use request::Requests;
@@ -191,7 +194,7 @@ impl Watcher {
                 changes.begun.insert(key, (condition.name, condition.text));
             }
         }
-        remedy::add(view, &mut changes, now);
+        remedy::add(&Query { view, now, reported: &|_| None, problems: &[] }, &mut changes.begun);
         let unmet =
             |(key, alert): &(&AlertKey, &Alert)| alert.ended.is_zero() && !self.met.contains_key(*key);
         for (key, _) in known.into_iter().flatten().filter(unmet) {
@@ -207,6 +210,11 @@ impl Watcher {
         }
         self.unmet.retain(|key, _| lasts(key) && !changes.over.contains(key));
         changes
+    }
+
+    /// Returns the alerts whose condition was not met at the last look. They end if that lasts.
+    pub fn calming(&self) -> BTreeSet<AlertKey> {
+        self.unmet.keys().cloned().collect()
     }
 
     fn follow_disks(&mut self, measured: &Measured, now: Timestamp) {

@@ -4,7 +4,7 @@
 //! Reads:   services, tasks, nodes, volumes.
 //! Writes:  nothing.
 //! Never:   names another service in the findings about a service or a task, except a dependency in the same stack.
-//! Start:   [`Query::about`], [`Query::service`].
+//! Start:   [`Query::about`], [`Query::diagnose`].
 
 mod history;
 mod node;
@@ -25,6 +25,7 @@ use swarm_types::task::Task;
 use swarm_types::text::duration;
 use swarm_types::time::Timestamp;
 
+use super::verdict::{Verdict, judge};
 use crate::control::{Denied, resolve};
 use crate::store::View;
 
@@ -57,11 +58,6 @@ impl Topic {
             Topic::Placed => "placed",
         }
     }
-
-    /// True if something does not run that should.
-    pub fn is_problem(self) -> bool {
-        matches!(self, Topic::Waits | Topic::Failed)
-    }
 }
 
 /// One reason.
@@ -77,32 +73,68 @@ pub struct Finding {
     pub details: Vec<String>,
     /// Alternatives; those that leave the service as it is come first.
     pub remedies: Vec<Remedy>,
+    /// True for a failure from which its slot has recovered.
+    pub is_history: bool,
 }
 
 impl Finding {
+    /// True if something does not run that should.
+    pub fn is_problem(&self) -> bool {
+        matches!(self.topic, Topic::Waits | Topic::Failed) && !self.is_history
+    }
+
     fn new(topic: Topic, subject: &str, text: String) -> Finding {
-        Finding { topic, subject: subject.to_owned(), text, details: Vec::new(), remedies: Vec::new() }
+        let (details, remedies) = Default::default();
+        Finding { topic, subject: subject.to_owned(), text, details, remedies, is_history: false }
+    }
+}
+
+/// One step of a remedy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// The arguments of `swarmctl`: a command, its flags, and its object last.
+    Command(Vec<String>),
+    /// What to do on a machine.
+    Instruction(String),
+}
+
+impl Action {
+    fn command(arguments: &[&str]) -> Action {
+        Action::Command(arguments.iter().map(ToString::to_string).collect())
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Action::Command(arguments) => {
+                f.write_str("swarmctl")?;
+                arguments.iter().try_for_each(|word| write!(f, " {}", remedy::quoted(word)))
+            }
+            Action::Instruction(text) => f.write_str(text),
+        }
     }
 }
 
 /// A change that would help.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remedy {
-    /// Commands of `swarmctl`, or instructions for a machine. All are needed, in this order.
-    pub steps: Vec<String>,
+    /// All are needed, in this order.
+    pub steps: Vec<Action>,
     /// Result of the steps.
     pub effect: String,
 }
 
 impl Remedy {
-    fn new(step: String, effect: &str) -> Remedy {
+    fn new(step: Action, effect: &str) -> Remedy {
         Remedy { steps: vec![step], effect: effect.to_owned() }
     }
 }
 
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.steps.join("; "), self.effect)
+        let steps: Vec<String> = self.steps.iter().map(ToString::to_string).collect();
+        write!(f, "{} ({})", steps.join("; "), self.effect)
     }
 }
 
@@ -153,21 +185,28 @@ impl Query<'_> {
 
     /// Returns the findings about a service: its state, its update, the tasks that wait, then the others.
     pub fn service(&self, service: &Service) -> Vec<Finding> {
-        service::findings(self, service)
+        service::findings(self, service, &judge(self, service))
     }
-}
 
-/// Returns the sentences that an alert adds to its own text: the figures and the first remedy of the first finding with one
-/// of the topics. Empty if there are none.
-pub(crate) fn for_alert(view: &View, service: &Service, topics: &[Topic], now: Timestamp) -> String {
-    let findings = Query { view, now, reported: &|_| None, problems: &[] }.service(service);
-    let is_useful = |finding: &&Finding| !finding.details.is_empty() || !finding.remedies.is_empty();
-    let Some(finding) = findings.iter().filter(|finding| topics.contains(&finding.topic)).find(is_useful)
-    else {
-        return String::new();
-    };
-    let details = finding.details.iter().take(3).map(|detail| format!(". {detail}"));
-    details.chain(finding.remedies.first().map(|remedy| format!(". Remedy: {remedy}"))).collect()
+    /// Returns the verdict of a service, and the findings that explain and remedy its problem, failures first. There are none
+    /// without a problem.
+    pub fn diagnose(&self, service: &Service) -> (Verdict, Vec<Finding>) {
+        let verdict = judge(self, service);
+        if verdict.problem.is_none() {
+            return (verdict, Vec::new());
+        }
+        let problems = service::findings(self, service, &verdict).into_iter().filter(Finding::is_problem);
+        let (mut findings, waits): (Vec<_>, Vec<_>) = problems.partition(|one| one.topic == Topic::Failed);
+        // The delay before each restart would come and go, and adds nothing to the failure.
+        let adds_nothing = |one: &Finding| {
+            one.details.is_empty()
+                && one.remedies.is_empty()
+                && findings.iter().any(|failure| failure.subject == one.subject)
+        };
+        let waits: Vec<Finding> = waits.into_iter().filter(|one| !adds_nothing(one)).collect();
+        findings.extend(waits);
+        (verdict, findings)
+    }
 }
 
 /// Formats a duration in whole seconds, such as `1m30s`.
@@ -191,7 +230,7 @@ fn listed(names: &[String]) -> String {
 }
 
 /// Returns the name of a task as `service ps` shows it.
-fn task_name(view: &View, task: &Task) -> String {
+pub(super) fn task_name(view: &View, task: &Task) -> String {
     match task.slot {
         0 => format!("{}.{}", task.service_annotations.name, view.node_name(&task.node)),
         _ => task.name(),

@@ -36,7 +36,7 @@ const LEADERS: [&str; 4] =
 
 /// Calls of these that any manager may answer from its own state, if the caller requests it ([`STALE_METADATA`]):
 /// without a quorum there is no leader.
-const FROM_ANYBODY: [&str; 12] = [
+const FROM_ANYBODY: [&str; 13] = [
     "GetCluster",
     "ListNodes",
     "GetNode",
@@ -47,6 +47,7 @@ const FROM_ANYBODY: [&str; 12] = [
     "ListTasks",
     "GetTask",
     "GetReasons",
+    "ListVerdicts",
     "ListVolumes",
     "GetVolume",
 ];

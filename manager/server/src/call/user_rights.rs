@@ -62,6 +62,11 @@ pub(crate) fn check_path(extensions: &Extensions, path: &str) -> Result<(), Stat
     rights::check(path, limited).map(drop).map_err(Status::permission_denied)
 }
 
+/// Returns the rights of the user whose call runs in this task, if they are limited to stacks.
+pub(crate) fn stacks() -> Option<Rights> {
+    STACKS.try_with(Rights::clone).ok()
+}
+
 /// Returns an empty draft for the command that runs in this task.
 pub(crate) fn draft(state: &ClusterState, now: Timestamp) -> Draft {
     let mut draft = Draft::new(state.view(), now);

@@ -1,18 +1,30 @@
 //! Commands for alerts and their receivers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::control::alert;
+use swarm_manager_core::monitoring::alert::{Current, current};
+use swarm_manager_core::monitoring::why::Query;
 use swarm_manager_core::store::View;
 use swarm_proto::{convert, v1};
+use swarm_sys::lock;
+use swarm_types::alert::Alerts;
 use tonic::Status;
 
 use crate::monitoring;
 use crate::shared::Shared;
 
-pub(super) fn list(view: &View) -> v1::ListAlertsResponse {
-    let shown = alert::listed(view).map(|alerts| (&alerts).into());
-    v1::ListAlertsResponse { alerts: shown }
+pub(super) async fn list(
+    shared: &Arc<Shared>,
+    view: View,
+    request: v1::ListAlertsRequest,
+) -> Result<v1::ListAlertsResponse, Status> {
+    let (measured, calming) = (monitoring::alert::known(shared, &view), lock(&shared.calming_alerts).clone());
+    let list = move |query: &Query<'_>| current(query, measured, &calming, request.without_verdicts);
+    let Current { alerts, recovered } = super::why::with_query(shared, view, list).await?;
+    let recovered = v1::Alerts::from(&Alerts { all: recovered, ..Alerts::default() }).all;
+    Ok(v1::ListAlertsResponse { alerts: Some((&alerts).into()), recovered })
 }
 
 pub(super) async fn change(

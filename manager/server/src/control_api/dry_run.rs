@@ -2,13 +2,14 @@
 //!
 //! The loops run on a thread of their own, for one dry run at a time, and share only an immutable view with the leader.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::admission::change_warnings;
 use swarm_manager_core::control::apply::{Command as Change, apply};
-use swarm_manager_core::control::{self, Denied, resolve};
+use swarm_manager_core::control::{self, Denied, resolve, stack_limit};
 use swarm_manager_core::dry_run::{DryRun, Step, upgrade_node};
 use swarm_manager_core::node::promotion::Member;
 use swarm_manager_core::service::rebalance;
@@ -18,11 +19,14 @@ use swarm_manager_core::{job, volume};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Availability, NodeSpec, Role};
+use swarm_types::rights::Rights;
+use swarm_types::service::Service;
 use tokio::sync::oneshot;
 use tonic::{Request, Status};
 use v1::dry_run_command::Command as Wire;
 
 use crate::call::status::{denied, malformed};
+use crate::call::user_rights;
 use crate::node;
 use crate::shared::Shared;
 use crate::volume::backup::{CheckedRestore, check_restore};
@@ -57,24 +61,82 @@ pub(super) async fn run(
         }
         commands.push(command);
     }
+    let (view, now, seed) = (shared.state.view(), shared.now(), shared.new_seed());
+    let caller = Caller {
+        level: shared.state.level(),
+        stacks: user_rights::stacks(),
+        with_changes: request.with_changes,
+    };
+    let work = move |may_continue: &dyn Fn() -> bool| {
+        simulate(DryRun::new(view, now, seed), commands, &caller, may_continue)
+    };
+    let mut response = on_thread(shared, work).await??;
+    response.warnings.extend(of_images);
+    Ok(response)
+}
+
+/// Runs `work` once no other dry run does. Its argument returns false after the time limit, or if the caller has disconnected.
+pub(super) async fn on_thread<T: Send + 'static>(
+    shared: &Shared,
+    work: impl FnOnce(&dyn Fn() -> bool) -> T + Send + 'static,
+) -> Result<T, Status> {
     let permit = Arc::clone(&shared.dry_runs).acquire_owned().await;
     let permit = permit.map_err(|_| Status::unavailable("this manager is stopping"))?;
-    let (view, now, seed) = (shared.state.view(), shared.now(), shared.new_seed());
-    let level = shared.state.level();
     let (sender, receiver) = oneshot::channel();
     drop(tokio::task::spawn_blocking(move || {
         let until = Instant::now() + TIME_LIMIT;
-        let may_continue = || !sender.is_closed() && Instant::now() < until;
-        let result = simulate(DryRun::new(view, now, seed), commands, level, &may_continue);
+        let result = work(&|| !sender.is_closed() && Instant::now() < until);
         drop(permit);
         // The caller may have disconnected.
         let _gone = sender.send(result);
     }));
-    let mut response = receiver
+    receiver
         .await
-        .map_err(|_| Status::internal("dry run: a control loop has failed on the copy of the state"))??;
-    response.warnings.extend(of_images);
-    Ok(response)
+        .map_err(|_| Status::internal("dry run: a control loop has failed on the copy of the state"))
+}
+
+/// What a dry run needs to know of its call.
+struct Caller {
+    /// Feature level of the cluster.
+    level: u32,
+    /// Rights of a user who is limited to stacks.
+    stacks: Option<Rights>,
+    with_changes: bool,
+}
+
+impl Caller {
+    fn sees(&self, service: &Service) -> bool {
+        self.stacks.as_ref().is_none_or(|rights| rights.owns(&service.spec.annotations.labels))
+    }
+
+    /// Makes the changes of a command under the same restrictions as the real call.
+    fn write(
+        &self,
+        draft: &mut Draft,
+        context: &mut Context<'_>,
+        command: Command,
+    ) -> Result<Vec<String>, Denied> {
+        let Some(rights) = &self.stacks else { return write(draft, context, command) };
+        draft.set_by_stack_user(self.level);
+        let warnings = write(draft, context, command)?;
+        stack_limit::mark(draft);
+        let beyond = |why| Denied::Precondition(format!("with the permissions `{rights}`, {why}"));
+        stack_limit::check(draft, rights).map(|()| warnings).map_err(beyond)
+    }
+
+    /// Returns the specs that differ after a command.
+    fn changes(&self, draft: &Draft) -> Vec<v1::ServiceChange> {
+        let before = draft.base();
+        let removed = before.services().filter(|old| draft.service(&old.id).is_none());
+        let change = |service: &Arc<Service>| {
+            let [old, new] = [before.service(&service.id), draft.service(&service.id)]
+                .map(|one| one.map(|one| one.newest_spec()));
+            (old != new)
+                .then(|| v1::ServiceChange { before: old.map(Into::into), after: new.map(Into::into) })
+        };
+        let shown = draft.services().chain(removed).filter(|service| self.with_changes && self.sees(service));
+        shown.filter_map(change).collect()
+    }
 }
 
 /// Checks that the caller may make the real call of each command.
@@ -89,7 +151,7 @@ fn check_rights(request: &Request<v1::DryRunRequest>) -> Result<(), Status> {
             Wire::RunService(_) => "/swarm.v1.Control/RunService",
             Wire::RebalanceServices(_) => "/swarm.v1.Control/RebalanceServices",
         };
-        crate::call::user_rights::check_path(request.extensions(), path)?;
+        user_rights::check_path(request.extensions(), path)?;
     }
     Ok(())
 }
@@ -97,10 +159,11 @@ fn check_rights(request: &Request<v1::DryRunRequest>) -> Result<(), Status> {
 fn simulate(
     mut run: DryRun,
     commands: Vec<Command>,
-    level: u32,
+    caller: &Caller,
     may_continue: &dyn Fn() -> bool,
 ) -> Result<v1::DryRunResponse, Status> {
     let mut response = v1::DryRunResponse::default();
+    let (level, mut visible) = (caller.level, BTreeSet::new());
     let (mut follows_move, mut reached) = (false, level);
     for command in commands {
         // The call of a move returns only when the move has ended.
@@ -117,7 +180,10 @@ fn simulate(
             }
         }
         let warnings = run.write(|draft, context| {
-            let warnings = write(draft, context, command)?;
+            let warnings = caller.write(draft, context, command)?;
+            response.changes.extend(caller.changes(draft));
+            let own = draft.services().chain(draft.base().services()).filter(|service| caller.sees(service));
+            visible.extend(own.map(|service| service.spec.annotations.name.clone()));
             reached = reached.max(crate::level::after_changes(draft));
             crate::level::check_changes(draft, level).map(|()| warnings)
         });
@@ -125,7 +191,12 @@ fn simulate(
     }
     response.warnings.extend((reached > level).then(|| swarm_proto::level::raise_warning(reached)));
     let forecast = run.finish(may_continue);
-    response.steps = forecast.steps.into_iter().map(message).collect();
+    // The steps include the changes of other services that are in progress.
+    let is_visible = |step: &Step| {
+        caller.stacks.is_none()
+            || visible.contains(step.object.strip_suffix(".pre-deploy").unwrap_or(&step.object))
+    };
+    response.steps = forecast.steps.into_iter().filter(is_visible).map(message).collect();
     response.is_complete = forecast.is_complete;
     Ok(response)
 }
@@ -212,15 +283,13 @@ fn write(draft: &mut Draft, context: &mut Context<'_>, command: Command) -> Resu
 
 #[cfg(test)]
 mod tests {
-    use swarm_types::rights::Rights;
-
     use super::*;
 
     #[test]
     fn a_command_needs_the_right_of_its_real_call() {
         let may = |command: Wire| {
             let commands = vec![v1::DryRunCommand { command: Some(command) }];
-            let mut request = Request::new(v1::DryRunRequest { commands });
+            let mut request = Request::new(v1::DryRunRequest { commands, with_changes: false });
             assert!(check_rights(&request).is_ok(), "an admin is refused");
             request.extensions_mut().insert("operator".parse::<Rights>().unwrap());
             check_rights(&request).is_ok()

@@ -28,7 +28,7 @@ use tonic::Status;
 use crate::shared::Shared;
 use delivery::{Failure, deliver, send_all};
 use measure::measure;
-pub(crate) use measure::served;
+pub(crate) use measure::{known, served};
 use message::Text;
 use pauses::Pauses;
 
@@ -59,6 +59,7 @@ async fn watch(shared: &Arc<Shared>) {
         // A new leader waits for a period: the one before it may be sending its last message.
         if !leads || !led {
             (watcher, pauses) = (Watcher::default(), Pauses::default());
+            swarm_sys::lock(&shared.calming_alerts).clear();
             continue;
         }
         look(shared, &mut watcher, &mut pauses).await;
@@ -75,6 +76,7 @@ async fn look(shared: &Arc<Shared>, watcher: &mut Watcher, pauses: &mut Pauses) 
     });
     let changes = match looking.await {
         Ok((returned, changes)) => {
+            *swarm_sys::lock(&shared.calming_alerts) = returned.calming();
             *watcher = returned;
             changes
         }

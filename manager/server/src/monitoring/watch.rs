@@ -133,9 +133,12 @@ pub fn object_out(object: &Object) -> v1::Object {
 fn brief_object_out(object: &Object) -> v1::Object {
     let mut converted = object_out(object);
     if let Some(v1::object::Object::Task(task)) = &mut converted.object {
-        let reservations = task.spec.take().and_then(|spec| spec.reservations);
-        let reservations = reservations.filter(|reserved| *reserved != v1::Resources::default());
-        task.spec = reservations.map(|_| v1::TaskSpec { reservations, ..v1::TaskSpec::default() });
+        let spec = task.spec.take().unwrap_or_default();
+        let reservations = spec.reservations.filter(|reserved| *reserved != v1::Resources::default());
+        let name = |image: &str| image.split('@').next().unwrap_or_default().to_owned();
+        let container =
+            spec.container.map(|one| v1::ContainerSpec { image: name(&one.image), ..Default::default() });
+        task.spec = Some(v1::TaskSpec { reservations, container, ..v1::TaskSpec::default() });
         task.attachments.clear();
         // The filter for users of single stacks reads this label.
         task.service_annotations.iter_mut().for_each(|all| all.labels.retain(|key, _| key == STACK_LABEL));
@@ -150,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_brief_task_keeps_its_reservations_and_its_stack() {
+    fn a_brief_task_keeps_its_image_its_reservations_and_its_stack() {
         let mut spec = testing::service("web").reserve(1, 64).build();
         spec.annotations.labels.extend([(STACK_LABEL.into(), "shop".into()), ("team".into(), "a".into())]);
         let task = Task { spec: spec.task, service_annotations: spec.annotations.into(), ..Task::default() };
@@ -159,7 +162,8 @@ mod tests {
             panic!("a task stays a task");
         };
         let (spec, annotations) = (brief.spec.unwrap(), brief.service_annotations.unwrap());
-        assert_eq!((spec.container, spec.reservations.unwrap().memory_bytes), (None, 64 << 20));
+        let image = v1::ContainerSpec { image: "image:1".into(), ..Default::default() };
+        assert_eq!((spec.container, spec.reservations.unwrap().memory_bytes), (Some(image), 64 << 20));
         assert_eq!(annotations.name, "web");
         assert_eq!(Vec::from_iter(annotations.labels), [(STACK_LABEL.to_owned(), "shop".to_owned())]);
     }

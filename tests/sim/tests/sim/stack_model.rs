@@ -1,13 +1,14 @@
 //! The stack model: one team's stack on the control loops, with sequences of everyday commands and faults.
 //!
-//! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs` what must
-//! hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
+//! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs` and
+//! `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
 #![allow(clippy::unwrap_used)]
 
 mod client;
 mod file;
 mod rules;
 mod step;
+mod verdict;
 mod world;
 
 use std::collections::BTreeMap;

@@ -100,7 +100,7 @@ fn a_line_for_each_check_when_all_is_right() {
         "ports: no port is blocked or in use",
         "networks: all nodes are in the desired state",
         "backups: every 12 h on each manager",
-        "alerts: none for services, volumes or domains",
+        "alerts: none that the other checks do not report",
     ];
     assert_eq!(text, expected);
     assert_eq!(complaints(&five()), [""; 0]);

@@ -343,6 +343,11 @@ fn the_remedy_for_a_failed_run_is_another_run() {
     end(&mut world, TaskState::Failed);
     let query = Query { view: &world.view(), now: world.now, reported: &|_| None, problems: &[] };
     let findings = query.about(Kind::Any, "job").unwrap();
-    let steps: Vec<_> = findings.into_iter().flat_map(|one| one.remedies).flat_map(|one| one.steps).collect();
+    let steps: Vec<_> = findings
+        .into_iter()
+        .flat_map(|one| one.remedies)
+        .flat_map(|one| one.steps)
+        .map(|step| step.to_string())
+        .collect();
     assert_eq!(steps, ["swarmctl service run job"]);
 }

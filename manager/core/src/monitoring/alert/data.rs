@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const MOST_COPIES: usize = 3;
 
 /// Returns the volume for whose data a task waits: its node takes no tasks, or the data is being moved, saved or restored.
-fn awaited(view: &View, task: &Task) -> Option<Arc<Volume>> {
+pub(in crate::monitoring) fn awaited(view: &View, task: &Task) -> Option<Arc<Volume>> {
     let has_no_node = task.is_wanted() && task.slot != 0 && task.status.state < TaskState::Assigned;
     if !has_no_node || task.status.err.is_empty() {
         return None;

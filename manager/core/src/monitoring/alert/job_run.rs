@@ -22,7 +22,7 @@ const MOST_SKIPPED: u64 = 3;
 const STARTS_WITHIN: Duration = Duration::from_secs(120);
 
 /// Adds the conditions that are met.
-pub(super) fn conditions(view: &View, service: &Service, now: Timestamp, add: Add<'_>) {
+pub(in crate::monitoring) fn conditions(view: &View, service: &Service, now: Timestamp, add: Add<'_>) {
     let (Some(schedule), Some(runs)) = (service.spec.schedule.as_deref(), service.runs.as_deref()) else {
         return;
     };

@@ -36,7 +36,7 @@ pub(super) struct Condition {
 pub(super) type Found = BTreeMap<AlertKey, Condition>;
 
 /// Adds a condition of one object: its kind, the time for which it has to last, and its description.
-pub(super) type Add<'a> = &'a mut dyn FnMut(AlertKind, Duration, String);
+pub(in crate::monitoring) type Add<'a> = &'a mut dyn FnMut(AlertKind, Duration, String);
 
 /// Returns all conditions that are met. `watcher`: earlier measurements.
 pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Timestamp) -> Found {
@@ -78,21 +78,26 @@ pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Time
     found
 }
 
+/// True for the kinds of alerts that notify of what the verdict of a service shows.
+pub(super) fn is_of_verdict(kind: AlertKind) -> bool {
+    matches!(
+        kind,
+        AlertKind::TasksMissing
+            | AlertKind::TasksRestart
+            | AlertKind::OutOfMemory
+            | AlertKind::Unhealthy
+            | AlertKind::UpdateFailed
+            | AlertKind::WaitsForData
+            | AlertKind::RunFailed
+            | AlertKind::RunLate
+            | AlertKind::RunsSkipped
+    )
+}
+
 /// True if the alert is about a service that no longer exists.
 pub(crate) fn is_of_removed_service(key: &AlertKey, view: &View) -> bool {
-    let of_services = [
-        AlertKind::TasksMissing,
-        AlertKind::TasksRestart,
-        AlertKind::OutOfMemory,
-        AlertKind::Unhealthy,
-        AlertKind::UpdateFailed,
-        AlertKind::WaitsForData,
-        AlertKind::RunFailed,
-        AlertKind::RunLate,
-        AlertKind::RunsSkipped,
-        AlertKind::ServerErrors,
-    ];
-    of_services.contains(&key.kind) && view.service(&ServiceId::new(&key.subject)).is_none()
+    (is_of_verdict(key.kind) || key.kind == AlertKind::ServerErrors)
+        && view.service(&ServiceId::new(&key.subject)).is_none()
 }
 
 /// True if it is known whether the condition is met: a machine that does not answer has not got more room on its disk.

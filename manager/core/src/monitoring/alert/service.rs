@@ -5,6 +5,7 @@
 //! Never:   warns of what a user has requested, such as a rollback.
 //! Start:   [`conditions`], [`unhealthy`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,7 +70,13 @@ pub(super) fn conditions(view: &View, service: &Arc<Service>, now: Timestamp, ad
     }
     let tasks: Vec<&Arc<Task>> =
         view.tasks_of_service(&service.id).filter(|task| !task.is_only_history()).collect();
-    let failed: Vec<_> = tasks.iter().filter(|task| is_failure(task) && is_recent(task, now)).collect();
+    // The failures of a spec that has been replaced say nothing about its successor.
+    let in_use: BTreeSet<u64> =
+        tasks.iter().filter(|task| task.is_wanted()).map(|task| task.spec_version).collect();
+    let is_in_use =
+        |task: &Task| task.spec_version == service.spec_version || in_use.contains(&task.spec_version);
+    let failed: Vec<_> =
+        tasks.iter().filter(|task| is_failure(task) && is_recent(task, now) && is_in_use(task)).collect();
     if let Some(last) = failed.iter().max_by_key(|task| task.status.applied_at)
         && failed.len() >= MOST_RESTARTS
     {

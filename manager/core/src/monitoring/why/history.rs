@@ -6,7 +6,6 @@
 //! Start:   [`beginning`], [`end`].
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use swarm_types::service::Service;
 use swarm_types::task::origin::Cause;
@@ -14,15 +13,12 @@ use swarm_types::task::policy::RestartCondition;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 
-use super::waiting::runs;
-use super::{Finding, Query, Remedy, Topic, counted, remedy, span, task_name};
+use super::{Action, Finding, Query, Remedy, Topic, counted, remedy, span, task_name};
+use crate::monitoring::verdict::slot::{has_failed, is_failing};
 use crate::orchestrator::slot::Slot;
 use crate::scheduler::advice::minute;
 use crate::scheduler::filter::bytes;
 use crate::store::View;
-
-/// Time for which a failure is a problem, although another task runs in its place.
-const RECENT: Duration = Duration::from_secs(600);
 
 /// Returns why a task was created in the place of another one; none if it is the first of its slot.
 pub(super) fn beginning(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task) -> Option<Finding> {
@@ -33,12 +29,12 @@ pub(super) fn beginning(query: &Query<'_>, service: &Service, slot: &Slot, task:
     if let Some(old) =
         old.filter(|old| task.is_wanted() && task.origin.cause != Cause::SpecChanged && has_ended(old))
     {
-        if has_failed(old) && (!runs(task) || query.now.since(old.status.applied_at) < RECENT) {
-            finding.topic = Topic::Failed;
-        }
         finding.details.extend(restarts(task));
         finding.details.extend(memory_limit(old));
-        finding.remedies.extend(against_repetition(query.view, service, old));
+        if is_failing(slot, query.now) {
+            finding.topic = Topic::Failed;
+            finding.remedies.extend(against_repetition(query.view, service, old));
+        }
     }
     Some(finding)
 }
@@ -59,6 +55,7 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
     };
     let topic = if has_failed(task) { Topic::Failed } else { Topic::Replaced };
     let mut finding = Finding::new(topic, &task_name(view, task), text);
+    finding.is_history = has_failed(task) && !is_failing(slot, query.now);
     finding.details.extend(memory_limit(task));
     finding.details.extend(next.map(|next| format!("replaced by task {}", next.id.short())));
     if slot.spent().is_some_and(|last| last.id == task.id) {
@@ -69,7 +66,7 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
                 false => ("restart", "the service's tasks are recreated"),
             };
             let again =
-                || Remedy::new(format!("swarmctl service {verb} {}", service.spec.annotations.name), effect);
+                || Remedy::new(Action::command(&["service", verb, &service.spec.annotations.name]), effect);
             finding.remedies.push(against_repetition(view, service, task).unwrap_or_else(again));
         }
     }
@@ -121,10 +118,6 @@ fn cause(view: &View, task: &Task, old: Option<&Task>) -> Option<String> {
 
 fn suffix(error: Option<String>) -> String {
     error.map(|error| format!(": {error}")).unwrap_or_default()
-}
-
-fn has_failed(task: &Task) -> bool {
-    matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
 }
 
 /// True if the task ended by itself.
@@ -187,10 +180,10 @@ fn against_repetition(view: &View, service: &Service, old: &Task) -> Option<Reme
     if old.spec_version != service.spec_version {
         None
     } else if is_out_of_memory(old) && limit > 0 {
-        let step = remedy::update(service, &format!("--limit-memory {}m", limit.div_ceil(1 << 19)));
+        let step = remedy::update(service, [("--limit-memory", format!("{}m", limit.div_ceil(1 << 19)))]);
         Some(Remedy::new(step, "twice the limit; the program may need more"))
     } else if old.status.state == TaskState::Complete && !old.spec.job {
-        let step = remedy::update(service, "--restart-condition on-failure");
+        let step = remedy::update(service, [("--restart-condition", "on-failure".to_owned())]);
         Some(Remedy::new(step, "it runs once more, and is not restarted after exit code 0"))
     } else {
         remedy::rollback(view, service).filter(|_| service.is_paused())

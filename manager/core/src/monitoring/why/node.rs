@@ -16,7 +16,7 @@ use swarm_types::task::resources::Resources;
 use swarm_types::task::state::TaskState;
 
 use super::trial::Step;
-use super::{Finding, MOST_SHOWN, Query, Remedy, Topic, counted, history, remedy, waiting};
+use super::{Action, Finding, MOST_SHOWN, Query, Remedy, Topic, counted, history, remedy, waiting};
 use crate::node::absence::has_left;
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::scheduler::advice::minute;
@@ -63,7 +63,9 @@ fn state(view: &View, node: &Node) -> Finding {
     }
     if !node.description.disk_error.is_empty() {
         reasons.push(format!("its disk is failing ({})", node.description.disk_error));
-        steps.push(format!("on {name}: repair or replace the disk; dmesg shows its errors"));
+        steps.push(Action::Instruction(format!(
+            "on {name}: repair or replace the disk; dmesg shows its errors"
+        )));
     }
     if node.spec.availability != Availability::Active {
         reasons.push(format!("its availability is {}", node.spec.availability.as_str()));
@@ -73,7 +75,7 @@ fn state(view: &View, node: &Node) -> Finding {
     if reasons.is_empty() && !pressure.is_empty() {
         let text = format!("accepts only tasks that fit nowhere else, because its disk is full: {pressure}");
         let mut finding = Finding::new(Topic::Waits, &name, text);
-        let steps = vec![format!("on {name}: remove or move data, or enlarge the disk")];
+        let steps = vec![Action::Instruction(format!("on {name}: remove or move data, or enlarge the disk"))];
         finding.remedies.push(Remedy { steps, effect: "it accepts all new tasks".to_owned() });
         return finding;
     }
@@ -88,7 +90,9 @@ fn state(view: &View, node: &Node) -> Finding {
     }
     let mut finding = Finding::new(Topic::Waits, &name, format!("accepts no tasks: {}", reasons.join("; ")));
     if has_left(node) {
-        steps = vec![format!("on {name}: join the cluster again: swarmctl join-token worker")];
+        steps = vec![Action::Instruction(format!(
+            "on {name}: join the cluster again: swarmctl join-token worker"
+        ))];
     }
     finding.details.extend(switchover::holds(view, &node.id));
     finding.remedies.push(Remedy { steps, effect: "it accepts new tasks".to_owned() });

@@ -20,7 +20,7 @@ use swarm_types::task::TaskSpec;
 use swarm_types::task::resources::{NANO_CPU, Resources};
 
 use super::trial::{Side, Solution, Step, Trial};
-use super::{Remedy, counted};
+use super::{Action, Remedy, counted};
 use crate::control::history;
 use crate::control::resolve;
 use crate::scheduler::filter::{cpus, fits_forever};
@@ -37,10 +37,10 @@ pub(super) fn for_waiting(trial: &Trial<'_>, tasks: u64) -> Vec<Remedy> {
 fn of_solution(trial: &Trial<'_>, solution: &Solution, waiting: u64) -> Remedy {
     let text = |(node, step): &(NodeId, Step)| command(trial.view, node, step);
     let is_move = |(_, step): &&(NodeId, Step)| matches!(step, Step::Move(_));
-    let mut steps: Vec<String> = solution.steps.iter().filter(|step| !is_move(step)).map(text).collect();
+    let mut steps: Vec<Action> = solution.steps.iter().filter(|step| !is_move(step)).map(text).collect();
     let flags = flags(&trial.demand.spec, &solution.spec);
     if !flags.is_empty() {
-        steps.push(update(trial.service, &flags.join(" ")));
+        steps.push(update(trial.service, flags));
     }
     // Last, because a move is refused while the constraints exclude the node.
     steps.extend(solution.steps.iter().filter(is_move).map(text));
@@ -60,57 +60,62 @@ fn starting(tasks: u64, waiting: u64) -> String {
 }
 
 /// Returns the command or the instruction for a step on a node.
-pub(super) fn command(view: &View, node: &NodeId, step: &Step) -> String {
+pub(super) fn command(view: &View, node: &NodeId, step: &Step) -> Action {
     let name = view.node_name(node);
     // Host names need not be unique.
     let is_unique = resolve::node(view, &name).is_ok_and(|found| found.id == *node);
-    let node = quoted(if is_unique { name.as_str() } else { node.as_str() });
+    let node = if is_unique { name.as_str() } else { node.as_str() };
+    let on_node = |what: &str| Action::Instruction(format!("on {}: {what}", quoted(node)));
     match step {
-        Step::Activate => format!("swarmctl node update --availability active {node}"),
+        Step::Activate => Action::command(&["node", "update", "--availability", "active", node]),
         Step::Label(key, value) => {
-            format!("swarmctl node update --label-add {} {node}", quoted(&format!("{key}={value}")))
+            Action::command(&["node", "update", "--label-add", &format!("{key}={value}"), node])
         }
-        Step::Move(volume) => format!("swarmctl volume move --to {node} {volume}"),
-        Step::Start => format!("on {node}: start the machine and swarmd"),
-        Step::Upgrade => format!("on {node}: upgrade swarmd"),
-        Step::AllowHostAccess => format!("on {node}: restart swarmd with --allow-host-access"),
+        Step::Move(volume) => Action::command(&["volume", "move", "--to", node, volume]),
+        Step::Start => on_node("start the machine and swarmd"),
+        Step::Upgrade => on_node("upgrade swarmd"),
+        Step::AllowHostAccess => on_node("restart swarmd with --allow-host-access"),
         Step::NetworkConfig(config) => {
-            format!("on {node}: swarmctl network create --config-only --subnet SUBNET {config}")
+            on_node(&format!("swarmctl network create --config-only --subnet SUBNET {config}"))
         }
     }
 }
 
+/// A flag with its value.
+type Flag = (&'static str, String);
+
 /// Returns the command that updates a service with these flags.
-pub(super) fn update(service: &Service, flags: &str) -> String {
-    format!("swarmctl service update {flags} {}", service.spec.annotations.name)
+pub(super) fn update(service: &Service, flags: impl IntoIterator<Item = Flag>) -> Action {
+    let mut arguments = vec!["service".to_owned(), "update".to_owned()];
+    arguments.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]));
+    arguments.push(service.spec.annotations.name.clone());
+    Action::Command(arguments)
 }
 
 /// Returns the flags of `service update` that turn a template into the one of a solution.
-fn flags(old: &TaskSpec, new: &TaskSpec) -> Vec<String> {
+fn flags(old: &TaskSpec, new: &TaskSpec) -> Vec<Flag> {
     let (before, after) = (old.resources.reservations, new.resources.reservations);
     let mut flags = Vec::new();
     if before.nano_cpus != after.nano_cpus {
-        flags.push(format!("--reserve-cpu {}", cpus(after.nano_cpus)));
+        flags.push(("--reserve-cpu", cpus(after.nano_cpus)));
     }
     if before.memory_bytes != after.memory_bytes {
-        flags.push(format!("--reserve-memory {}m", after.memory_bytes >> 20));
+        flags.push(("--reserve-memory", format!("{}m", after.memory_bytes >> 20)));
     }
     let removed = old.placement.constraints.iter().filter(|one| !new.placement.constraints.contains(one));
-    flags.extend(removed.map(|one| format!("--constraint-rm {}", quoted(&one.to_string()))));
+    flags.extend(removed.map(|one| ("--constraint-rm", one.to_string())));
     if old.placement.max_replicas_per_node != new.placement.max_replicas_per_node {
-        flags.push(format!("--replicas-max-per-node {}", new.placement.max_replicas_per_node));
+        flags.push(("--replicas-max-per-node", new.placement.max_replicas_per_node.to_string()));
     }
     for (kind, number) in &old.generic {
         match new.generic.get(kind) {
-            None => flags.push(format!("--generic-resource-rm {}", quoted(kind))),
-            Some(left) if left != number => {
-                flags.push(format!("--generic-resource-add {}", quoted(&format!("{kind}={left}"))));
-            }
+            None => flags.push(("--generic-resource-rm", kind.clone())),
+            Some(left) if left != number => flags.push(("--generic-resource-add", format!("{kind}={left}"))),
             Some(_) => {}
         }
     }
     for (taken, free) in old.host_ports.iter().zip(&new.host_ports).filter(|(old, new)| old != new) {
-        flags.push(format!("--publish-rm {} --publish-add {}", host_port(taken), host_port(free)));
+        flags.extend([("--publish-rm", host_port(taken)), ("--publish-add", host_port(free))]);
     }
     flags
 }
@@ -165,13 +170,14 @@ pub(super) fn join(trial: &Trial<'_>, tasks: u64) -> Option<Remedy> {
     let platform = spec.placement.platforms.first();
     let platform = platform.map(|one| format!(" for {}/{}", one.os, one.architecture)).unwrap_or_default();
     let step = format!("join {}{platform}{size}: swarmctl join-token worker", counted(nodes, "new node"));
-    Some(Remedy::new(step, &starting(tasks, tasks)))
+    Some(Remedy::new(Action::Instruction(step), &starting(tasks, tasks)))
 }
 
 /// Returns the rollback of an update that has paused or waits in vain. That of a single service would leave the other
 /// services of a deploy ahead of it.
 pub(super) fn rollback(view: &View, service: &Service) -> Option<Remedy> {
-    let state = service.update_status.as_ref()?.state;
+    // It would cancel a later release, which may be the fix.
+    let state = service.update_status.as_ref().filter(|_| !service.has_open_release())?.state;
     let previous =
         service.rollback_spec().filter(|_| matches!(state, UpdateState::Paused | UpdateState::Updating))?;
     let (labels, revision) = (&service.spec.annotations.labels, history::requested(service).revision());
@@ -182,11 +188,11 @@ pub(super) fn rollback(view: &View, service: &Service) -> Option<Remedy> {
     };
     Some(match labels.get(STACK_LABEL).filter(is_last_deploy) {
         Some(stack) => Remedy::new(
-            format!("swarmctl stack rollback {stack}"),
+            Action::command(&["stack", "rollback", stack]),
             "all services get their specs from before the deploy",
         ),
         None => Remedy::new(
-            format!("swarmctl service rollback {}", service.spec.annotations.name),
+            Action::command(&["service", "rollback", &service.spec.annotations.name]),
             "all tasks get the spec from before the update",
         ),
     })
@@ -200,10 +206,10 @@ pub(super) fn for_closed_port(service: &Service, problem: &NetworkProblem) -> Op
         let flag = |domain: &Domain| {
             let is_plain = domain.rules == Rules::default() && !domain.is_from_label;
             let moved = Domain { port: open, ..domain.clone() };
-            is_plain.then(|| format!("--domain-add {}", quoted(&moved.to_string())))
+            is_plain.then(|| ("--domain-add", moved.to_string()))
         };
         let broken = spec.domains.iter().filter(|domain| problem.breaks(spec, domain));
-        broken.map(flag).collect::<Option<Vec<_>>>()?.join(" ")
+        broken.map(flag).collect::<Option<Vec<_>>>()?
     } else {
         let name = |port: &Port| format!("port {}/{}", port.published, port.protocol.as_str());
         let is_plain =
@@ -211,14 +217,14 @@ pub(super) fn for_closed_port(service: &Service, problem: &NetworkProblem) -> Op
         let port = spec.endpoint.ports.iter().filter(is_plain).find(|port| name(port) == problem.subject)?;
         let (published, protocol) = (port.published, port.protocol.as_str());
         let long = |target| format!("published={published},target={target},protocol={protocol}");
-        format!("--publish-rm {} --publish-add {}", long(port.target), long(open))
+        vec![("--publish-rm", long(port.target)), ("--publish-add", long(open))]
     };
     (!flags.is_empty())
-        .then(|| Remedy::new(update(service, &flags), &format!("clients reach port {open} of its tasks")))
+        .then(|| Remedy::new(update(service, flags), &format!("clients reach port {open} of its tasks")))
 }
 
 /// Returns a word for a shell.
-fn quoted(word: &str) -> String {
+pub(super) fn quoted(word: &str) -> String {
     let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/=,".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

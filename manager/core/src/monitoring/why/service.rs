@@ -15,21 +15,22 @@ use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
-use super::waiting::{self, runs, waits};
+use super::waiting::{self, waits};
 use super::{Finding, MOST_SHOWN, Query, Topic, counted, remedy, task};
-use crate::monitoring::alert::wanted;
 use crate::monitoring::rollout::{self, Since};
+use crate::monitoring::verdict::Verdict;
+use crate::monitoring::verdict::slot::runs;
 use crate::orchestrator::mode::belongs_on;
 use crate::orchestrator::slot::{Slot, key_of, on_node};
 use crate::scheduler::feasibility::no_room_for;
 use crate::service::rebalance;
 use crate::store::View;
 
-pub(super) fn findings(query: &Query<'_>, service: &Service) -> Vec<Finding> {
+pub(super) fn findings(query: &Query<'_>, service: &Service, verdict: &Verdict) -> Vec<Finding> {
     let view = query.view;
     let tasks = || view.tasks_of_service(&service.id);
-    let running = tasks().filter(|task| runs(task)).count();
-    let text = format!("{running} of {} running", counted(wanted(view, service), "task"));
+    let Verdict { health, running, wanted, problem } = verdict;
+    let text = format!("{running} of {} running ({})", counted(*wanted, "task"), health.as_str());
     let mut state = Finding::new(Topic::State, &service.spec.annotations.name, text);
     let groups = waiting::groups(view, service);
     let mut current: Vec<&Arc<Task>> = tasks().filter(|task| is_current(view, task)).collect();
@@ -51,6 +52,20 @@ pub(super) fn findings(query: &Query<'_>, service: &Service) -> Vec<Finding> {
     found.extend(groups.iter().take(MOST_SHOWN).map(|group| waiting::finding(view, service, group, None)));
     found.extend(nodes_without_task(view, service));
     found.extend(current.iter().take(MOST_SHOWN).flat_map(|task| task::of_slot(query, service, task)));
+    match problem {
+        Some(problem) if !found.iter().any(Finding::is_problem) => {
+            found.insert(
+                1,
+                Finding::new(Topic::Failed, &service.spec.annotations.name, problem.cause.clone()),
+            );
+        }
+        Some(_) => {}
+        None => {
+            for finding in found.iter_mut().filter(|finding| finding.topic == Topic::Failed) {
+                finding.is_history = true;
+            }
+        }
+    }
     found
 }
 

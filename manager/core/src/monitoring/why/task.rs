@@ -14,7 +14,7 @@ use swarm_types::task::origin::{Choice, Criterion};
 use swarm_types::task::state::TaskState;
 
 use super::trial::Step;
-use super::{Finding, Query, Remedy, Topic, counted, history, remedy, span, task_name, waiting};
+use super::{Action, Finding, Query, Remedy, Topic, counted, history, remedy, span, task_name, waiting};
 use crate::node::absence::is_away;
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::scheduler::advice::minute;
@@ -84,10 +84,10 @@ fn delay(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task) -> Opti
         let mut finding =
             Finding::new(Topic::Waits, &name, format!("starts in {}, after {reason}", span(left)));
         if left > LONG_DELAY && !task.spec.job && failures > 1 {
-            let step = format!("swarmctl service restart {}", service.spec.annotations.name);
+            let step = Action::command(&["service", "restart", &service.spec.annotations.name]);
             finding.remedies.push(Remedy::new(step, "a task starts now"));
         } else if left > LONG_DELAY && !task.spec.job {
-            let step = remedy::update(service, &format!("--restart-delay {}", span(RESTART_DELAY)));
+            let step = remedy::update(service, [("--restart-delay", span(RESTART_DELAY))]);
             finding.remedies.push(Remedy::new(step, "a task starts now"));
         }
         return Some(finding);

@@ -15,9 +15,9 @@ use swarm_types::task::state::TaskState;
 use swarm_types::testing::{self, SpecBuilder};
 use swarm_types::text::{decimal, size, words};
 
-use super::waiting::runs;
 use super::*;
 use crate::monitoring::alert::wanted;
+use crate::monitoring::verdict::slot::runs;
 use crate::testbed::Testbed;
 use crate::{control, volume};
 
@@ -216,7 +216,7 @@ fn each_remedy_helps_in_each_planted_case() {
         };
         let world = planted();
         let text = printed(&world, "web");
-        let problems = findings(&world, "web").into_iter().filter(|finding| finding.topic.is_problem());
+        let problems = findings(&world, "web").into_iter().filter(Finding::is_problem);
         let remedies: Vec<Remedy> = problems.flat_map(|finding| finding.remedies).collect();
         let is_proposed = remedies.iter().any(|one| one.to_string().contains(*remedy));
         if is_healthy(&world) || !text.contains(*reason) || !is_proposed {
@@ -224,7 +224,7 @@ fn each_remedy_helps_in_each_planted_case() {
         }
         for remedy in remedies {
             let mut world = planted();
-            remedy.steps.iter().for_each(|step| carry_out(&mut world, step));
+            remedy.steps.iter().for_each(|step| carry_out(&mut world, &step.to_string()));
             world.settle(Duration::from_secs(120));
             if !is_healthy(&world) {
                 failures.push(format!("case {number}: no help from `{remedy}`:\n{}", printed(&world, "web")));
@@ -250,7 +250,7 @@ fn a_wrong_port_gets_the_open_one_unless_that_would_drop_rules() {
         let problems = ["web.1", "web.2"].map(of_task);
         let query = Query { view: &world.view(), now: world.now, reported: &|_| None, problems: &problems };
         let remedies = query.service(&service).into_iter().flat_map(|finding| finding.remedies);
-        remedies.flat_map(|remedy| remedy.steps).collect::<Vec<_>>()
+        remedies.flat_map(|remedy| remedy.steps).map(|step| step.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(
         steps(&["a.example:81", "*.b.example/api:81", "c.example:82"], false),
@@ -269,7 +269,10 @@ fn no_remedy_gives_up_data_or_takes_it_from_another_service() {
     run(&mut world, case::with_data(testing::service("reader")));
     drain(&mut world, "w1");
     let remedies: Vec<Remedy> = findings(&world, "web").into_iter().flat_map(|one| one.remedies).collect();
-    let expected = Remedy::new("swarmctl node update --availability active w1".into(), "the task starts");
+    let expected = Remedy::new(
+        Action::command(&["node", "update", "--availability", "active", "w1"]),
+        "the task starts",
+    );
     assert_eq!(remedies, [expected]);
     assert!(!printed(&world, "web").contains("reader"));
 }

@@ -17,7 +17,8 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 
 use super::trial::{Demand, Trial};
-use super::{Finding, MOST_SHOWN, Remedy, Topic, listed, remedy, task_name};
+use super::{Action, Finding, MOST_SHOWN, Remedy, Topic, listed, remedy, task_name};
+use crate::monitoring::verdict::slot::runs;
 use crate::node::absence::is_lost;
 use crate::scheduler::GroupKey;
 use crate::scheduler::advice::minute;
@@ -33,11 +34,6 @@ pub(super) type Group<'a> = Vec<&'a Arc<Task>>;
 /// True if the task should run, and no node has it yet.
 pub(super) fn waits(task: &Task) -> bool {
     task.is_wanted() && task.status.state < TaskState::Assigned
-}
-
-/// True if the task runs, as far as the managers can know.
-pub(super) fn runs(task: &Task) -> bool {
-    task.is_wanted() && task.status.state == TaskState::Running && !is_lost(task)
 }
 
 /// Returns the waiting tasks of a service.
@@ -172,7 +168,8 @@ fn describe(reason: &FilterReason, spec: &TaskSpec, info: &NodeInfo) -> String {
 fn scale(view: &View, service: &Service, waiting: u64) -> Option<Remedy> {
     let Mode::Replicated { replicas } = service.spec.mode else { return None };
     let running = view.tasks_of_service(&service.id).filter(|task| runs(task)).count() as u64;
-    let step = format!("swarmctl service scale {}={running}", service.spec.annotations.name);
+    let step =
+        Action::command(&["service", "scale", &format!("{}={running}", service.spec.annotations.name)]);
     (running > 0 && running + waiting == replicas).then(|| Remedy::new(step, "only the running tasks stay"))
 }
 

@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 use prost::Message;
-use swarm_manager_core::control::Denied;
 use swarm_manager_core::control::stack_limit::{self, Kind};
+use swarm_manager_core::control::{Denied, resolve};
 use swarm_proto::convert::data_kind;
 use swarm_proto::v1;
 use swarm_types::id::TaskId;
 use swarm_types::rights::{Right, Rights};
 use tonic::Status;
 use v1::cluster_change::Change;
+use v1::dry_run_command::Command;
 
 use super::{Scope, beyond};
 use crate::call::status::{denied, malformed};
@@ -42,20 +43,16 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
             let refusal = stack_limit::pull_refusal(&scope.view(), &scope.rights, &request.image);
             refusal.filter(|_| !request.only_look).map_or(Ok(()), |why| Err(beyond(&scope.rights, &why)))
         }
-        "Control/Apply" => {
-            let request: v1::ApplyRequest = read(first)?;
-            if request.safeguards.values().any(|one| !one.login_routes.is_empty()) {
-                return Err(beyond(
-                    &scope.rights,
-                    "a service with an authentication service can be restored only by an admin",
-                ));
-            }
-            request
-                .changes
-                .iter()
-                .filter_map(|one| one.change.as_ref())
-                .try_for_each(|one| change(scope, one))
+        "Control/Apply" => apply(scope, &read(first)?),
+        "Control/DryRun" => {
+            let commands = read::<v1::DryRunRequest>(first)?.commands.into_iter();
+            commands.filter_map(|one| one.command).try_for_each(|command| match command {
+                Command::Apply(request) => apply(scope, &request),
+                Command::RunService(request) => service(&request.reference),
+                _ => Err(beyond(&scope.rights, "only changes of services and stacks have a dry run")),
+            })
         }
+        "Control/GetReasons" => reasons(scope, &read(first)?),
         "Control/Watch" => {
             let request: v1::WatchRequest = read(first)?;
             if request.service.is_empty() { Ok(()) } else { service(&request.service) }
@@ -73,6 +70,33 @@ pub(super) fn check(scope: &Scope, rpc: &str, first: &Bytes) -> Result<(), Statu
         }
         "NodeApi/ReadRequests" => service(&read::<v1::ReadRequestsRequest>(first)?.service),
         _ => of_node(scope, rpc, first),
+    }
+}
+
+fn apply(scope: &Scope, request: &v1::ApplyRequest) -> Result<(), Status> {
+    if request.safeguards.values().any(|one| !one.login_routes.is_empty()) {
+        return Err(beyond(
+            &scope.rights,
+            "a service with an authentication service can be restored only by an admin",
+        ));
+    }
+    request.changes.iter().filter_map(|one| one.change.as_ref()).try_for_each(|one| change(scope, one))
+}
+
+/// Checks the object that the call will find: a service before a task. The findings about a node name all of its services.
+fn reasons(
+    scope: &Scope,
+    v1::GetReasonsRequest { kind, reference }: &v1::GetReasonsRequest,
+) -> Result<(), Status> {
+    let is_no_service = || matches!(resolve::service(&scope.view(), reference), Err(Denied::NotFound { .. }));
+    match kind.as_str() {
+        "service" => scope.find(Kind::Service, reference),
+        "task" => scope.find(Kind::Task, reference),
+        "" if is_no_service() => {
+            scope.find(Kind::Task, reference).map_err(|_| missing(Kind::Service, reference))
+        }
+        "" => scope.find(Kind::Service, reference),
+        _ => Err(beyond(&scope.rights, "only the reasons of services and tasks are shown")),
     }
 }
 

@@ -55,6 +55,14 @@ pub(super) fn filter(rpc: &str) -> Option<Filter> {
             })
         },
         "Control/ListDomains" => |s, m| edit(m, |r: &mut v1::ListDomainsResponse| s.trim_domains(r)),
+        "Control/ListVerdicts" => |s, m| {
+            edit(m, |r: &mut v1::ListVerdictsResponse| {
+                r.verdicts.retain(|one| s.sees(Kind::Service, &one.service_id))
+            })
+        },
+        "Control/PreviewNodeLoss" => {
+            |s, m| edit(m, |r: &mut v1::PreviewNodeLossResponse| r.effects.retain(|one| s.has_effect(one)))
+        }
         "Control/Watch" => watched,
         "Control/Events" => event,
         _ => return of_node(rpc),
@@ -188,6 +196,14 @@ impl Scope {
     fn has_volume(&self, volume: &v1::Volume) -> bool {
         let annotations = volume.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         annotations.is_some_and(|annotations| self.rights.owns_volume(&annotations.name, &annotations.labels))
+    }
+
+    fn has_effect(&self, effect: &v1::LossEffect) -> bool {
+        match effect.kind() {
+            v1::loss_effect::Kind::Managers => true,
+            v1::loss_effect::Kind::Service => self.sees(Kind::Service, &effect.name),
+            v1::loss_effect::Kind::Volume => self.sees(Kind::Volume, &effect.name),
+        }
     }
 
     /// The series without a task is that of the node.

@@ -20,20 +20,26 @@ use crate::shared::Shared;
 /// Time limit for the answer of a node.
 const NODE_LIMIT: Duration = Duration::from_secs(3);
 
-pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
-    let (view, members) = (shared.state.view(), shared.raft.status().members);
-    let problems = view.nodes().map(|node| (node.id, shared.network_problems.of(&node.id, &view)));
-    let mut measured = Measured {
+/// Returns what the leader knows without calling a node or reading a certificate.
+pub(crate) fn known(shared: &Shared, view: &View) -> Measured {
+    let members = shared.raft.status().members;
+    let problems = view.nodes().map(|node| (node.id, shared.network_problems.of(&node.id, view)));
+    Measured {
         network_problems: problems.filter(|(_, problems)| !problems.is_empty()).collect(),
         managers: members.iter().map(|member| (member.member.node_id, member.reachable)).collect(),
         starting: shared.passing.starting(),
-        own_certificates: own_certificates(&view, shared.now()),
         backup_error: shared.backup_trouble.text(),
         failed_loops: shared.leader.failed_loops().map(|loops| (shared.node, loops)),
         overload: shared.leader.overload(),
         copies: shared.sessions.duplicates().copies(shared.now()),
         ..Measured::default()
-    };
+    }
+}
+
+pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
+    let view = shared.state.view();
+    let mut measured =
+        Measured { own_certificates: own_certificates(&view, shared.now()), ..known(shared, &view) };
     for (node, (answer, machine)) in machines(shared).await {
         measured.machines.insert(node, machine);
         measured.requests.insert(node, requests(&answer));

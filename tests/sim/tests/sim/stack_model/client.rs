@@ -108,6 +108,9 @@ impl World {
         let query = Query { view: &view, now: self.now, reported: &|_| None, problems: &[] };
         let remedies =
             view.services().flat_map(|service| query.service(service)).flat_map(|found| found.remedies);
-        remedies.flat_map(|remedy| remedy.steps).find(|step| step.contains(" rollback "))
+        remedies
+            .flat_map(|remedy| remedy.steps)
+            .map(|step| step.to_string())
+            .find(|step| step.contains(" rollback "))
     }
 }

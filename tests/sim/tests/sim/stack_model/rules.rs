@@ -213,6 +213,7 @@ impl Model {
         {
             self.check(self.world.served().contains(domain), "a name is served as long as an old task runs");
         }
+        self.check_verdicts();
         let view = self.world.view();
         let mut needed =
             view.tasks().filter(|task| task.is_wanted()).flat_map(|task| &task.spec.container.data);

@@ -230,3 +230,36 @@ fn an_update_that_never_gets_a_task_to_run_is_an_alert() {
     let sent = trial.sent();
     assert!(sent.len() == 1 && sent[0].starts_with("tasks-missing web: 0 of 1 tasks run"), "{sent:?}");
 }
+
+#[test]
+fn a_list_has_no_alert_whose_cause_is_fixed_although_its_end_is_sent_later() {
+    let list = |trial: &Trial, without_verdicts| {
+        let view = trial.world.view();
+        let query = Query { view: &view, now: trial.world.now, reported: &|_| None, problems: &[] };
+        current(&query, trial.measured.clone(), &trial.watcher.calming(), without_verdicts)
+    };
+    let spec = |image: &str| testing::service("web").replicas(2).image(image).build();
+    let mut trial = Trial::new();
+    trial.world.broken.push("bad".into());
+    trial.world.service(spec("one"));
+    trial.pass(HOUR);
+    trial.world.service(spec("bad"));
+    trial.world.set_state("m3", NodeState::Down);
+    trial.machine("w1").free_memory_bytes = 1;
+    trial.pass(HOUR);
+    let firing = list(&trial, false).alerts.all;
+    assert_eq!(
+        (firing.len(), trial.sent().len(), list(&trial, true).alerts.all.len()),
+        (3, 3, 2),
+        "{firing:?}"
+    );
+    assert!(firing.values().any(|alert| alert.text.contains("Remedy: swarmctl service rollback web")));
+    trial.world.service(spec("two"));
+    trial.machine("w1").free_memory_bytes = 4 << 30;
+    trial.pass(PERIOD);
+    trial.world.set_state("m3", NodeState::Ready);
+    let Current { alerts, recovered } = list(&trial, false);
+    assert_eq!((alerts.all, recovered.len(), trial.sent()), (BTreeMap::new(), 3, Vec::new()));
+    trial.pass(Duration::from_secs(120));
+    assert_eq!(trial.sent().iter().filter(|one| one.starts_with("over: ")).count(), 3);
+}

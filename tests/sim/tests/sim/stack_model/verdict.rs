@@ -1,0 +1,90 @@
+//! The verdict of each service must agree with what the team sees of its tasks.
+
+use std::sync::Arc;
+
+use swarm_manager_core::monitoring::verdict::Health;
+use swarm_manager_core::monitoring::why::Query;
+use swarm_types::service::rollout::{Cause, Rollout};
+use swarm_types::task::Task;
+use swarm_types::task::state::TaskState;
+
+use super::file::{SERVICES, is_good};
+use super::world::{program, runs_once};
+use super::{Model, SETTLED};
+
+impl Model {
+    pub(super) fn check_verdicts(&self) {
+        let (view, now) = (self.world.view(), self.world.now);
+        let query = Query { view: &view, now, reported: &|_| None, problems: &[] };
+        let has_converged = self.file.is_good() && self.has_converged();
+        for name in SERVICES {
+            let Some(service) = self.world.service(name) else { continue };
+            let (verdict, findings) = query.diagnose(&service);
+            let check = |holds: bool, rule: &str| self.check(holds, &format!("{rule}\n{name}: {verdict:?}"));
+            let (tasks, running) = (self.world.tasks(name), self.world.running(name));
+            let wanted = || tasks.iter().filter(|task| task.is_wanted());
+            let is_missing = |task: &&Arc<Task>| task.status.state < TaskState::Running && !runs_once(task);
+            let is_uncovered = |task: &&Arc<Task>| {
+                is_missing(task)
+                    && !running
+                        .iter()
+                        .any(|one| one.slot == task.slot && (one.slot != 0 || one.node == task.node))
+            };
+            let has_failed_before = |task: &Arc<Task>| {
+                tasks.iter().any(|old| {
+                    old.status.state == TaskState::Failed
+                        && old.desired_state == TaskState::Shutdown
+                        && (old.slot, &old.spec) == (task.slot, &task.spec)
+                        && task.attempt.count > 0
+                })
+            };
+            let is_looping =
+                wanted().any(|task| is_missing(&task) && !is_good(program(task)) && has_failed_before(task));
+            // A later release may be the fix.
+            let is_paused = service.is_paused() && !service.has_open_release();
+            let has_stopped = is_paused
+                || matches!(self.world.result(&service), Rollout::Failed(failure)
+                if [Cause::PreDeploy, Cause::Dependency].contains(&failure.cause));
+            let is_well = wanted().all(|task| {
+                task.status.state == TaskState::Running && now.since(task.status.running_since).as_secs() > 5
+            });
+            let is_recent = |task: &&Arc<Task>| {
+                task.status.state == TaskState::Failed && now.since(task.status.applied_at).as_secs() < 600
+            };
+            let is_well = is_well
+                && running.iter().all(|one| {
+                    tasks
+                        .iter()
+                        .filter(is_recent)
+                        .filter(|old| old.slot == one.slot && old.spec == one.spec)
+                        .count()
+                        < 3
+                });
+            let is_problem = verdict.problem.is_some();
+            check(verdict.running == running.len() as u64, "the verdict counts the running tasks");
+            let lacks_node = name == "api" && view.nodes().any(|node| !node.takes_tasks());
+            check(!has_converged || lacks_node || !is_problem, "a stack that has converged has no problem");
+            check(is_problem || findings.is_empty(), "only a problem has remedies");
+            check(!is_problem || !findings.is_empty(), "a problem is explained");
+            check(is_problem || !is_looping, "a crash loop is a problem");
+            check(is_problem || !is_paused, "a paused update is a problem");
+            check(
+                !is_problem || has_stopped || !is_well || running.is_empty(),
+                "a service whose tasks all keep running has recovered",
+            );
+            check(
+                verdict.health != Health::Healthy || !wanted().any(|task| is_uncovered(&task)),
+                "a healthy service lacks no task",
+            );
+            check(
+                is_problem
+                    || !wanted().any(|task| is_uncovered(&task) && now.since(task.meta.updated_at) > SETTLED),
+                "a task that stays missing is a problem",
+            );
+            check(
+                verdict.health != Health::Degraded || !running.is_empty() || verdict.wanted == 0,
+                "a service without a running task has failed",
+            );
+        }
+    }
+}
