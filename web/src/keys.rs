@@ -1,4 +1,5 @@
-//! Login: a browser exchanges the one-time key of a link for a token, which is valid until the process ends.
+//! Login: a browser exchanges the one-time key of a link for a token of its own, which is valid until it is revoked or the
+//! process ends.
 //!
 //! There is no cookie, because browsers send the cookies of 127.0.0.1 to all of its ports, and `port-forward` puts containers there.
 
@@ -22,17 +23,14 @@ pub(crate) struct Login {
     pub(crate) token: String,
 }
 
+#[derive(Default)]
 pub(crate) struct Keys {
-    token: String,
+    tokens: Mutex<Vec<String>>,
     /// Unused keys, with their expiry.
     unused: Mutex<Vec<(String, Instant)>>,
 }
 
 impl Keys {
-    pub(crate) fn new() -> io::Result<Keys> {
-        Ok(Keys { token: secret()?, unused: Mutex::default() })
-    }
-
     pub(crate) fn issue(&self) -> io::Result<String> {
         let key = secret()?;
         let mut unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner);
@@ -41,11 +39,21 @@ impl Keys {
     }
 
     /// Returns the token if the login is valid. Uses up its key.
-    pub(crate) fn admit(&self, login: &Login) -> Option<&str> {
+    pub(crate) fn admit(&self, login: &Login) -> Option<String> {
         let mut unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner);
         unused.retain(|(_, expiry)| Instant::now() < *expiry);
         let key = unused.iter().position(|(key, _)| is_equal(key, &login.key)).map(|at| unused.remove(at));
-        (key.is_some() || is_equal(&self.token, &login.token)).then_some(self.token.as_str())
+        let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = tokens.iter().find(|token| is_equal(token, &login.token)) {
+            return Some(known.clone());
+        }
+        let token = key.and_then(|_| secret().ok())?;
+        tokens.push(token.clone());
+        Some(token)
+    }
+
+    pub(crate) fn revoke(&self, token: &str) {
+        self.tokens.lock().unwrap_or_else(PoisonError::into_inner).retain(|known| known != token);
     }
 }
 
@@ -70,16 +78,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_key_works_once_and_expires_but_the_token_stays() {
-        let keys = Keys::new().unwrap();
+        let keys = Keys::default();
         let (first, second) = (keys.issue().unwrap(), keys.issue().unwrap());
         assert_eq!(keys.admit(&Login::default()), None);
-        let token = keys.admit(&with_key(&first)).unwrap().to_owned();
+        let token = keys.admit(&with_key(&first)).unwrap();
         assert_eq!(keys.admit(&with_key(&first)), None);
         assert_eq!(keys.admit(&with_key(&token)), None);
         tokio::time::advance(KEY_LIFETIME).await;
         assert_eq!(keys.admit(&with_key(&second)), None);
         let login = Login { key: first, token };
         assert!(keys.admit(&login).is_some());
-        assert_eq!(Keys::new().unwrap().admit(&login), None, "another process");
+        assert_eq!(Keys::default().admit(&login), None, "another process");
     }
 }

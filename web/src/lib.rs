@@ -77,12 +77,14 @@ pub struct Server {
 
 impl Server {
     /// Returns a server to which no browser is logged in.
-    ///
-    /// # Errors
-    /// The system has no random numbers.
-    pub fn new(cluster: impl Cluster, settings: Settings) -> io::Result<Arc<Server>> {
-        let (keys, processes) = (Keys::new()?, Processes::default());
-        Ok(Arc::new(Server { cluster: Box::new(cluster), settings, keys, processes }))
+    pub fn new(cluster: impl Cluster, settings: Settings) -> Arc<Server> {
+        let (keys, processes) = Default::default();
+        Arc::new(Server { cluster: Box::new(cluster), settings, keys, processes })
+    }
+
+    /// Waits for the commands that pages have started. Dropping the server interrupts them instead.
+    pub async fn finish_commands(&self) {
+        self.processes.finish().await;
     }
 
     /// Returns a link that logs in one browser. The key is in the fragment, which browsers send to no server or proxy.

@@ -38,6 +38,12 @@ impl Processes {
         });
         Ok(receiver)
     }
+
+    /// Waits for the running commands.
+    pub(crate) async fn finish(&self) {
+        let tasks = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        tasks.join_all().await;
+    }
 }
 
 async fn follow(mut child: Child, sender: &mpsc::Sender<Value>) {
@@ -92,8 +98,7 @@ mod tests {
         // More than a pipe holds.
         drop(processes.start(shell(&format!("seq 30000 && touch {}", done.display())), false).unwrap());
         drop(processes.start(shell("exec sleep 1000"), true).unwrap());
-        let tasks = processes.0.into_inner().unwrap();
-        tokio::time::timeout(std::time::Duration::from_secs(60), tasks.join_all()).await.unwrap();
+        tokio::time::timeout(std::time::Duration::from_secs(60), processes.finish()).await.unwrap();
         assert!(done.exists());
     }
 }

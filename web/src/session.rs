@@ -44,8 +44,11 @@ pub(crate) async fn run(server: Arc<Server>, connection: impl AsyncRead + AsyncW
         socket.close(Some(CloseFrame { code: REFUSED.into(), reason: "".into() })).await.ok();
         return;
     };
-    if socket.send(Message::text(welcome(&server.settings, token).to_string())).await.is_ok() {
-        serve_calls(&server, socket).await;
+    if socket.send(Message::text(welcome(&server.settings, &token).to_string())).await.is_ok()
+        && !serve_calls(&server, socket).await
+    {
+        // A tunnel has ended. The page sends its token again, to whichever program listens on the tunnel's port next.
+        server.keys.revoke(&token);
     }
 }
 
@@ -72,7 +75,6 @@ fn welcome(settings: &Settings, token: &str) -> Value {
         "stacks": settings.rights.stacks(),
         "calls": relay::CALLS.lines().filter(is_permitted).collect::<Vec<_>>(),
         "actions": actions.map(action).collect::<Vec<_>>(),
-        "hasDryRuns": is_permitted(&"swarm.v1.Control/DryRun"),
         "hasAuditLog": is_permitted(&"swarm.v1.Control/ListAuditRecords"),
         "taskStates": TaskState::ALL.iter().map(state).collect::<Vec<_>>(),
         "alertKinds": AlertKind::ALL.iter().map(kind).collect::<Vec<_>>(),
@@ -80,8 +82,12 @@ fn welcome(settings: &Settings, token: &str) -> Value {
     })
 }
 
-/// Serves until the page closes the socket or breaks the protocol. Its calls end with it.
-async fn serve_calls(server: &Arc<Server>, mut socket: WebSocketStream<impl AsyncRead + AsyncWrite + Unpin>) {
+/// Serves until the page closes the socket or breaks the protocol. Its calls end with it. Returns false if the connection
+/// ends without a close frame.
+async fn serve_calls(
+    server: &Arc<Server>,
+    mut socket: WebSocketStream<impl AsyncRead + AsyncWrite + Unpin>,
+) -> bool {
     let (frames, mut outgoing) = mpsc::channel(16);
     let mut calls = Calls { server, channel: None, frames, open: HashMap::new(), tasks: JoinSet::new() };
     loop {
@@ -89,11 +95,12 @@ async fn serve_calls(server: &Arc<Server>, mut socket: WebSocketStream<impl Asyn
             message = socket.next() => match message {
                 Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
                 Some(Ok(Message::Binary(bytes))) => {
-                    let Some((call, frame)) = frame::parse(bytes) else { return };
+                    let Some((call, frame)) = frame::parse(bytes) else { return true };
                     let Err(status) = calls.receive(call, frame) else { continue };
                     frame::end(call, &status)
                 }
-                _ => return,
+                Some(Ok(_)) => return true,
+                Some(Err(_)) | None => return false,
             },
             Some(ended) = calls.tasks.join_next() => {
                 ended.ok().and_then(|call| calls.open.remove(&call));
@@ -103,7 +110,9 @@ async fn serve_calls(server: &Arc<Server>, mut socket: WebSocketStream<impl Asyn
             () = tokio::time::sleep(HEARTBEAT) => frame::heartbeat(),
         };
         if socket.send(Message::Binary(frame)).await.is_err() {
-            return;
+            // A tab that is reloaded may have left before its close frame was read.
+            let is_close = |message| std::future::ready(matches!(message, Ok(Message::Close(_))));
+            return socket.any(is_close).await;
         }
     }
 }

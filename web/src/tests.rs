@@ -77,7 +77,8 @@ impl Cluster for Daemon {
 struct Tab {
     socket: WebSocketStream<DuplexStream>,
     responses: mpsc::Sender<()>,
-    _session: JoinSet<()>,
+    server: Arc<Server>,
+    session: JoinSet<()>,
 }
 
 /// What has arrived until the session was idle.
@@ -94,15 +95,15 @@ impl Tab {
         let (responses, _) = mpsc::channel(1);
         let daemon = Daemon { tasks: Arc::default(), responses: responses.downgrade() };
         let settings = Settings { title: "prod".into(), user: "alice".into(), rights, directory: None };
-        let server = Server::new(daemon, settings).unwrap();
+        let server = Server::new(daemon, settings);
         let key = server.keys.issue().unwrap();
         let (ours, theirs) = tokio::io::duplex(1 << 20);
         let mut session = JoinSet::new();
-        session.spawn(session::run(server, theirs));
+        session.spawn(session::run(Arc::clone(&server), theirs));
         let mut socket = WebSocketStream::from_raw_socket(ours, Role::Client, None).await;
         socket.send(login(key)).await.unwrap();
         let answer = socket.next().await.unwrap().unwrap();
-        (Tab { socket, responses, _session: session }, answer)
+        (Tab { socket, responses, server, session }, answer)
     }
 
     async fn new() -> Tab {
@@ -150,6 +151,21 @@ async fn nothing_is_served_without_a_key() {
             matches!(&answer, Message::Close(Some(close)) if u16::from(close.code) == session::REFUSED),
             "{answer:?}"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_outlives_its_tab_but_not_a_broken_connection() {
+    for is_closed in [true, false] {
+        let (Tab { mut socket, server, session, .. }, welcome) =
+            Tab::connect(Rights::default(), with_key).await;
+        let login: keys::Login = serde_json::from_slice(&welcome.into_data()).unwrap();
+        if is_closed {
+            socket.close(None).await.unwrap();
+        }
+        drop(socket);
+        session.join_all().await;
+        assert_eq!(server.keys.admit(&login).is_some(), is_closed);
     }
 }
 
@@ -218,8 +234,8 @@ async fn a_user_of_one_stack_is_offered_fewer_calls() {
         serde_json::from_slice::<Value>(&answer.into_data()).unwrap()["calls"].to_string()
     };
     let limited = calls(Rights::new(UserRole::Viewer, false, ["shop".to_owned()].into()).unwrap()).await;
-    assert!(limited.contains("Watch") && !limited.contains("GetReasons"), "{limited}");
-    assert!(calls(Rights::viewer()).await.contains("GetReasons"));
+    assert!(limited.contains("Watch") && !limited.contains("ListAlerts"), "{limited}");
+    assert!(calls(Rights::viewer()).await.contains("ListAlerts"));
 }
 
 #[tokio::test(start_paused = true)]

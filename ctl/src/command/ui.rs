@@ -15,6 +15,7 @@ use nix::sys::signal::{SigSet, Signal};
 use swarm_proto::v1::GetClusterRequest;
 use swarm_web::{Cluster, KEY_LIFETIME, Server, Settings};
 use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 
@@ -105,7 +106,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let (user, rights) = own_certificate::user(&globals.target()?).unwrap_or_default();
     let settings = Settings { title: title(globals, &client).await, user, rights, directory: args.directory };
     let failed = |e: io::Error| Failure::Refused(format!("serve the web interface: {e}"));
-    let server = Server::new(Selected::new(globals, client)?, settings).map_err(failed)?;
+    let server = Server::new(Selected::new(globals, client)?, settings);
     let port = args.port.unwrap_or(0);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|e| {
         Failure::Refused(format!("listen on 127.0.0.1:{port}: {e}. Choose another port with --port"))
@@ -116,6 +117,9 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         KEY_LIFETIME.as_secs() / 60
     ));
     let mut events = events();
+    // The commands inherit the blocked signal, so a terminal that closes does not interrupt them. `events` notices it too.
+    let _hangups = output::is_terminal().then(|| signal(SignalKind::hangup())).transpose().map_err(failed)?;
+    SigSet::from(Signal::SIGHUP).thread_block().ok();
     let links = async {
         loop {
             output::line(&server.link(port).map_err(failed)?);
@@ -124,10 +128,12 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
             }
         }
     };
-    tokio::select! {
+    let result = tokio::select! {
         never = server.clone().serve(listener) => match never {},
         result = links => result,
-    }
+    };
+    server.finish_commands().await;
+    result
 }
 
 /// Returns the context that selects the daemon; none if an address does.
