@@ -44,6 +44,7 @@ pub const ACTIONS: &[Action] = &[
     action("service restart", "UpdateService", &[]),
     action("service rollback", "UpdateService", &["--to="]),
     action("service run", "RunService", &[]),
+    action("stack rollback", "Apply", &[]),
     action("node update", "UpdateNode", &["--availability=", "--label-add=", "--move-volumes"]),
     action("volume move", "MoveVolume", &["--to="]),
     Action { confirmed_flags: Some(&[]), ..action("node rm", "RemoveNode", &[]) },
@@ -171,7 +172,14 @@ mod tests {
         assert_eq!(permitted(Rights::viewer()), [""; 0]);
         assert_eq!(
             permitted(Rights::new(UserRole::Operator, false, ["shop".to_owned()].into()).unwrap()),
-            ["service scale", "service update", "service restart", "service rollback", "service run"]
+            [
+                "service scale",
+                "service update",
+                "service restart",
+                "service rollback",
+                "service run",
+                "stack rollback"
+            ]
         );
     }
 

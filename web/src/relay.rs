@@ -29,10 +29,13 @@ pub(crate) const EXEC: &str = "swarm.v1.NodeApi/Exec";
 const VERSIONS: &str = "swarmctl/Versions";
 /// The call that runs a command. Its request ([`action::Request`]) and its responses are JSON.
 const RUN: &str = "swarmctl/Run";
-/// The call that runs `events --audit`, because the API does not compute the differences. Its request is a time, such as `24h`.
-const AUDIT: &str = "swarmctl/Audit";
-/// The call that runs `volume history`. Its request is the name of the volume.
-const HISTORY: &str = "swarmctl/VolumeHistory";
+/// The calls that run a command which only reads, because the API does not compute its result. The request replaces `{}`.
+const READS: [(&str, &[&str]); 4] = [
+    ("swarmctl/Audit", &["events", "--audit", "--format=json", "--since={}"]),
+    ("swarmctl/Check", &["check", "--format=json"]),
+    ("swarmctl/Schedules", &["schedule", "ls", "--format=json"]),
+    ("swarmctl/VolumeHistory", &["volume", "history", "--format=json", "--", "{}"]),
+];
 
 /// Most bytes of a response that the page has not yet processed, so that a flood of logs cannot delay other calls.
 pub(crate) const WINDOW: usize = 256 << 10;
@@ -72,14 +75,10 @@ pub(crate) async fn run(
         versions(&server, &request, &reply).await
     } else if target.method == RUN {
         command(&server, &request, &reply).await
-    } else if target.method == AUDIT {
-        let since = format!("--since={}", String::from_utf8_lossy(&request));
-        process(&server, &["events".into(), "--audit".into(), "--format=json".into(), since], true, &reply)
+    } else if let Some((_, words)) = READS.iter().find(|(method, _)| *method == target.method) {
+        let value = String::from_utf8_lossy(&request);
+        process(&server, &Vec::from_iter(words.iter().map(|word| word.replace("{}", &value))), true, &reply)
             .await
-    } else if target.method == HISTORY {
-        let words =
-            ["volume", "history", "--format=json", "--", &String::from_utf8_lossy(&request)].map(Into::into);
-        process(&server, &words, true, &reply).await
     } else if CALLS.lines().any(|call| call == target.method) {
         forward(channel, &target, body(request, input), &reply).await
     } else {
@@ -166,5 +165,8 @@ async fn forward(channel: Channel, target: &Target, body: Body, reply: &Reply) -
 }
 
 fn unreachable(error: &dyn std::error::Error) -> Status {
-    Status::unavailable(format!("cannot reach swarmd: {}", chain(error).replace("transport error: ", "")))
+    let text = chain(error).replace("transport error: ", "");
+    // The TLS library describes the end of a connection for programmers.
+    let text = if text.contains("close_notify") { "it has closed the connection" } else { &text };
+    Status::unavailable(format!("cannot reach swarmd: {text}"))
 }

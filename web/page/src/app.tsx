@@ -126,8 +126,8 @@ function Login() {
     <main class="login">
       <h1>You need a new link</h1>
       <p>
-        A link works once, for a few minutes, and its login ends when the command stops. Press Enter in the
-        terminal where this command runs, or start it again:
+        A link works once, for a few minutes, and its login ends when the command or its tunnel stops. Press
+        Enter in the terminal where this command runs, or start it again:
       </p>
       <Command text="swarmctl ui" />
     </main>

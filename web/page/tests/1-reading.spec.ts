@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect } from "@playwright/test";
-import { create, dev, heading, problem, row, swarmctl, test, Ui, UNMONITORED } from "./fixtures";
+import { create, dev, heading, problem, row, screenshots, swarmctl, test, Ui, UNMONITORED } from "./fixtures";
 
 const MARKUP = `<img src=x onerror=document.title='attacked'><script>document.title='attacked'</script>`;
 const inShop = (name: string) => `--name shop_${name} --label com.docker.stack.namespace=shop`;
@@ -142,6 +142,7 @@ test("planted faults are shown with their causes and remedies", async ({ page, u
   await expect(problem(page, "w1")).toContainText("start the machine");
   // The other nodes have alerts too if the disk of this machine is almost full.
   await expect(heading(page)).toHaveText(/^3 of 5 services and \d nodes? need attention$/);
+  await screenshots(page, "now");
   await problem(page, "mailer").getByRole("link", { name: "mailer" }).click();
   await expect(page.getByRole("region", { name: "Last failures" })).toContainText("non-zero exit (3)");
   await expect(page.getByRole("region", { name: "Timeline" }).locator(".cell.failed")).toHaveCount(1);

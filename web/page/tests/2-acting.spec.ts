@@ -1,7 +1,9 @@
 // Continues with the services and faults of 1-reading.spec.ts.
 
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { expect, type Locator, type Page } from "@playwright/test";
-import { create, heading, problem, screenshots, swarmctl, test, Ui, UNMONITORED } from "./fixtures";
+import { create, heading, problem, screenshots, swarmctl, test, Ui, UNMONITORED, variable } from "./fixtures";
 
 const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
 const sheet = (page: Page) => page.locator("dialog.sheet");
@@ -49,6 +51,76 @@ test("the offered buttons fix the planted faults", async ({ page, ui }) => {
   }
   await expect(heading(page)).toHaveText(/^\d nodes? needs? attention$/);
   expect(swarmctl("service ls --format {{.Replicas}}")).not.toMatch(/^0/m);
+});
+
+test("a service that has recovered from a crash or a failed update is healthy", async ({ page, ui }) => {
+  swarmctl("image tag demo:1 demo:2");
+  const script = "until [ -e /tmp/end ]; do sleep 0.1; done; exit 3";
+  const flags = "--name cart --stop-signal KILL --restart-delay 3s --update-order start-first";
+  swarmctl(`service create --no-resolve-image ${UNMONITORED} ${flags} demo:1 sh -c`, script);
+  await page.goto(await ui.link("/services/cart"));
+  const header = page.locator("header.service");
+  await expect(header).toContainText("1 running");
+  swarmctl("exec cart touch /tmp/end");
+  await expect(problem(page, "cart")).toContainText(/is down.*non-zero exit \(3\)/);
+  await expect(problem(page, "cart")).toHaveCount(0);
+  await expect(header).toContainText("1 running");
+  await expect(page.getByRole("region", { name: "Last failures" })).toContainText("non-zero exit (3)");
+
+  swarmctl(
+    "service update -d --no-resolve-image --update-monitor 1m --image demo:2 --entrypoint /missing cart",
+  );
+  await expect(problem(page, "cart")).toContainText("update paused");
+  await expect(header).toContainText("demo:1instead of demo:2");
+  await screenshots(page, "paused");
+  swarmctl("service rollback cart");
+  await expect(problem(page, "cart")).toHaveCount(0);
+  await expect(header.locator(".cell")).toHaveClass([/running/]);
+  await screenshots(page, "recovered");
+  swarmctl("service rm cart");
+});
+
+test("the preview of a rollback after a rotation shows that the old secret returns", async ({ page, ui }) => {
+  const file = `${variable("SWARM_CONFIG_DIR")}/password`;
+  writeFileSync(file, "old");
+  swarmctl("secret create password", file);
+  for (const name of ["login", "billing"])
+    swarmctl(`service create --no-resolve-image ${UNMONITORED} --name ${name} --secret password demo:1`);
+  writeFileSync(file, "new");
+  swarmctl("secret update password", file);
+  await page.goto(await ui.link("/services/login"));
+  await button(page, "Roll back").click();
+  const changes = sheet(page).getByRole("region", { name: "Changes of service login" });
+  await expect(changes).toContainText("secrets.password version 2 → version 1");
+  await button(sheet(page), "Copy").click();
+  await expect(sheet(page).getByRole("status")).toHaveText("Nothing has changed yet.");
+  await screenshots(page, "rollback");
+  await apply(page);
+  await page.goto(await ui.link("/data"));
+  await expect(page.getByRole("row", { name: "password" })).toHaveText([/billing2/, /login1 outdated/]);
+  swarmctl("service rm login billing");
+});
+
+test("a job shows its runs, and the link of its stack only that stack", async ({ page, ui }) => {
+  const flags = "--name workshop_report --label com.docker.stack.namespace=workshop --restart-condition none";
+  swarmctl(
+    `service create -d --no-resolve-image ${flags} --schedule`,
+    "0 3 1 6 *",
+    "demo:1",
+    "sh",
+    "-c",
+    "true",
+  );
+  swarmctl("service run workshop_report");
+  await page.goto(await ui.link("/services/workshop_report"));
+  await expect(page.getByRole("region", { name: "Runs" })).toContainText(
+    /next run \d+-06-01.*on requestsucceeded/,
+  );
+  await screenshots(page, "job");
+  await page.goto(await ui.link("/services/shop_web"));
+  await page.getByRole("link", { name: "stack shop" }).click();
+  await expect(page.locator("a.row .name")).toHaveText(["reports", "web"]);
+  swarmctl("service rm workshop_report");
 });
 
 test("a scale shows its dry run first, and is rolled back", async ({ page, ui }) => {
@@ -118,6 +190,8 @@ test("a drain moves the volume and the tasks of a node", async ({ page, ui }) =>
   const loss = page.getByRole("region", { name: "If this host is lost" });
   await expect(loss).toContainText("orders loses all its data");
   await expect(loss).toContainText("The quorum would be lost");
+  await expect(loss).toContainText(/db.*stays down/);
+  await screenshots(page, "loss");
   await button(page, "Drain").click();
   await expect(sheet(page)).toContainText("swarmctl node update --availability drain --move-volumes m2");
   await expect(sheet(page)).toContainText(/move orders to m1.*start db.1 on m1/);
@@ -129,6 +203,18 @@ test("a drain moves the volume and the tasks of a node", async ({ page, ui }) =>
   await button(page, "Activate").click();
   await apply(page);
   expect(swarmctl("node inspect m2 --format {{.Spec.Availability}}")).toBe("active\n");
+});
+
+test("a drain with volumes continues after the SSH connection has ended", async ({ page, ui }) => {
+  await page.goto(await ui.link("/nodes/m1"));
+  await button(page, "Drain").click();
+  await expect(sheet(page)).toContainText("move orders to m2");
+  await button(sheet(page), "Apply").click();
+  await expect(sheet(page).locator(".output")).toContainText("orders");
+  ui.process.stdout.destroy();
+  await once(ui.process, "exit");
+  expect(swarmctl("node inspect m1 --format {{.Spec.Availability}}")).toBe("drain\n");
+  swarmctl("node update --availability active m1");
 });
 
 test.describe("in another time zone", () => {
@@ -214,9 +300,15 @@ test("a viewer has no buttons and is refused, and an operator acts under their o
 
     await page.goto(await operator.link("/services/shop_web/versions"));
     await button(page, "Restart").click();
-    await expect(sheet(page)).toContainText("Dry runs need a certificate that is not limited to stacks");
+    await expect(sheet(page).locator(".steps")).toContainText("start shop_web.1");
     await apply(page);
     await expect(page.locator(".versions li").first()).toContainText("otto");
+    await page.keyboard.press("Escape");
+    swarmctl("service update -q --domain-add shop.example.com shop_web");
+    swarmctl("service update -q --domain-add shop.example.com,from=10.0.0.0/8 shop_web");
+    await button(page.locator("header.service"), "Roll back").click();
+    await expect(sheet(page).getByRole("region")).toContainText("from=10.0.0.0/8");
+    await expect(sheet(page).locator(".note.warning")).toContainText("admits all addresses");
     await send(page, "service restart blog");
     expect(swarmctl("service history blog")).not.toContain("otto");
   } finally {

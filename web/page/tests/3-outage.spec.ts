@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { expect } from "@playwright/test";
-import { dev, row, test } from "./fixtures";
+import { dev, problem, row, screenshots, test } from "./fixtures";
 
 test("without a quorum or a server, the page shows what is known and since when", async ({ page, ui }) => {
   await page.goto(await ui.link("/services"));
@@ -12,8 +12,11 @@ test("without a quorum or a server, the page shows what is known and since when"
     await page.reload();
     await expect(page.getByRole("alert")).toContainText(/As of the last known change.*has no leader/);
     await expect(row(page, "shop_web").locator(".cell")).toHaveCount(2);
+    await page.keyboard.press("1");
+    await expect(problem(page, "Managers")).toContainText(/m2.*Remedy/);
+    await screenshots(page, "outage");
     await page.keyboard.press("4");
-    await expect(page.getByRole("row", { name: "orders" })).toContainText("m1");
+    await expect(page.getByRole("row", { name: "orders" })).toContainText("m2");
     await page.keyboard.press("2");
   } finally {
     dev("resume", "m2");

@@ -89,6 +89,6 @@ export async function screenshots(page: Page, name: string): Promise<void> {
   for (const [look, colorScheme, size] of looks) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize(size);
-    await page.screenshot({ path: `${directory}/${name}-${look}.png` });
+    await page.screenshot({ path: `${directory}/${name}-${look}.png`, animations: "disabled" });
   }
 }

@@ -15,7 +15,9 @@ export function Command({ text }: { text: string }) {
   return (
     <div class="command">
       <code>{text}</code>
-      <button onClick={() => void copy()}>{label}</button>
+      <button type="button" onClick={() => void copy()}>
+        {label}
+      </button>
     </div>
   );
 }

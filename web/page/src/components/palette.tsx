@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 import { isPermitted, nodeApi } from "../connection/api";
 import { navigate, SCREENS } from "../router";
 import { isOffered, nodeActions, open, serviceActions, type Action } from "../state/actions";
-import { nodePath, nodes, servicePath, services } from "../state/cluster";
+import { nodePath, nodes, servicePath, services, stackPath } from "../state/cluster";
 import { nameOf, useData, type Data } from "../state/data";
 import { restore } from "../state/restore";
 import { isLive } from "../state/store";
@@ -24,7 +24,7 @@ interface Entry {
 function entries(data: Data): Entry[] {
   const link = (kind: string, text: string, target: string) => ({ kind, text, target });
   const inData = (kind: string, names: string[] = []) =>
-    names.map((name) => link(kind, name, `/data?q=${encodeURIComponent(name)}`));
+    [...new Set(names)].map((name) => link(kind, name, `/data?q=${encodeURIComponent(name)}`));
   const stacks = [...new Set(services.value.map((view) => view.stack))].filter(Boolean);
   const volumes = data.volumes.value?.filter((view) => !view.isShared) ?? [];
   const restores = volumes.map(({ name }) => restore(name)).filter(isOffered);
@@ -35,12 +35,15 @@ function entries(data: Data): Entry[] {
     ...SCREENS.map(({ path, label }) => link("screen", label, path)),
     ...services.value.map(({ name }) => link("service", name, servicePath(name))),
     ...nodes.value.map(({ name, reference }) => link("node", name, nodePath(reference))),
-    ...stacks.map((stack) => link("stack", stack, `/services?q=${encodeURIComponent(`${stack}_`)}`)),
+    ...stacks.map((stack) => link("stack", stack, stackPath(stack))),
     ...inData(
       "volume",
       data.volumes.value?.map(({ name }) => name),
     ),
-    ...inData("domain", [...new Set(data.domains.value?.map(({ domain }) => domain?.name ?? ""))]),
+    ...inData(
+      "domain",
+      data.domains.value?.map(({ domain }) => domain?.name ?? ""),
+    ),
     ...inData(
       "secret",
       data.secrets.value?.map(({ object }) => nameOf(object)),

@@ -1,10 +1,11 @@
 // A dry run: its steps as a list, and its tasks as cells on their nodes.
 
-import type { Note, Plan, Step } from "../connection/commands";
-import { compare, counted, groupBy, withLocalTimes, withoutDigest } from "../format";
+import type { Change, Note, Plan, Step } from "../connection/commands";
+import { compare, counted, groupBy, sentence, withLocalTimes, withoutDigest } from "../format";
 import type { Task } from "../gen/objects_pb";
 import { nameOfNode, services, type ServiceView } from "../state/cluster";
 import { Cells } from "./cells";
+import { Differences } from "./differences";
 
 const MOST_STEPS = 50;
 const MOST_NODES = 12;
@@ -17,6 +18,19 @@ export function Notes({ notes }: { notes: Note[] }) {
         <p key={at} class={isWarning ? "note warning" : "note"}>
           {withLocalTimes(isWarning ? `Warning: ${text}` : text)}
         </p>
+      ))}
+    </>
+  );
+}
+
+export function Changes({ changes }: { changes: Change[] }) {
+  return (
+    <>
+      {changes.map(({ object, fields }) => (
+        <section key={object} class="panel changed" aria-label={`Changes of ${object}`}>
+          <span class="name">{sentence(object)}</span> {fields.length === 0 && "is removed"}
+          <Differences fields={fields} />
+        </section>
       ))}
     </>
   );

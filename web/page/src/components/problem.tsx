@@ -59,8 +59,12 @@ export function ProblemCard({ problem, isBrief = false }: { problem: Problem; is
         <div key={remedy.steps.join()} class="remedy">
           <span class="label">{at === 0 ? "Remedy" : "Or"}</span>
           <div>
-            {remedy.steps.map((step) =>
-              step.startsWith("swarmctl ") ? <Command key={step} text={step} /> : <p key={step}>{step}</p>,
+            {remedy.steps.map((step, at) =>
+              remedy.commands[at]?.arguments.length ? (
+                <Command key={step} text={step} />
+              ) : (
+                <p key={step}>{step}</p>
+              ),
             )}
             <div class="result">
               <span class="muted">Result: {remedy.effect}</span>

@@ -1,6 +1,6 @@
 import { useEffect, useLayoutEffect, useMemo, useState } from "preact/hooks";
-import { bytes, groupBy, percent, withoutDigest } from "../format";
-import { servicePath, summary, type ServiceView } from "../state/cluster";
+import { bytes, groupBy, percent } from "../format";
+import { runningImages, servicePath, summary, type ServiceView } from "../state/cluster";
 import { problemById } from "../state/problems";
 import {
   curves,
@@ -109,7 +109,7 @@ export function Partial({ usage }: { usage?: FromNodes<History> }) {
 
 function Row({ view, curve, stepMs }: { view: ServiceView; curve?: Curve; stepMs: number }) {
   const sample = view.cells.length > 0 ? latest(curve, stepMs) : undefined;
-  const image = withoutDigest(view.service.spec?.task?.container?.image ?? "");
+  const images = runningImages(view);
   const address = addressesOf(view).join(", ");
   return (
     <a
@@ -124,8 +124,8 @@ function Row({ view, curve, stepMs }: { view: ServiceView; curve?: Curve; stepMs
       </span>
       <Cells cells={view.cells} most={12} />
       <span class="count muted">{summary(view)}</span>
-      <code class="image" title={image}>
-        {image.slice(image.lastIndexOf("/") + 1)}
+      <code class="image" title={images.join(", ")}>
+        {images.map((image) => image.slice(image.lastIndexOf("/") + 1)).join(", ")}
       </code>
       <span class="address muted" title={address}>
         {address}

@@ -12,15 +12,14 @@ import {
   type Words,
 } from "../connection/commands";
 import { messageOf, sleep } from "../connection/polling";
-import { session } from "../connection/socket";
 import { opened, type Action } from "../state/actions";
-import { summary } from "../state/cluster";
+import { services, summary } from "../state/cluster";
 import { undoRestore } from "../state/restore";
 import { isLive, objects } from "../state/store";
 import { Command } from "./command";
 import { Dialog } from "./dialog";
 import { Input, Refusal } from "./field";
-import { affectedBy, Notes, Picture, Steps } from "./plan";
+import { affectedBy, Changes, Notes, Picture, Steps } from "./plan";
 
 const TYPING_MS = 300;
 const MOST_LINES = 200;
@@ -55,7 +54,7 @@ function usePreviews(commands: Words[], revision: string): Preview[] | undefined
     const load = async () => {
       if (last) await sleep(TYPING_MS);
       const previews: Preview[] = [];
-      for (const words of session.peek()?.hasDryRuns ? commands : []) {
+      for (const words of commands) {
         const preview = dryRun(words, controller.signal).then((plan) => ({ plan }));
         previews.push(await preview.catch((error: unknown) => ({ error: messageOf(error) })));
       }
@@ -79,9 +78,13 @@ function Content({ action }: { action: Action }) {
     .filter((words) => words[0] === "service")
     .map((words) => words.at(-1)?.replace(/=.*/, "") ?? "");
   // After a change by someone else, a rollback would undo that one instead.
-  const changedAt = affectedBy([], subjects).map((view) => view.service.specAt);
+  const stacks = commands.filter((words) => words[0] === "stack").map((words) => words.at(-1));
+  const changedAt = services.value
+    .filter((view) => subjects.includes(view.name) || stacks.includes(view.stack))
+    .map((view) => view.service.specAt);
   const previews = usePreviews(progress ? [] : commands, `${attempt} ${changedAt.join()}`);
   const steps = progress?.steps ?? previews?.flatMap((preview) => preview.plan?.steps ?? []) ?? [];
+  const changes = progress ? [] : (previews?.flatMap((preview) => preview.plan?.changes ?? []) ?? []);
   const views = affectedBy(steps, subjects);
   const isEdit = commands.some(([, verb]) => verb !== "restart" && verb !== "run");
   const stack = isEdit && views.find((view) => subjects.includes(view.name))?.stack;
@@ -138,6 +141,7 @@ function Content({ action }: { action: Action }) {
             </p>
           )}
           {!isMissing && <h3>{progress ? "Tasks" : "Dry run"}</h3>}
+          <Changes changes={changes} />
           <Picture
             views={views}
             steps={progress && progress.state !== "running" ? [] : steps}
@@ -216,8 +220,6 @@ function statusOf(progress: Progress | undefined): string {
 }
 
 function Previews({ commands, previews }: { commands: Words[]; previews?: Preview[] }) {
-  if (!session.value?.hasDryRuns)
-    return <p class="note">Dry runs need a certificate that is not limited to stacks.</p>;
   if (!previews)
     return (
       <p class="note" aria-busy="true">

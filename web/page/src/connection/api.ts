@@ -4,6 +4,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { Control } from "../gen/control_pb";
 import { NodeApi } from "../gen/reach_pb";
+import type { Difference } from "./commands";
 import { call, session, type Target } from "./socket";
 
 export const control = Control.method;
@@ -54,7 +55,7 @@ export interface Version {
   machine: string;
   image: string;
   missing: string[];
-  changes: { field: string; old: string; new: string }[];
+  changes: Difference[];
 }
 
 export async function getVersions(serviceId: string, abort: AbortSignal): Promise<Version[]> {

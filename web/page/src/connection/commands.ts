@@ -26,6 +26,7 @@ interface Message {
   warning?: string;
   error?: string;
   replaced?: Replaced;
+  change?: Change;
   code?: number;
 }
 
@@ -44,7 +45,20 @@ export interface Step {
   Reason: string;
 }
 
+export interface Difference {
+  field: string;
+  old: string;
+  new: string;
+}
+
+/** An object that a dry run changes. Without fields, it is removed. */
+export interface Change {
+  object: string;
+  fields: Difference[];
+}
+
 export interface Plan {
+  changes: Change[];
   steps: Step[];
   notes: Note[];
 }
@@ -74,13 +88,6 @@ export const permitted = (words: Words) =>
 const quoted = (word: string) => (/^[\w.:/=,@+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
 export const lineOf = (words: Words) => ["swarmctl", ...words].map(quoted).join(" ");
-
-/** Splits a step of a remedy, which the managers quote as `lineOf` does. Returns undefined for an instruction. */
-export function wordsOf(line: string): Words | undefined {
-  const words = line.match(/(?:'[^']*'|\\'|[^ '])+/g) ?? [];
-  const plain = (word: string) => word.replace(/'([^']*)'|\\(')/g, "$1$2");
-  return words[0] === "swarmctl" ? words.slice(1).map(plain) : undefined;
-}
 
 /** Passes on the messages of a process. Fails with its error message unless it exits with 0. */
 async function follow(
@@ -115,20 +122,27 @@ export async function run(
   return replaced;
 }
 
-/** Returns the JSON lines of a command's output, and its notes. */
-async function read(method: string, request: string, abort: AbortSignal) {
-  const [rows, notes]: [unknown[], Note[]] = [[], []];
+/** Returns the JSON lines of a command's output, and its messages. `mayFail`: an exit code is no error if there are lines. */
+async function read(method: string, request: string, abort: AbortSignal, mayFail = false) {
+  const [rows, notes, changes]: [unknown[], Note[], Change[]] = [[], [], []];
   const receive = (message: Message) => {
     if (message.output) rows.push(JSON.parse(message.output));
+    if (message.change) changes.push(message.change);
     notes.push(...notesOf(message));
   };
-  await follow(method, request, receive, abort);
-  return { rows, notes };
+  await follow(method, request, receive, abort).catch((error: unknown) => {
+    if (!mayFail || rows.length === 0) throw error;
+  });
+  return { rows, notes, changes };
 }
 
 export async function dryRun(words: Words, abort: AbortSignal): Promise<Plan> {
-  const { rows, notes } = await read("swarmctl/Run", JSON.stringify({ words, isDryRun: true }), abort);
-  return { steps: rows as Step[], notes };
+  const { rows, notes, changes } = await read(
+    "swarmctl/Run",
+    JSON.stringify({ words, isDryRun: true }),
+    abort,
+  );
+  return { changes, steps: rows as Step[], notes };
 }
 
 export async function readAuditLog(sinceMs: number, abort: AbortSignal) {
@@ -140,4 +154,16 @@ export async function readAuditLog(sinceMs: number, abort: AbortSignal) {
 export async function readVolumeHistory(volume: string, abort: AbortSignal) {
   const { rows, notes } = await read("swarmctl/VolumeHistory", volume, abort);
   return { entries: rows as HistoryEntry[], notes };
+}
+
+/** Returns the rows of `check`. */
+export async function readChecks(abort: AbortSignal) {
+  const { rows } = await read("swarmctl/Check", "", abort, true);
+  return rows as { Check: string; Result: string; Node: string; Found: string; Remedy: string }[];
+}
+
+/** Returns the rows of `schedule ls`. */
+export async function readSchedules(abort: AbortSignal) {
+  const { rows } = await read("swarmctl/Schedules", "", abort);
+  return rows as { Name: string; Schedule: string; NextRun: string }[];
 }

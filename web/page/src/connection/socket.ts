@@ -13,7 +13,6 @@ export interface Session {
   calls: string[];
   /** The commands that the user may run. */
   actions: { command: string; losesData: boolean }[];
-  hasDryRuns: boolean;
   hasAuditLog: boolean;
   taskStates: TaskState[];
   alertKinds: { number: number; name: string }[];

@@ -11,7 +11,7 @@ import { session } from "../connection/socket";
 import { counted, time } from "../format";
 import type { ClusterEvent } from "../gen/control_pb";
 import { parameter } from "../router";
-import { changes, followEvents, keyOf } from "../state/changes";
+import { changes, followEvents, isNoise, keyOf } from "../state/changes";
 import { nameOfNode } from "../state/cluster";
 
 const MOST_ENTRIES = 200;
@@ -88,7 +88,7 @@ function Events({ lengthMs, withoutTasks }: { lengthMs: number; withoutTasks: bo
   const [events, setEvents] = useState<ClusterEvent[]>([]);
   useEffect(() => {
     const controller = new AbortController();
-    const isWanted = (event: ClusterEvent) => isMatch(entryOf(event));
+    const isWanted = (event: ClusterEvent) => !isNoise(event) && isMatch(entryOf(event));
     const selection = { sinceMs: Date.now() - lengthMs, withoutTasks, most: MOST_ENTRIES + 1, isWanted };
     void followEvents(selection, setEvents, controller.signal);
     return () => controller.abort();

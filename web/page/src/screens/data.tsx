@@ -175,7 +175,12 @@ function DataTable({ title, noun, entries }: { title: string; noun: string; entr
       row={({ object, services }) => [
         nameOf(object),
         <ServiceLinks names={services} />,
-        String(object?.revision || 1),
+        <>
+          {String(object?.revision || 1)}
+          {entries.value?.find((one) => nameOf(one.object) === nameOf(object))?.object !== object && (
+            <span class="name warning"> outdated</span>
+          )}
+        </>,
         time(object?.meta?.updatedAtMs ?? 0),
       ]}
     />

@@ -6,13 +6,14 @@ import { NodeCard } from "../components/node-card";
 import { Steps } from "../components/plan";
 import { ProblemCard } from "../components/problem";
 import { ServiceLinks } from "../components/service-links";
+import { control, unary } from "../connection/api";
 import { dryRun, permitted } from "../connection/commands";
 import { usePolled } from "../connection/polling";
-import { counted, duration, now, withLocalTimes } from "../format";
-import { Availability, Role } from "../gen/specs_pb";
+import { groupBy, sentence, withLocalTimes } from "../format";
+import { LossEffect_Kind as Kind, LossEffect_Severity as Severity } from "../gen/control_pb";
+import { Availability } from "../gen/specs_pb";
 import { drainCommand, nodeActions } from "../state/actions";
-import { nameOfNode, nodes, services, type NodeView } from "../state/cluster";
-import { useVolumes, type VolumeView } from "../state/data";
+import { nodes, type NodeView } from "../state/cluster";
 import { problemById } from "../state/problems";
 import { isLive } from "../state/store";
 import { MINUTE_MS, useHistory, useMachines } from "../state/usage";
@@ -50,99 +51,58 @@ function Page({ view }: { view: NodeView }) {
   );
 }
 
+const TONES = { [Severity.HARMLESS]: "", [Severity.WARNING]: "warning", [Severity.FAILURE]: "failure" };
+
 function Loss({ view }: { view: NodeView }) {
-  const { value: volumes, error } = useVolumes();
-  const here = volumes?.filter((one) => one.nodeId === view.id);
-  const copies =
-    volumes?.filter(({ volume }) => volume.standby?.copy && volume.standby.nodeId === view.id) ?? [];
-  const placesOf = services.value.map(({ name, cells, isJob }) => ({
-    name,
-    places: new Set(
-      isJob ? [] : cells.filter((cell) => cell.look === "running").map((cell) => cell.task.nodeId),
-    ),
-  }));
-  const affected = placesOf.filter(({ places }) => places.has(view.id));
-  const namesOf = (isAlone: boolean) =>
-    affected.filter(({ places }) => (places.size === 1) === isAlone).map(({ name }) => name);
+  // A change of the node's tasks changes the answer.
+  const key = [isLive.value, ...view.cells.map(({ task, look }) => task.id + look)].join();
+  const { value, error } = usePolled(key, 15_000, (abort) =>
+    unary(control.previewNodeLoss, { reference: view.id }, { abort }),
+  );
+  const of = (kind: Kind) =>
+    value?.effects.filter((one) => one.kind === kind).sort((a, b) => b.severity - a.severity) ?? [];
   return (
     <section aria-label="If this host is lost">
       <h2>If this host is lost</h2>
-      <dl class="panel consequences">
-        <dt>Managers</dt>
-        <dd>
-          <Quorum view={view} />
-        </dd>
-        <dt>Services</dt>
-        <dd>
-          {affected.length === 0 && <p>No task runs here.</p>}
-          {namesOf(true).length > 0 && (
-            <p>
-              <span class="name warning">Down until their tasks start elsewhere:</span>{" "}
-              <ServiceLinks most={50} names={namesOf(true)} />
-            </p>
-          )}
-          {namesOf(false).length > 0 && (
-            <p>
-              Continue with fewer tasks: <ServiceLinks most={12} names={namesOf(false)} />
-            </p>
-          )}
-        </dd>
-        <dt>Data</dt>
-        <dd>
-          {!here && <p class="muted">{error ?? "…"}</p>}
-          {here?.length === 0 && <p>No volume has its newest data here.</p>}
-          {here?.map((one) => (
-            <Risk key={one.name} view={one} />
-          ))}
-          {copies.length > 0 && (
-            <p>Standby copies that are lost: {copies.map((one) => one.name).join(", ")}.</p>
-          )}
-        </dd>
-      </dl>
-    </section>
-  );
-}
-
-function Quorum({ view }: { view: NodeView }) {
-  if (view.node.role !== Role.MANAGER) return <>No effect: it is a worker.</>;
-  const managers = nodes.value.filter((one) => one.entry?.manager);
-  if (managers.length === 1)
-    return (
-      <span class="name failure">It is the only manager: the cluster must be restored from a backup.</span>
-    );
-  const left = managers.filter((one) => one.id !== view.id && one.entry?.manager?.reachable).length;
-  const text = `${left} of ${counted(managers.length, "manager")} left`;
-  return 2 * left > managers.length ? (
-    <>The quorum would hold: {text}.</>
-  ) : (
-    <span class="name failure">
-      The quorum would be lost: {text}. No task could be replaced, and nothing changed.
-    </span>
-  );
-}
-
-/** Snapshots do not count: they are on the same host. */
-function Risk({ view: { name, volume } }: { view: VolumeView }) {
-  const { standby, backups } = volume;
-  const since = (at: bigint) => `loses the last ${duration(now.value - Number(at))} of writes`;
-  const [tone, text] = standby?.copy
-    ? [
-        "",
-        `${standby.copy.current ? "loses nothing" : since(standby.copy.takenAtMs)}: its standby copy is on ${nameOfNode(standby.nodeId)}`,
-      ]
-    : backups?.newestMs
-      ? ["warning", `${since(backups.newestMs)}, and must be restored from its backup`]
-      : ["failure", "loses all its data: it has no standby copy and no backup"];
-  return (
-    <p>
-      <a class={`name ${tone}`} href={`/data?q=${encodeURIComponent(name)}`}>
-        {name}
-      </a>{" "}
-      {text}.{" "}
-      {standby?.obstacle && (
-        <span class="name warning">No automatic failover: {withLocalTimes(standby.obstacle)}</span>
+      {error !== undefined || !value ? (
+        <p class="panel note">{error ?? "Planning…"}</p>
+      ) : (
+        <dl class="panel consequences">
+          <dt>Managers</dt>
+          <dd>
+            {of(Kind.MANAGERS).map(({ severity, text }) => (
+              <span key={text} class={`name ${TONES[severity]}`}>
+                {sentence(text)}.
+              </span>
+            ))}
+          </dd>
+          <dt>Services</dt>
+          <dd>
+            {of(Kind.SERVICE).length === 0 && <p>No task runs here.</p>}
+            {[...groupBy(of(Kind.SERVICE), (one) => one.text)].map(([text, all]) => (
+              <p key={text}>
+                <ServiceLinks most={50} names={all.map((one) => one.name)} />:{" "}
+                <span class={`name ${TONES[all[0]?.severity ?? Severity.HARMLESS]}`}>
+                  {withLocalTimes(text)}
+                </span>
+              </p>
+            ))}
+          </dd>
+          <dt>Data</dt>
+          <dd>
+            {of(Kind.VOLUME).length === 0 && <p>No volume has its newest data here.</p>}
+            {of(Kind.VOLUME).map(({ name, severity, text }) => (
+              <p key={name}>
+                <a class={`name ${TONES[severity]}`} href={`/data?q=${encodeURIComponent(name)}`}>
+                  {name}
+                </a>{" "}
+                {withLocalTimes(text)}.
+              </p>
+            ))}
+          </dd>
+        </dl>
       )}
-    </p>
+    </section>
   );
 }
 

@@ -6,9 +6,10 @@ import { statusOf } from "../components/node-card";
 import { ProblemCard, toneOf } from "../components/problem";
 import { ServiceList } from "../components/service-list";
 import { counted, time } from "../format";
+import { Verdict_Health } from "../gen/control_pb";
 import { changes, keyOf } from "../state/changes";
 import { nodePath, nodes, services } from "../state/cluster";
-import { isDiagnosed, problemById, problems } from "../state/problems";
+import { isDiagnosed, problemById, problems, verdictError, verdicts } from "../state/problems";
 import { freshness } from "../state/store";
 import { NoServices } from "./services";
 
@@ -30,11 +31,10 @@ function headline(): string {
   }
   if (count("cluster") > 0) return "The cluster needs attention";
   if (all === 0) return "Ready for the first service";
+  if (verdictError.value !== undefined) return "The health of services is unknown";
   if (!isDiagnosed.value) return "Checking…";
   const isChanging = services.value.filter(
-    (view) =>
-      view.isUpdating ||
-      (!view.isJob && view.cells.some((cell) => !["running", "complete"].includes(cell.look))),
+    (view) => verdicts.value?.get(view.id)?.health !== Verdict_Health.HEALTHY,
   ).length;
   if (isChanging > 0)
     return `${isChanging} of ${counted(all, "service")} ${isChanging === 1 ? "is" : "are"} changing`;
@@ -48,6 +48,11 @@ export function Now() {
       <h1 aria-live="polite">{headline()}</h1>
       <div class="now">
         <div>
+          {verdictError.value && freshness.value.state === "live" && (
+            <p class="note warning">
+              The managers do not report the health of services: {verdictError.value}
+            </p>
+          )}
           {problems.value.slice(0, MOST_PROBLEMS).map((problem) => (
             <ProblemCard key={problem.id} problem={problem} isBrief />
           ))}

@@ -5,18 +5,18 @@ import { Empty } from "../components/empty";
 import { addressesOf, ServiceList } from "../components/service-list";
 import { session } from "../connection/socket";
 import { counted } from "../format";
-import { parameter } from "../router";
-import { services } from "../state/cluster";
+import { parameter, setParameters } from "../router";
+import { runningImages, services, specImage } from "../state/cluster";
 import { problemById } from "../state/problems";
 
 export function Services() {
   const all = services.value;
   const onlyProblems = parameter("show") === "problems";
+  const stack = parameter("stack");
   const shown = all
+    .filter((view) => !stack || view.stack === stack)
     .filter((view) => !onlyProblems || problemById.value.has(view.id))
-    .filter((view) =>
-      matches([view.name, view.service.spec?.task?.container?.image ?? "", ...addressesOf(view)]),
-    );
+    .filter((view) => matches([view.name, specImage(view), ...runningImages(view), ...addressesOf(view)]));
   return (
     <>
       <header class="heading">
@@ -24,6 +24,11 @@ export function Services() {
           {shown.length < all.length && `${shown.length} of `}
           {counted(all.length, "service")}
         </h1>
+        {stack && (
+          <button onClick={() => setParameters({ stack: "" })} title="Show all stacks">
+            stack {stack} ×
+          </button>
+        )}
         <Choice
           label="Show"
           name="show"

@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { control, isPermitted, unary } from "../connection/api";
-import { permitted, wordsOf, type Note, type Words } from "../connection/commands";
+import { permitted, type Note, type Words } from "../connection/commands";
 import { withoutDigest } from "../format";
 import type { Remedy } from "../gen/control_pb";
 import { Availability } from "../gen/specs_pb";
@@ -135,9 +135,9 @@ export function nodeActions(view: NodeView): Action[] {
 }
 
 /** Returns undefined if a step is not a command, such as starting a machine. */
-export function ofRemedy(subject: string, { steps, effect }: Remedy): Action | undefined {
-  const commands = steps.map(wordsOf);
-  if (!commands.every((words) => words !== undefined)) return undefined;
+export function ofRemedy(subject: string, { commands: steps, effect }: Remedy): Action | undefined {
+  const commands = steps.map((step) => step.arguments);
+  if (commands.length === 0 || commands.some((words) => words.length === 0)) return undefined;
   // An update cannot succeed before the steps after it, so it must not wait for its tasks.
   const detached = commands.map((words, at) =>
     words[0] === "service" && words[1] === "update" && at < commands.length - 1

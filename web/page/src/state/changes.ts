@@ -11,11 +11,15 @@ const DAY_MS = 86_400_000;
 /** The newest first. */
 export const changes = signal<ClusterEvent[]>([]);
 
-/** Jobs run and networks change all the time, and the start of an update follows the change of its service. */
-function isNotable({ type, action, attributes }: ClusterEvent): boolean {
+/** The addresses of a network change with each task. */
+export const isNoise = ({ type, action }: ClusterEvent) => type === "network" && action === "update";
+
+/** Jobs run all the time, and the start of an update follows the change of its service. */
+function isNotable(event: ClusterEvent): boolean {
+  const { action, attributes } = event;
   const isStart = attributes["updatestate.new"] === "updating" && !attributes["image.new"];
   const isRegistration = attributes["state.old"] === "unknown" && attributes["state.new"] === "ready";
-  return action !== "run" && !(type === "network" && action === "update") && !isStart && !isRegistration;
+  return action !== "run" && !isNoise(event) && !isStart && !isRegistration;
 }
 
 export const keyOf = ({ position }: ClusterEvent) => `${position?.index ?? 0} ${position?.number ?? 0}`;

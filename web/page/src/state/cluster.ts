@@ -2,16 +2,9 @@
 
 import { computed } from "@preact/signals";
 import { session } from "../connection/socket";
-import { compare, groupBy } from "../format";
+import { compare, groupBy, withoutDigest } from "../format";
 import type { NodeEntry, ServiceEntry } from "../gen/control_pb";
-import {
-  NodeStatus_State,
-  StepRun_State,
-  UpdateStatus_State,
-  type Node,
-  type Service,
-  type Task,
-} from "../gen/objects_pb";
+import { NodeStatus_State, UpdateStatus_State, type Node, type Service, type Task } from "../gen/objects_pb";
 import { objects } from "./store";
 import { cellsOf, type Cell } from "./tasks";
 
@@ -120,15 +113,14 @@ export function summary({ service, counts, isJob, isUpdating }: ServiceView): st
   return counts.desiredTasks === 0n ? "no tasks" : `${counts.runningTasks} running`;
 }
 
-/** True if a task or a change of the service has not reached its goal. */
-export function isShort({ service, counts, cells, isJob }: ServiceView): boolean {
-  const update = service.updateStatus?.state;
-  return (
-    update === UpdateStatus_State.PAUSED ||
-    update === UpdateStatus_State.ROLLBACK_PAUSED ||
-    service.pending[0]?.run?.state === StepRun_State.FAILED ||
-    cells.some((cell) => ["starting", "waiting", "failed"].includes(cell.look)) ||
-    (service.spec?.mode.case === "global" && cells.length === 0) ||
-    (!isJob && counts !== undefined && counts.runningTasks < counts.desiredTasks)
-  );
+export const specImage = ({ service }: ServiceView) =>
+  withoutDigest(service.spec?.task?.container?.image ?? "");
+export const imageOf = (task: Task) => withoutDigest(task.spec?.container?.image ?? "");
+
+/** Returns the images of the running tasks. Without any, or from older managers, that of the spec. */
+export function runningImages(view: ServiceView): string[] {
+  const images = view.cells.filter((cell) => cell.look === "running").map((cell) => imageOf(cell.task));
+  return images.some(Boolean) ? [...new Set(images)] : [specImage(view)];
 }
+
+export const stackPath = (stack: string) => `/services?stack=${encodeURIComponent(stack)}`;

@@ -2,8 +2,8 @@
 
 import { control, isPermitted, unary } from "../connection/api";
 import { loadEach, usePolled, type Polled } from "../connection/polling";
-import { compare } from "../format";
-import type { VolumeEntry } from "../gen/control_pb";
+import { compare, groupBy } from "../format";
+import type { DataEntry, VolumeEntry } from "../gen/control_pb";
 import { SnapshotKind } from "../gen/node_pb";
 import type { Volume } from "../gen/objects_pb";
 import { DataKind } from "../gen/specs_pb";
@@ -56,10 +56,19 @@ export const useVolumes = () =>
     (view) => view.name,
   );
 
+/** Returns the newest version of each name, followed by the older ones that services still use. */
+function inUse(entries: DataEntry[]): DataEntry[] {
+  return [...groupBy(entries, (entry) => nameOf(entry.object)).values()].flatMap((versions) =>
+    versions
+      .sort((a, b) => Number((b.object?.revision ?? 0n) - (a.object?.revision ?? 0n)))
+      .filter((entry, at) => at === 0 || entry.services.length > 0),
+  );
+}
+
 const useDataObjects = (kind: DataKind) =>
   useList(
     POLL_MS,
-    async (options) => (await unary(control.listData, { kind }, options)).data,
+    async (options) => inUse((await unary(control.listData, { kind, all: true }, options)).data),
     (entry) => nameOf(entry.object),
   );
 

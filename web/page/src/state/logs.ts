@@ -4,10 +4,13 @@ import { useEffect, useState } from "preact/hooks";
 import { control, stream } from "../connection/api";
 import { messageOf, sleep } from "../connection/polling";
 import type { LogsMessage } from "../gen/control_pb";
+import { nameOfNode } from "./cluster";
 import { freshness } from "./store";
 
 export const MOST_LINES = 20_000;
 const MOST_CHARACTERS = 4000;
+/** Enough for the message above a short stack trace. */
+const LAST_LINES = 8n;
 const DRAW_MS = 100;
 /** In a flood, drawing less often leaves the time for reading it. */
 const FLOOD_LINES = 200;
@@ -44,9 +47,9 @@ export interface Log {
 }
 
 const decoder = new TextDecoder();
-// Colors and cursor movements of terminals.
+// Colors, cursor movements, titles and links of terminals. The nodes' search ignores them too.
 // eslint-disable-next-line no-control-regex
-const ESCAPES = /\x1b\[[0-?]*[ -/]*[@-~]|\r$/g;
+const ESCAPES = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\r$/g;
 
 function textOf(data: Uint8Array): string {
   const text = decoder.decode(data.subarray(0, 4 * MOST_CHARACTERS)).replace(ESCAPES, "");
@@ -60,7 +63,7 @@ export async function lastLines(taskId: string, abort: AbortSignal): Promise<str
   };
   await stream(
     control.logs,
-    { tasks: [taskId], options: { tail: 3n, stdout: true, stderr: true } },
+    { tasks: [taskId], options: { tail: LAST_LINES, stdout: true, stderr: true } },
     receive,
     { abort },
   );
@@ -105,9 +108,14 @@ async function read(query: Query, log: Log, changed: () => void, controller: Abo
   const newest = new Map<string, bigint>();
   const untilNs = query.untilMs === undefined ? undefined : BigInt(query.untilMs) * 1_000_000n;
   let shown = new Map<string, bigint>();
+  // A later line of a node ends the warnings that name it.
+  let warnedAtNs = 0n;
   const receive = ({ message }: LogsMessage) => {
     changed();
-    if (message.case === "warning") log.warnings = [...new Set([...log.warnings, message.value])].slice(-3);
+    if (message.case === "warning") {
+      log.warnings = [...new Set([...log.warnings, message.value])].slice(-3);
+      warnedAtNs = BigInt(Date.now()) * 1_000_000n;
+    }
     if (message.case !== "line" || message.value.atNs <= (shown.get(message.value.taskId) ?? -1n)) return;
     const { atNs, taskId, nodeId, stderr, data } = message.value;
     // Without `follow`, lines arrive in the order of their times.
@@ -117,6 +125,8 @@ async function read(query: Query, log: Log, changed: () => void, controller: Abo
       return;
     }
     newest.set(taskId, atNs);
+    if (log.warnings.length > 0 && atNs > warnedAtNs)
+      log.warnings = log.warnings.filter((text) => !text.split(/[\s,:]+/).includes(nameOfNode(nodeId)));
     log.lines.push({ number: log.received++, atNs, taskId, nodeId, isError: stderr, text: textOf(data) });
     // Timers are slow in hidden tabs.
     if (log.lines.length > 2 * MOST_LINES) trim(log);
@@ -148,6 +158,7 @@ async function read(query: Query, log: Log, changed: () => void, controller: Abo
     do await sleep(1000);
     while (freshness.peek().state !== "live" && !isStopped());
     log.error = undefined;
+    log.warnings = [];
     changed();
   }
 }

@@ -27,14 +27,16 @@ export const objects = signal<Objects>();
 export const freshness = signal<Freshness>({ state: "loading" });
 /** False while the page may be outdated: actions are off then. */
 export const isLive = computed(() => freshness.value.state === "live" && socketState.value === "open");
-/** Number of changes of each service and its tasks, and of each node, by ID. */
-export const revisions = new Map<string, number>();
+/** Grows with each change of a service, a task or a node. */
+export const changeCount = () => changes;
 
 const NODES_POLL_MS = 5000;
+const ELECTION_MS = 1500;
 const COUNT_DELAY_MS = 50;
 /** Above this number of changed services, one list is cheaper than a call for each. */
 const MOST_SINGLE_COUNTS = 8;
 
+let changes = 0;
 let current = empty();
 let confirmedAt: number | undefined;
 let isDrawPending = false;
@@ -68,6 +70,7 @@ export async function followCluster(): Promise<never> {
     draw();
   });
   for (;;) {
+    void showOutageEarly().catch(() => undefined);
     const reason = await watch().then(() => "the watch has ended", messageOf);
     if (freshness.peek().state === "live") {
       // Usually a change of leaders: the next watch waits for the election.
@@ -86,6 +89,16 @@ async function showServicesEarly(): Promise<void> {
   await listServices(early, false);
   for (const { service } of early.counts.values()) if (service) early.services.set(service.id, service);
   if (freshness.peek().state === "loading") objects.value = early;
+}
+
+/** A watch waits many seconds for a leader before it fails. */
+async function showOutageEarly(): Promise<void> {
+  await sleep(ELECTION_MS);
+  if (freshness.peek().state === "live") return;
+  const { nodes } = await unary(control.listNodes, {}, { stale: true });
+  const known = freshness.peek();
+  if (!nodes.some((entry) => entry.manager?.leader) && (known.state !== "outdated" || !known.lastChange))
+    await readWithoutLeader("the cluster has no leader");
 }
 
 /** Follows the cluster until an error. The old objects stay visible until the new ones are complete. */
@@ -132,9 +145,7 @@ function apply(into: Objects, { object }: Object$, isDeleted: boolean): string |
   const put = <T extends { id: string }>(map: Map<string, T>, value: T, subject: string) => {
     if (isDeleted) map.delete(value.id);
     else map.set(value.id, value);
-    if (into.services.has(subject) || into.nodes.has(subject))
-      revisions.set(subject, (revisions.get(subject) ?? 0) + 1);
-    else revisions.delete(subject);
+    changes++;
     return subject;
   };
   if (object.case === "service") return put(into.services, object.value, object.value.id);
@@ -192,12 +203,14 @@ async function readWithoutLeader(reason: string): Promise<void> {
     for (const task of tasks) next.tasks.set(task.id, task);
   } catch (error) {
     const known = freshness.peek();
-    freshness.value = { ...known, state: "outdated", reason: messageOf(error), asOf: confirmedAt };
+    if (known.state !== "live")
+      freshness.value = { ...known, state: "outdated", reason: messageOf(error), asOf: confirmedAt };
     return;
   }
   for (const { service } of next.counts.values()) if (service) next.services.set(service.id, service);
   for (const { node } of next.nodeEntries.values()) if (node) next.nodes.set(node.id, node);
   const all = [...next.nodes.values(), ...next.services.values(), ...next.tasks.values()];
   const lastChange = all.reduce((newest, { meta }) => Math.max(newest, Number(meta?.updatedAtMs ?? 0)), 0);
-  publish(next, { state: "outdated", reason, asOf: confirmedAt, lastChange });
+  if (freshness.peek().state !== "live")
+    publish(next, { state: "outdated", reason, asOf: confirmedAt, lastChange });
 }

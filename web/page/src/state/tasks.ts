@@ -56,8 +56,14 @@ export function cellsOf(view: Omit<ServiceView, "cells">, nodes: Map<string, Nod
       if (stateOf(task).isTerminal) {
         const isAbandoned = task.slot === 0n && node?.spec?.availability !== Availability.ACTIVE;
         const isResult = look === "failed" || look === "complete";
+        // After the rollback of a `start-first` update, the older task continues.
+        const isCovered = slot.some((other) => isWanted(other) && !stateOf(other).isTerminal);
         const isShown =
-          isResult && !hasSuccessor && !isAbandoned && state(task.desiredState).name !== "remove";
+          isResult &&
+          !hasSuccessor &&
+          !isCovered &&
+          !isAbandoned &&
+          state(task.desiredState).name !== "remove";
         return isShown && (!isJob || isOfLastRun(task)) ? [{ task, look, isOld: false }] : [];
       }
       // A node that is down never confirms the end of a task.

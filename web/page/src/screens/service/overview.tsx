@@ -6,9 +6,10 @@ import type { Version } from "../../connection/api";
 import { compare, counted, duration, groupBy, now, sentence, time } from "../../format";
 import { UpdateStatus_State } from "../../gen/objects_pb";
 import { Port_Protocol } from "../../gen/specs_pb";
-import { nameOfNode, nodePath, type ServiceView } from "../../state/cluster";
+import { imageOf, nameOfNode, nodePath, specImage, type ServiceView } from "../../state/cluster";
 import { problemById } from "../../state/problems";
 import { failuresOf, stateOf, type Cell } from "../../state/tasks";
+import { Runs } from "./runs";
 import { Timeline } from "./timeline";
 
 const MOST_LISTED = 6;
@@ -20,6 +21,7 @@ export function Overview({ view, versions }: { view: ServiceView; versions: Vers
   const progress =
     view.service.pending[0]?.run?.message ||
     (update?.state !== UpdateStatus_State.COMPLETED && update?.message);
+  const hasImages = view.cells.some(({ task }) => imageOf(task) !== specImage(view));
   const byNode = [...groupBy(view.cells, (cell) => nameOfNode(cell.task.nodeId))].sort(([a], [b]) =>
     compare(a, b),
   );
@@ -41,13 +43,14 @@ export function Overview({ view, versions }: { view: ServiceView; versions: Vers
           </p>
         )
       )}
+      {view.service.runs && <Runs view={view} />}
       <section aria-label="Tasks">
         <h2>Tasks</h2>
         <Connections view={view} />
         {byNode.length === 0 && <p class="muted">No task is running.</p>}
         <div class="tiles wide">
           {byNode.map(([name, cells]) => (
-            <NodeTasks key={name} name={name} cells={cells} />
+            <NodeTasks key={name} name={name} cells={cells} hasImages={hasImages} />
           ))}
         </div>
       </section>
@@ -93,7 +96,7 @@ function Connections({ view: { service } }: { view: ServiceView }) {
   );
 }
 
-function NodeTasks({ name, cells }: { name: string; cells: Cell[] }) {
+function NodeTasks({ name, cells, hasImages }: { name: string; cells: Cell[]; hasImages: boolean }) {
   const stateText = ({ task, look }: Cell) => {
     const state = stateOf(task);
     if (look === "running" && task.status?.runningSinceMs)
@@ -110,6 +113,7 @@ function NodeTasks({ name, cells }: { name: string; cells: Cell[] }) {
           <span key={cell.task.id} class="task">
             <Cells cells={[cell]} />
             <span>{cell.task.slot === 0n ? "task" : `task ${cell.task.slot}`}</span>
+            {hasImages && <code title={imageOf(cell.task)}>{imageOf(cell.task).split("/").at(-1)}</code>}
             <span class="muted">{stateText(cell)}</span>
           </span>
         ))

@@ -5,9 +5,17 @@ import { Cells } from "../../components/cells";
 import { Empty } from "../../components/empty";
 import { getVersions, isPermitted, nodeApi } from "../../connection/api";
 import { usePolled } from "../../connection/polling";
-import { sentence, withoutDigest } from "../../format";
+import { sentence } from "../../format";
 import { serviceActions } from "../../state/actions";
-import { servicePath, services, summary, type ServiceView } from "../../state/cluster";
+import {
+  runningImages,
+  servicePath,
+  services,
+  specImage,
+  stackPath,
+  summary,
+  type ServiceView,
+} from "../../state/cluster";
 import { freshness } from "../../state/store";
 import { Logs } from "./logs";
 import { Overview } from "./overview";
@@ -31,6 +39,7 @@ export function Service({ name, tab }: { name: string; tab: string }) {
 
 function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
   const { id, name, stack, service } = view;
+  const images = runningImages(view);
   const versions = usePolled(`${service.specAt} ${freshness.value.state}`, 60_000, (abort) =>
     getVersions(id, abort),
   );
@@ -44,9 +53,14 @@ function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
         <p class="facts">
           <Cells cells={view.cells} />
           <span>{summary(view)}</span>
-          <code class="muted">{withoutDigest(service.spec?.task?.container?.image ?? "")}</code>
+          <code class="muted">{images.join(", ")}</code>
+          {!images.includes(specImage(view)) && (
+            <span class="muted">
+              instead of <code>{specImage(view)}</code>
+            </span>
+          )}
           {stack && (
-            <a class="muted" href={`/services?q=${encodeURIComponent(`${stack}_`)}`}>
+            <a class="muted" href={stackPath(stack)}>
               stack {stack}
             </a>
           )}

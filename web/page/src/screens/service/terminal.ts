@@ -9,21 +9,26 @@ export async function openTerminal(parent: HTMLElement, abort: AbortSignal): Pro
   // The terminal measures its font once.
   await document.fonts.load(`13px ${fontFamily}`);
   abort.throwIfAborted();
-  const { color, backgroundColor } = getComputedStyle(parent);
+  const theme = () => {
+    const { color, backgroundColor } = getComputedStyle(parent);
+    return {
+      foreground: color,
+      cursor: color,
+      background: backgroundColor,
+      selectionBackground: "#86a6ff66",
+    };
+  };
   const terminal = new Terminal({
     fontFamily,
     fontSize: 13,
     scrollback: 5000,
     minimumContrastRatio: 4.5,
-    theme: {
-      foreground: color,
-      cursor: color,
-      background: backgroundColor,
-      selectionBackground: "#86a6ff66",
-    },
+    theme: theme(),
     // The output of a task opens no links.
     linkHandler: { activate: () => undefined },
   });
+  const recolor = () => (terminal.options.theme = theme());
+  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", recolor, { signal: abort });
   const fit = new FitAddon();
   terminal.loadAddon(fit);
   terminal.open(parent);

@@ -74,23 +74,27 @@ export function Timeline({ view, versions }: { view: ServiceView; versions: Vers
       </header>
       <div class="panel timeline">
         <Lanes view={view} versions={versions} from={from} to={to} />
-        <Chart
-          title="CPU"
-          {...chart("cpu")}
-          limit={Number(limits?.nanoCpus ?? 0) / 1e9}
-          least={0.05}
-          round={roundCores}
-          format={percent}
-        />
-        <Chart
-          title="Memory"
-          {...chart("memory")}
-          limit={Number(limits?.memoryBytes ?? 0)}
-          least={2 ** 20}
-          round={powerOfTwo}
-          format={bytes}
-          hasTimeAxis
-        />
+        {(total ?? !view.isJob) && (
+          <>
+            <Chart
+              title="CPU"
+              {...chart("cpu")}
+              limit={Number(limits?.nanoCpus ?? 0) / 1e9}
+              least={0.05}
+              round={roundCores}
+              format={percent}
+            />
+            <Chart
+              title="Memory"
+              {...chart("memory")}
+              limit={Number(limits?.memoryBytes ?? 0)}
+              least={2 ** 20}
+              round={powerOfTwo}
+              format={bytes}
+              hasTimeAxis
+            />
+          </>
+        )}
       </div>
       <Partial usage={usage} />
       <p class="note">

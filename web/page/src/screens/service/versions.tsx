@@ -1,6 +1,7 @@
 // The versions of a service, with their authors and differences.
 
 import { ActionButtons } from "../../components/action-buttons";
+import { Differences } from "../../components/differences";
 import { Empty } from "../../components/empty";
 import type { Version } from "../../connection/api";
 import type { Polled } from "../../connection/polling";
@@ -41,13 +42,7 @@ export function Versions({
                 <span class="muted">image</span> {withoutDigest(version.image)}
               </code>
             )}
-            {version.changes.map((change) => (
-              <code key={change.field} class="difference">
-                <span class="muted">{change.field}</span> {change.old && <del>{change.old}</del>}
-                {change.old && change.new && " → "}
-                {change.new && <ins>{change.new}</ins>}
-              </code>
-            ))}
+            <Differences fields={version.changes} />
             {version.missing.length > 0 ? (
               <p class="muted">Needs removed objects: {version.missing.join(", ")}</p>
             ) : (
