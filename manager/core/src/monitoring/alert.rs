@@ -212,9 +212,10 @@ impl Watcher {
         changes
     }
 
-    /// Returns the alerts whose condition was not met at the last look. They end if that lasts.
+    /// Returns the alerts whose condition was not met at the last look. They end if that lasts. A failed control loop is
+    /// not among them: another leader does not fix its bug.
     pub fn calming(&self) -> BTreeSet<AlertKey> {
-        self.unmet.keys().cloned().collect()
+        self.unmet.keys().filter(|key| key.kind != AlertKind::ControlLoopFailed).cloned().collect()
     }
 
     fn follow_disks(&mut self, measured: &Measured, now: Timestamp) {

@@ -115,13 +115,17 @@ fn of_change(query: &Query<'_>, service: &Service) -> Option<Problem> {
     {
         return Some(Problem { cause, since, failed_task: step.map(|run| run.task).unwrap_or_default() });
     }
+    let has_no_history = || query.view.tasks_of_service(&service.id).all(|task| task.is_live());
     let paused =
         service.update_status.as_ref().filter(|_| service.is_paused() && !service.has_open_release());
     let (cause, failed_task) =
         match rollout::read(query.view, service, Since::change_of(service), query.now).0 {
             Rollout::Failed(failure) if failure.cause == Cause::Paused => (failure.message, failure.task),
             // Without a task history, only the rollout notices tasks that end again and again.
-            Rollout::Failed(failure) if matches!(failure.cause, Cause::Dependency | Cause::TasksEnd) => {
+            Rollout::Failed(failure)
+                if failure.cause == Cause::Dependency
+                    || (failure.cause == Cause::TasksEnd && has_no_history()) =>
+            {
                 (failure.message, TaskId::default())
             }
             // The result of a later release that was cancelled hides the pause.

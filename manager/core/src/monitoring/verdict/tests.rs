@@ -106,9 +106,12 @@ fn a_crash_loop_is_a_problem_until_a_task_outlives_the_earlier_ones() {
 #[test]
 fn exit_code_0_is_a_failure_only_directly_after_the_start_of_a_server() {
     let mut world = start(web());
-    end(&mut world, TaskState::Complete);
-    assert_is(&world, "changing");
-    until_running(&mut world);
+    for _ in 0..4 {
+        pass(&mut world, 60);
+        end(&mut world, TaskState::Complete);
+        assert_is(&world, "changing");
+        until_running(&mut world);
+    }
     end(&mut world, TaskState::Complete);
     assert_is(&world, "failed: web.1 exits with 0");
     let once =
