@@ -103,7 +103,7 @@ fn is_changing(service: &Service, slots: &[State]) -> bool {
     let state = service.update_status.as_ref().map(|status| status.state);
     matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
         || service.has_open_release()
-        || slots.iter().any(|slot| *slot == State::Starts)
+        || slots.contains(&State::Starts)
 }
 
 /// Returns the failure of the last change while it needs a user. After an automatic rollback, it does not.

@@ -189,13 +189,15 @@ fn of_waiting(query: &Query<'_>, task: &Task, is_any_stopping: bool) -> Option<P
     }
     let status = (query.reported)(task).map_or_else(|| task.status.clone(), |newer| newer.status);
     let has_no_node = status.state < TaskState::Assigned && !status.err.is_empty();
+    let has_lost_node =
+        matches!(task.origin.cause, Cause::NodeDown | Cause::NodeShutDown | Cause::NodeRemoved);
     let ends_by_itself = || {
         status.reason == TaskReason::WaitsForService
             || data::awaited(view, task).is_some_and(|volume| volume.moving.is_some())
     };
     let (since, limit) = match () {
         () if has_no_node && ends_by_itself() => (task.meta.created_at, STARTS_WITHIN),
-        () if has_no_node && task.origin.cause == Cause::NodeDown => (task.meta.created_at, Duration::ZERO),
+        () if has_no_node && has_lost_node => (task.meta.created_at, Duration::ZERO),
         () if has_no_node => (task.meta.created_at, PLACED_WITHIN),
         () if status.state == TaskState::Starting => {
             (task.meta.updated_at.max(task.start_after), HEALTHY_WITHIN)
