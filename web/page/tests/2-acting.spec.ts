@@ -56,13 +56,17 @@ test("the offered buttons fix the planted faults", async ({ page, ui }) => {
 test("a service that has recovered from a crash or a failed update is healthy", async ({ page, ui }) => {
   swarmctl("image tag demo:1 demo:2");
   const script = "until [ -e /tmp/end ]; do sleep 0.1; done; exit 3";
-  const flags = "--name cart --stop-signal KILL --restart-delay 3s --update-order start-first";
-  swarmctl(`service create --no-resolve-image ${UNMONITORED} ${flags} demo:1 sh -c`, script);
+  const flags = "--name cart --stop-signal KILL --restart-delay 10ms --update-order start-first";
+  const health = "--health-start-period 1h --health-start-interval 100ms --health-cmd";
+  create(`${flags} ${health}`, "test -e /tmp/ok", "demo:1", "sh", "-c", script);
+  const letRun = () => expect(() => swarmctl("exec cart touch /tmp/ok")).toPass();
+  await letRun();
   await page.goto(await ui.link("/services/cart"));
   const header = page.locator("header.service");
   await expect(header).toContainText("1 running");
   swarmctl("exec cart touch /tmp/end");
   await expect(problem(page, "cart")).toContainText(/is down.*non-zero exit \(3\)/);
+  await letRun();
   await expect(problem(page, "cart")).toHaveCount(0);
   await expect(header).toContainText("1 running");
   await expect(page.getByRole("region", { name: "Last failures" })).toContainText("non-zero exit (3)");

@@ -74,7 +74,11 @@ export function Now() {
         </div>
         <aside aria-label="Changes">
           <h2>Changes</h2>
-          {changes.value.length === 0 && <p class="muted">None in the last 24 hours.</p>}
+          {changes.value.length === 0 && (
+            <p class="muted">
+              {freshness.value.state === "live" ? "None in the last 24 hours." : "Unknown."}
+            </p>
+          )}
           <ol class="changes">
             {changes.value.map((event) => (
               <li key={keyOf(event)}>
