@@ -31,7 +31,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "dev",
         ],
     ),
-    ("services", &["service", "stack", "schedule", "domain", "network", "inspect", "why"]),
+    ("services", &["service", "stack", "schedule", "domain", "address", "network", "inspect", "why"]),
     ("storage", &["secret", "config", "volume", "backup", "restore"]),
     ("access", &["context", "admin-cert", "ca", "unlock", "unlock-key", "login", "logout", "completion"]),
     (

@@ -32,7 +32,7 @@ pub(crate) enum AddrError {
 /// Returns the addresses of this machine that other nodes could reach, with their interfaces.
 pub(crate) fn candidates() -> Result<Vec<(String, IpAddr)>, AddrError> {
     let mut found = Vec::new();
-    for interface in getifaddrs().map_err(AddrError::List)? {
+    for interface in swarm_worker_network_node::own_interface_addresses().map_err(AddrError::List)? {
         let up = interface.flags.contains(InterfaceFlags::IFF_UP);
         if !up || interface.flags.contains(InterfaceFlags::IFF_LOOPBACK) {
             continue;

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use nix::ifaddrs::getifaddrs;
 use serde::{Deserialize, Serialize};
 use swarm_sys::file::{self, Durability};
 
@@ -46,7 +45,7 @@ fn write(state: &StateDir, stored: &Stored) {
 
 fn interfaces() -> Vec<Interface> {
     let mut all = BTreeMap::<String, Interface>::new();
-    for entry in getifaddrs().into_iter().flatten() {
+    for entry in swarm_worker_network_node::own_interface_addresses().into_iter().flatten() {
         let (Some(addr), interface) = (entry.address, all.entry(entry.interface_name).or_default()) else {
             continue;
         };

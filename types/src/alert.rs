@@ -80,6 +80,8 @@ kinds! {
     WaitsForData = 16 "waits-for-data",
     /// Clients of a node do not reach domains, published ports or tasks on other nodes.
     NetworkProblem = 17 "network-problem",
+    /// A floating address has no working holder, or its hook fails.
+    FloatingAddress = 1100 "floating-address",
     /// The last run of a job with a schedule has failed.
     RunFailed = 210 "run-failed",
     /// A job with a schedule has not run in time.

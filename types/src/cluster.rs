@@ -10,6 +10,7 @@ pub mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -19,6 +20,7 @@ use crate::cluster::admin_certificate::AdminCertificate;
 use crate::defaults;
 use crate::id::{ClusterId, NodeId};
 use crate::meta::{Annotations, Meta};
+use crate::network::floating::FloatingAddress;
 use crate::network::published_ports::PublishedPorts;
 use crate::time::Timestamp;
 use crate::volume::backup::BackupTarget;
@@ -73,6 +75,8 @@ pub struct Cluster {
     pub backup_target: BackupTarget,
     /// State of the rebalancing of tasks.
     pub rebalancing: rebalancing::Rebalancing,
+    /// Floating addresses with their holders.
+    pub addresses: BTreeMap<IpAddr, FloatingAddress>,
 }
 
 impl Cluster {

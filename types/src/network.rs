@@ -1,10 +1,11 @@
 //! Networks: an address space that tasks on many nodes share, or access to a node's own network.
 //!
 //! Files in reading order: `endpoint.rs`, `port_source.rs`, `published_ports.rs`, `site.rs`, `set.rs`,
-//! `node_network.rs`, `rule_name.rs`. In other crates: `manager/core/src/allocator.rs`,
+//! `floating.rs`, `node_network.rs`, `rule_name.rs`. In other crates: `manager/core/src/allocator.rs`,
 //! `worker/network/plan/src/planner.rs`.
 
 pub mod endpoint;
+pub mod floating;
 pub mod node_network;
 pub mod port_source;
 pub mod published_ports;

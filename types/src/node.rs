@@ -7,6 +7,7 @@ use crate::id::NodeId;
 use crate::meta::{Annotations, Labels, Meta};
 use crate::network::NetworkConfig;
 use crate::network::endpoint::Listener;
+use crate::network::floating::FloatingStatus;
 use crate::network::site::{SiteKind, SitePrefix};
 use crate::standalone::{StandalonePlaces, StandaloneRequest};
 use crate::task::placement::Platform;
@@ -168,6 +169,8 @@ pub struct NetworkDescription {
     pub host_addrs: Vec<IpAddr>,
     /// Listening sockets of programs on the host that other hosts can reach, on ports that services publish.
     pub listeners: BTreeSet<Listener>,
+    /// Floating addresses that the node has, or could not serve. They are in neither `site` nor `host_addrs`.
+    pub floating: BTreeMap<IpAddr, FloatingStatus>,
 }
 
 /// State of a node, with its reason.
@@ -243,6 +246,11 @@ impl Node {
         ip.is_loopback()
             || self.status.addr.parse() == Ok(ip)
             || site.filter(|prefix| prefix.kind == SiteKind::Address).any(|prefix| prefix.net.addr() == ip)
+    }
+    /// True if clients reach this node at the address: it is the host's own, or a floating address that the node holds now.
+    pub fn serves_addr(&self, ip: IpAddr) -> bool {
+        let is_held = self.description.network.floating.get(&ip).is_some_and(|status| status.is_held);
+        self.has_addr(ip) || is_held && self.status.state != NodeState::Down
     }
     /// True if the node accepts new tasks.
     pub fn takes_tasks(&self) -> bool {

@@ -1,5 +1,6 @@
 //! `swarmctl check`: checks nodes, managers, versions, clocks, disks, certificates, ports, networks, services and alerts at once.
 
+mod address;
 mod balancer;
 mod finding;
 mod gather;

@@ -1,5 +1,6 @@
 //! The commands: a directory for each noun and a file for each verb.
 
+mod address;
 mod admin_cert;
 mod alert;
 mod backup;
@@ -126,6 +127,9 @@ enum Command {
     /// Show the domains that every node serves over HTTPS
     #[command(subcommand)]
     Domain(domain::DomainCommand),
+    /// Manage floating addresses, which move to another node when theirs fails
+    #[command(subcommand)]
+    Address(address::AddressCommand),
     /// Manage volumes: data that outlives tasks
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
@@ -247,6 +251,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Secret(command) => data::run(DataKind::Secret, command, globals).await,
         Command::Config(command) => data::run(DataKind::Config, command, globals).await,
         Command::Domain(command) => domain::run(command, globals).await,
+        Command::Address(command) => Box::pin(address::run(command, globals)).await,
         Command::Volume(command) => volume::run(command, globals).await,
         Command::Container(command) => Box::pin(container::run(command, globals)).await,
         Command::OwnContainer(command) => {

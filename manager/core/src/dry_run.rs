@@ -28,6 +28,7 @@ use swarm_types::time::Timestamp;
 use step::Steps;
 pub use step::{Action, Step};
 
+use crate::address::holder::{self, Liveness};
 use crate::context::Context;
 use crate::control::Denied;
 use crate::control_loop::{ControlLoop, Wake};
@@ -169,6 +170,7 @@ impl DryRun {
         self.changes += 1;
         let mut plan = Plan::new(self.store.view(), self.now);
         let mut ctx = Context { now: self.now, ids: &mut self.ids };
+        holder::plan(&mut plan, &|_| Liveness::Responsive);
         self.wake = self.statuses.plan(&mut plan, &mut ctx);
         for control_loop in &mut self.loops {
             plan.fresh().iter().for_each(|event| control_loop.observe(event));

@@ -20,6 +20,7 @@ use swarm_types::node::NodeState;
 use swarm_types::task::TaskStatus;
 use swarm_types::time::Timestamp;
 
+use crate::address;
 use crate::allocator::Allocator;
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
@@ -54,7 +55,7 @@ const RETRY_PARKED: Duration = Duration::from_secs(60);
 /// Function that creates a control loop from a view.
 pub type Restore = fn(&View) -> Box<dyn ControlLoop + Send>;
 
-/// Control loops of a pass, in order; sessions and statuses run before them.
+/// Control loops of a pass, in order; sessions, addresses and statuses run before them.
 pub const LOOPS: &[(&str, Restore)] = &[
     // First, so that the use of a volume is recorded before another loop deletes the task.
     ("copies", |view| Box::new(Copies::restore(view))),
@@ -177,9 +178,10 @@ impl Leader {
         self.sessions.look(self.now);
         self.take(view, input, &mut effects);
         self.due |= self.sessions.expire(self.now) || self.woken();
-        effects.extend(
-            self.sessions.hosts_to_probe(view).into_iter().map(|(node, at)| Effect::ProbeHost(node, at)),
-        );
+        let silent = self.sessions.hosts_to_probe(view);
+        let (holders, has_lost_holder) = self.sessions.watch_holders(view);
+        self.due |= has_lost_holder;
+        effects.extend(silent.into_iter().chain(holders).map(|(node, at)| Effect::ProbeHost(node, at)));
         effects.extend(self.sessions.take_doubt().map(Effect::ManySilent));
         self.retry_parked(view);
         if self.due && !self.in_flight && self.now >= self.pause_until {
@@ -237,7 +239,7 @@ impl Leader {
             Input::HostAnswered(node, sent_at) => self.sessions.host_answered(node, sent_at),
             Input::Session(node, input) => self.session(view, node, input, effects),
             Input::NetworkStatus(node, session, report) => {
-                self.network_status(view, node, session, report, effects);
+                self.network_status(view, node, session, *report, effects);
             }
             Input::Statuses(node, session, statuses) => {
                 self.take_statuses(view, node, session, statuses, effects);
@@ -375,6 +377,8 @@ impl Leader {
         let mut wake = Wake::Never;
         let (parked, ids, now) = (&mut self.parked, &mut self.ids, self.now);
         wake = wake.min(run(parked, "sessions", &mut self.sessions, &mut plan, ids, now));
+        // Needs no timer of its own: the sessions cause a pass in each heartbeat period.
+        guard(parked, "addresses", || address::holder::plan(&mut plan, &|id| self.sessions.liveness(id)));
         wake = wake.min(run(parked, "statuses", &mut self.statuses, &mut plan, ids, now));
         for one in &mut self.running {
             wake = wake.min(run(parked, one.name, one.state.as_mut(), &mut plan, ids, now));

@@ -20,6 +20,7 @@ pub mod volume;
 pub mod allocator;
 pub mod scheduler;
 
+pub mod address;
 pub mod backup;
 pub mod domain;
 

@@ -33,6 +33,8 @@ pub enum Reason {
     Relieved,
     SpecChanged,
     Rebalancing,
+    // Moves of floating addresses.
+    WorkerPreferred,
     // Updates of services.
     UpdateStarted,
     UpdatePaused,
@@ -99,6 +101,7 @@ impl Reason {
             Reason::Relieved => "replaced by another task",
             Reason::SpecChanged => "spec changed",
             Reason::Rebalancing => "rebalancing",
+            Reason::WorkerPreferred => "a worker is available",
             Reason::UpdateStarted => "update started",
             Reason::UpdatePaused => "update paused",
             Reason::UpdateCompleted => "update completed",

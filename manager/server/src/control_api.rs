@@ -1,6 +1,7 @@
 //! gRPC service for users' commands: `core::control` decides on them, and the log stores the result. One submodule for
 //! each kind of object; this module contains shared code and the list of RPCs.
 
+mod address;
 mod admin_certificate;
 mod alert;
 mod apply;
@@ -222,6 +223,21 @@ impl v1::control_server::Control for ControlApi {
     }
     async fn remove_node(&self, r: Request<v1::RemoveNodeRequest>) -> Answer<v1::RemoveNodeResponse> {
         answer(node::remove(&self.shared, r.into_inner()).await)
+    }
+    async fn add_address(&self, r: Request<v1::AddAddressRequest>) -> Answer<v1::AddAddressResponse> {
+        answer(address::add(&self.shared, r.into_inner()).await)
+    }
+    async fn list_addresses(
+        &self,
+        r: Request<v1::ListAddressesRequest>,
+    ) -> Answer<v1::ListAddressesResponse> {
+        answer(Ok(address::list(&self.read(&r).await?)))
+    }
+    async fn remove_address(
+        &self,
+        r: Request<v1::RemoveAddressRequest>,
+    ) -> Answer<v1::RemoveAddressResponse> {
+        answer(address::remove(&self.shared, r.into_inner()).await)
     }
     async fn create_service(
         &self,

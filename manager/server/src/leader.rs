@@ -141,6 +141,7 @@ fn start_loops(shared: &Arc<Shared>) -> Supervised {
     loops.spawn_loop("volume survey", crate::volume::survey::run);
     loops.spawn_loop("volume backups", |shared| async move { crate::volume::backup::run(&shared).await });
     loops.spawn_loop("certificates", |shared| async move { crate::domain::certificate::run(&shared).await });
+    loops.spawn_loop("address hooks", crate::address::run_hooks);
     loops.spawn_loop("outdated images", crate::image::outdated::remove);
     loops.spawn_loop("manager address", record_own_address);
     loops
@@ -401,6 +402,7 @@ impl Driver {
             }
             self.shared.passing.settle(&events);
             self.notify_nodes(&events);
+            crate::address::log_moves(&events, || self.shared.state.view());
             let has_node = events.iter().any(|e| matches!(e.key(), Key::Node(_)));
             (self.roles_due, self.removals_due) = (self.roles_due || has_node, self.removals_due || has_node);
             self.handle(Input::Committed { events, own });

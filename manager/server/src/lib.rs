@@ -5,6 +5,7 @@
 //! [`leader`] (runs core while this manager leads), [`control_api`], [`node::dispatcher`], [`certificate::ca`], [`raft::api`] (the gRPC
 //! services), [`call::authorize`] and [`call::forward`] (applied to each call before it reaches a service).
 
+mod address;
 mod alarm;
 pub mod backup;
 pub mod call;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use swarm_types::defaults::{SHUTDOWN_HANDOVER, STOP_GRACE_PERIOD, WITHDRAW_TIMEOUT};
 use swarm_types::id::ServiceId;
+use swarm_types::network::floating::FloatingStatus;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_worker_agent::Status;
@@ -26,6 +27,8 @@ const CONNECTED_TIMEOUT: Duration = Duration::from_secs(15);
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for the final copies of volumes, and for their switchover to the standby nodes.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest wait until other nodes have taken over the floating addresses, which may need a hook.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
 const LEADER_DELAY: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -74,6 +77,7 @@ impl Member {
                 }
             }
         }
+        wait_for_addresses(machine).await;
         if let Some(role) = self.manager.as_ref().filter(|role| is_needed_for_quorum(role)) {
             wait_for_replacements(role, &services, machine).await;
         }
@@ -105,6 +109,15 @@ impl Member {
         tasks.retain(|task| task.is_live());
         tasks
     }
+}
+
+/// Serves the floating addresses until their new holders do. One without a successor stays here.
+async fn wait_for_addresses(machine: &Machine) {
+    let status = machine.executor.networks().status();
+    let any = |test: fn(&FloatingStatus) -> bool| status.borrow().description.floating.values().any(test);
+    // The new holder is chosen together with the confirmation of the shutdown, but sent in another message.
+    wait_until(LEADER_DELAY * 2, || !any(|address| address.is_held)).await;
+    wait_until(ADDRESS_TIMEOUT, || !any(|address| address.is_releasing)).await;
 }
 
 /// Keeps the quorum until the new tasks of these services run: only a leader can add them to the load balancers.

@@ -125,6 +125,7 @@ impl From<&Cluster> for v1::Cluster {
             alerts: (c.alerts != Alerts::default()).then(|| (&c.alerts).into()),
             backup_target: (c.backup_target != BackupTarget::default()).then(|| (&c.backup_target).into()),
             rebalancing: (c.rebalancing != Rebalancing::default()).then(|| (&c.rebalancing).into()),
+            addresses: super::floating::write(&c.addresses),
             unlock_key: c.unlock_key.text.clone(),
             unlock_key_version: c.unlock_key.version,
         }
@@ -231,6 +232,7 @@ impl v1::Cluster {
             alerts: None,
             backup_target: None,
             rebalancing: None,
+            addresses: BTreeMap::new(),
             unlock_key: String::new(),
             ..cluster.into()
         }
@@ -271,6 +273,7 @@ impl TryFrom<v1::Cluster> for Cluster {
             alerts: c.alerts.unwrap_or_default().into(),
             backup_target: c.backup_target.unwrap_or_default().into(),
             rebalancing: c.rebalancing.unwrap_or_default().try_into()?,
+            addresses: super::floating::read(c.addresses, "addresses")?,
             unlock_key: UnlockKey { text: c.unlock_key, version: c.unlock_key_version },
         })
     }

@@ -22,6 +22,7 @@ impl From<&NetworkDescription> for v1::NetworkDescription {
             configs: d.configs.iter().map(|(name, config)| (name.clone(), config.into())).collect(),
             listeners: d.listeners.iter().map(Into::into).collect(),
             host_addrs: texts(&d.host_addrs),
+            floating: super::floating::write(&d.floating),
         }
     }
 }
@@ -48,6 +49,7 @@ impl TryFrom<v1::NetworkDescription> for NetworkDescription {
                 .collect::<Result<_, Malformed>>()?,
             listeners: listeners(d.listeners)?,
             host_addrs: addrs(&d.host_addrs, "host_addrs")?,
+            floating: super::floating::read(d.floating, "floating")?,
         })
     }
 }

@@ -121,6 +121,7 @@ impl From<&SelfPart> for v1::SelfPart {
             standalone: places(&s.standalone),
             trusted_proxies: super::trusted_proxy::nets(&s.trusted_proxies),
             trusted_proxy_sends: super::trusted_proxy::sends(&s.trusted_proxies),
+            floating: super::floating::write(&s.floating),
         }
     }
 }
@@ -141,6 +142,7 @@ impl TryFrom<v1::SelfPart> for SelfPart {
             keys: s.keys,
             standalone: from_places(s.standalone)?,
             trusted_proxies: super::trusted_proxy::read(&s.trusted_proxies, &s.trusted_proxy_sends)?,
+            floating: super::floating::read(s.floating, "floating")?,
         })
     }
 }

@@ -2184,6 +2184,27 @@ pub struct NetworkDescription {
     pub listeners: ::prost::alloc::vec::Vec<Listener>,
     #[prost(string, repeated, tag = "10")]
     pub host_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Floating addresses that the node has, or could not serve.
+    #[prost(btree_map = "string, message", tag = "1100")]
+    pub floating: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        FloatingStatus,
+    >,
+}
+/// State of a floating address on a node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FloatingStatus {
+    #[prost(bool, tag = "1")]
+    pub is_held: bool,
+    /// The node keeps the address until the new holder has taken over.
+    #[prost(bool, tag = "2")]
+    pub is_releasing: bool,
+    /// Why the node cannot serve clients on the address.
+    #[prost(string, tag = "3")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// MAC address of another machine that uses the address.
+    #[prost(string, tag = "4")]
+    pub conflict: ::prost::alloc::string::String,
 }
 /// Where a program of a node listens that is none of ours.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2549,6 +2570,45 @@ pub struct Cluster {
     /// Only in the managers' log and snapshots: clients call GetBalance.
     #[prost(message, optional, tag = "640")]
     pub rebalancing: ::core::option::Option<Rebalancing>,
+    /// Floating addresses, by IP address. Only in the managers' log and snapshots: clients call ListAddresses.
+    #[prost(btree_map = "string, message", tag = "1100")]
+    pub addresses: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        FloatingAddress,
+    >,
+}
+/// Settings of a floating address.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FloatingSpec {
+    /// Constraints that the holder must satisfy, as in Placement.
+    #[prost(string, repeated, tag = "1")]
+    pub constraints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absolute path of a program on the managers that routes the address to a node. Empty: the holder announces the address.
+    #[prost(string, tag = "2")]
+    pub hook: ::prost::alloc::string::String,
+}
+/// An IP address that one node holds at a time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FloatingAddress {
+    #[prost(message, optional, tag = "1")]
+    pub spec: ::core::option::Option<FloatingSpec>,
+    /// ID of the node that should have the address. Empty: none.
+    #[prost(string, tag = "2")]
+    pub holder: ::prost::alloc::string::String,
+    /// Grows with each choice of a holder.
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    /// Time of that choice.
+    #[prost(uint64, tag = "4")]
+    pub since_ms: u64,
+    /// Node and generation for which the hook succeeded last.
+    #[prost(string, tag = "5")]
+    pub routed_to: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub routed_generation: u64,
+    /// Error of the hook's last run.
+    #[prost(string, tag = "7")]
+    pub hook_error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Rebalancing {
@@ -5014,7 +5074,7 @@ pub struct PreviewNodeLossResponse {
 pub struct LossEffect {
     #[prost(enumeration = "loss_effect::Kind", tag = "1")]
     pub kind: i32,
-    /// Of the service or volume.
+    /// Name of the service or volume, or the floating address.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     #[prost(enumeration = "loss_effect::Severity", tag = "3")]
@@ -5040,6 +5100,7 @@ pub mod loss_effect {
         Managers = 0,
         Service = 1,
         Volume = 2,
+        Address = 3,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -5051,6 +5112,7 @@ pub mod loss_effect {
                 Self::Managers => "MANAGERS",
                 Self::Service => "SERVICE",
                 Self::Volume => "VOLUME",
+                Self::Address => "ADDRESS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5059,6 +5121,7 @@ pub mod loss_effect {
                 "MANAGERS" => Some(Self::Managers),
                 "SERVICE" => Some(Self::Service),
                 "VOLUME" => Some(Self::Volume),
+                "ADDRESS" => Some(Self::Address),
                 _ => None,
             }
         }
@@ -5993,7 +6056,7 @@ pub struct DryRunStep {
     #[prost(uint32, tag = "1")]
     pub number: u32,
     /// Of a task: `start`, `stop`, `complete`, `wait`. Of an update: `pause`, `roll back`, `wait`. Of a volume: `move`, `restore`,
-    /// `give up`.
+    /// `give up`. Of a floating address: `move`, `give up`.
     #[prost(string, tag = "2")]
     pub action: ::prost::alloc::string::String,
     /// Of the service or volume; `service.slot` for a task in a numbered slot.
@@ -6884,6 +6947,100 @@ pub struct RolledBackVolume {
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddAddressRequest {
+    /// IPv4 or IPv6 address, without a prefix length.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<FloatingSpec>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddAddressResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAddressesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAddressesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<AddressEntry>,
+}
+/// A floating address with its current state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddressEntry {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<FloatingSpec>,
+    /// ID and name of the holder. Empty: none.
+    #[prost(string, tag = "3")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub node_name: ::prost::alloc::string::String,
+    /// Time at which the holder was chosen.
+    #[prost(uint64, tag = "5")]
+    pub since_ms: u64,
+    #[prost(enumeration = "address_entry::State", tag = "6")]
+    pub state: i32,
+    /// What is wrong and what to do. Empty if the state is ACTIVE.
+    #[prost(string, tag = "7")]
+    pub problem: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub remedy: ::prost::alloc::string::String,
+    /// Failures after which the address would not move. Empty: it survives the loss of any one host.
+    #[prost(string, tag = "9")]
+    pub warning: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `AddressEntry`.
+pub mod address_entry {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The holder or the hook has not confirmed the address yet.
+        Pending = 0,
+        Active = 1,
+        /// See `problem`.
+        Failed = 2,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Pending => "PENDING",
+                Self::Active => "ACTIVE",
+                Self::Failed => "FAILED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PENDING" => Some(Self::Pending),
+                "ACTIVE" => Some(Self::Active),
+                "FAILED" => Some(Self::Failed),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveAddressRequest {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveAddressResponse {}
 /// Generated client implementations.
 pub mod control_client {
     #![allow(
@@ -8789,6 +8946,82 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "CheckDomain"));
             self.inner.unary(req, path, codec).await
         }
+        /// Adds a floating address, or replaces its settings. Fails with FAILED_PRECONDITION if a machine has the address, or no node
+        /// can hold it.
+        pub async fn add_address(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddAddressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/AddAddress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "AddAddress"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the floating addresses with their holders.
+        pub async fn list_addresses(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAddressesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAddressesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ListAddresses",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ListAddresses"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a floating address from the cluster and from its holder. Its hook is not called.
+        pub async fn remove_address(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveAddressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RemoveAddress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RemoveAddress"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -9414,6 +9647,31 @@ pub mod control_server {
             request: tonic::Request<super::CheckDomainRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckDomainResponse>,
+            tonic::Status,
+        >;
+        /// Adds a floating address, or replaces its settings. Fails with FAILED_PRECONDITION if a machine has the address, or no node
+        /// can hold it.
+        async fn add_address(
+            &self,
+            request: tonic::Request<super::AddAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddAddressResponse>,
+            tonic::Status,
+        >;
+        /// Lists the floating addresses with their holders.
+        async fn list_addresses(
+            &self,
+            request: tonic::Request<super::ListAddressesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAddressesResponse>,
+            tonic::Status,
+        >;
+        /// Removes a floating address from the cluster and from its holder. Its hook is not called.
+        async fn remove_address(
+            &self,
+            request: tonic::Request<super::RemoveAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveAddressResponse>,
             tonic::Status,
         >;
     }
@@ -12866,6 +13124,141 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.Control/AddAddress" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddAddressSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::AddAddressRequest>
+                    for AddAddressSvc<T> {
+                        type Response = super::AddAddressResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddAddressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::add_address(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddAddressSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ListAddresses" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAddressesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ListAddressesRequest>
+                    for ListAddressesSvc<T> {
+                        type Response = super::ListAddressesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAddressesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::list_addresses(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAddressesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RemoveAddress" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveAddressSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RemoveAddressRequest>
+                    for RemoveAddressSvc<T> {
+                        type Response = super::RemoveAddressResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveAddressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::remove_address(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveAddressSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -12912,6 +13305,17 @@ pub struct ListServedDomainsRequest {}
 pub struct ListServedDomainsResponse {
     #[prost(message, repeated, tag = "1")]
     pub domains: ::prost::alloc::vec::Vec<Domain>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProbeAddressRequest {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProbeAddressResponse {
+    /// MAC address of the machine that has responded. Empty: none.
+    #[prost(string, tag = "1")]
+    pub mac: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRequestsRequest {
@@ -16200,6 +16604,31 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "ListServedDomains"));
             self.inner.unary(req, path, codec).await
         }
+        /// Checks by ARP or neighbor discovery whether another machine in a subnet of this node has an address.
+        pub async fn probe_address(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProbeAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProbeAddressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/ProbeAddress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "ProbeAddress"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The last requests by HTTPS to the domains of a service, each as a JSON object.
         pub async fn read_requests(
             &mut self,
@@ -16753,6 +17182,14 @@ pub mod node_api_server {
             request: tonic::Request<super::ListServedDomainsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListServedDomainsResponse>,
+            tonic::Status,
+        >;
+        /// Checks by ARP or neighbor discovery whether another machine in a subnet of this node has an address.
+        async fn probe_address(
+            &self,
+            request: tonic::Request<super::ProbeAddressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProbeAddressResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ReadRequests method.
@@ -19348,6 +19785,51 @@ pub mod node_api_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.NodeApi/ProbeAddress" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProbeAddressSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::ProbeAddressRequest>
+                    for ProbeAddressSvc<T> {
+                        type Response = super::ProbeAddressResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProbeAddressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::probe_address(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProbeAddressSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/swarm.v1.NodeApi/ReadRequests" => {
                     #[allow(non_camel_case_types)]
                     struct ReadRequestsSvc<T: NodeApi>(pub Arc<T>);
@@ -19645,6 +20127,28 @@ pub struct SelfPart {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Floating addresses of the cluster.
+    #[prost(btree_map = "string, message", tag = "1100")]
+    pub floating: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        FloatingPart,
+    >,
+}
+/// A floating address as one node receives it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FloatingPart {
+    /// 0: the node is not the holder.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The node keeps the address until the hook has routed it to the new holder.
+    #[prost(bool, tag = "2")]
+    pub is_former: bool,
+    /// A hook routes the address, so it is not announced.
+    #[prost(bool, tag = "3")]
+    pub is_routed: bool,
+    /// Time after which the kernel removes the address unless the daemon renews it.
+    #[prost(uint64, tag = "4")]
+    pub lifetime_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Peer {

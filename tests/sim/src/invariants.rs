@@ -14,6 +14,7 @@ pub mod no_acknowledged_write_lost;
 pub mod no_container_twice;
 pub mod no_status_lost;
 pub mod node_not_oversubscribed;
+pub mod one_holder_per_address;
 pub mod one_leader_per_term;
 pub mod one_node_per_standby_volume;
 pub mod one_writer_per_volume;

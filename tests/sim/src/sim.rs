@@ -11,6 +11,7 @@ pub mod data;
 pub mod disk;
 pub mod event;
 pub mod faults;
+pub mod floating;
 pub mod host;
 pub mod known;
 pub mod lease;
@@ -109,6 +110,7 @@ pub struct Sim {
     pub waits_for_volume: u64,
     pub faults: faults::Faults,
     pub leases: lease::NodeLeases,
+    pub subnet: floating::Subnet,
     pub contents: contents::Contents,
     /// Record the trace as text.
     pub is_told: bool,
@@ -144,6 +146,7 @@ impl Sim {
             resyncs: 0,
             faults: faults::Faults::default(),
             leases: lease::NodeLeases::default(),
+            subnet: floating::Subnet::default(),
             contents: contents::Contents::default(),
             is_told: false,
             story: VecDeque::new(),
@@ -221,6 +224,7 @@ impl Sim {
             What::Tick { host, life } => {
                 if self.raft_in(host, manager::RaftIn::Tick) {
                     self.after(manager::TICK_MS, What::Tick { host, life });
+                    self.follow_election(host);
                 }
             }
             What::Deliver { from, to, body } => self.deliver(from, to, body),
@@ -257,6 +261,7 @@ impl Sim {
             What::Fault => self.next_fault(),
             What::Idea => self.next_idea(),
             What::LeaseTick => self.lease_tick(),
+            What::AddressTick => self.address_tick(),
         }
     }
 
@@ -551,6 +556,7 @@ fn meant_for(what: &What) -> Option<(Host, u64)> {
         | What::Resend { .. }
         | What::Fault
         | What::LeaseTick
+        | What::AddressTick
         | What::Idea => None,
     }
 }

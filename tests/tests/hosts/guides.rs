@@ -113,7 +113,11 @@ fn going_to_production_and_upgrading() {
     let mut guide = Guide::page("production.md");
     guide.replace(STORAGE, &start_storage(&reader));
     guide.replace("smtp://USER:PASSWORD@mail.example.com:587", &mail_server);
-    reader.follow(guide);
+    let floating = crate::floating::in_subnet(&reader.hosts, 250).to_string();
+    for mut guide in [guide, Guide::page("floating-addresses.md")] {
+        guide.replace("192.0.2.50", &floating);
+        reader.follow(guide);
+    }
     assert_eq!(recipients.recv_timeout(PATIENCE).unwrap(), "<ops@example.com>");
 
     let mut guide = Guide::page("upgrading.md");

@@ -18,6 +18,7 @@ mod docker_conformance;
 mod docker_course;
 mod docker_tools;
 mod faults;
+mod floating;
 mod guides;
 mod health;
 mod https;

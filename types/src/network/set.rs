@@ -18,6 +18,7 @@ use crate::domain::{Domain, is_port_of_domains};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::network::NetworkDriver;
 use crate::network::endpoint::{Balance, EndpointMode, Listener, Port};
+use crate::network::floating::FloatingPart;
 use crate::network::port_source::PortSources;
 use crate::network::published_ports::PublishedPorts;
 use crate::standalone::StandalonePlaces;
@@ -77,6 +78,8 @@ pub struct SelfPart {
     pub mtu: u32,
     /// See [`crate::cluster::ClusterSpec::trusted_proxies`].
     pub trusted_proxies: Vec<crate::domain::trusted_proxy::TrustedProxy>,
+    /// Floating addresses of the cluster.
+    pub floating: BTreeMap<IpAddr, FloatingPart>,
 }
 
 /// Another node of the cluster.

@@ -270,6 +270,13 @@ impl NodeApiService for NodeApi {
         networks::served(self.executor.networks()).await.map(Response::new)
     }
 
+    async fn probe_address(
+        &self,
+        r: Request<v1::ProbeAddressRequest>,
+    ) -> Result<Response<v1::ProbeAddressResponse>, Status> {
+        networks::probe(self.executor.networks(), &r.get_ref().address).await.map(Response::new)
+    }
+
     async fn read_requests(
         &self,
         r: Request<v1::ReadRequestsRequest>,

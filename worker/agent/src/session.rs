@@ -83,7 +83,7 @@ pub(crate) enum Event {
 #[derive(Debug)]
 pub(crate) enum Order {
     Report(Vec<(TaskId, TaskStatus)>),
-    ReportNetworks(NetworkReport),
+    ReportNetworks(Box<NetworkReport>),
     Goodbye,
 }
 
@@ -355,7 +355,7 @@ impl Session {
             }
             Order::ReportNetworks(networks) => {
                 live.parts.spawn(async move {
-                    Part::ReportNetworks(report_networks(client, session_id, addr, networks, limit).await)
+                    Part::ReportNetworks(report_networks(client, session_id, addr, *networks, limit).await)
                 });
             }
             Order::Goodbye => {

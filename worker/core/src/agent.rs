@@ -104,7 +104,7 @@ pub enum Effect {
     /// `NetworksApplied` of this turn or of a later one.
     ApplyNetworks(u64, Arc<NetworkSet>),
     /// Send this report to the dispatcher; answer with `NetworksReported`, or with `Lost` if that fails.
-    ReportNetworks(NetworkReport),
+    ReportNetworks(Box<NetworkReport>),
     /// Open the session again: a message of a stream is missing.
     Resync,
     /// End the session, because the leader's term is outdated; answer with `Lost`.
@@ -232,6 +232,11 @@ impl Agent {
     /// Returns the id of the session with a dispatcher, if there is one.
     pub fn session(&self) -> Option<SessionId> {
         self.session
+    }
+
+    /// True if the session belongs to a leader before that of `term`. One that has lost power cannot end it.
+    pub fn is_superseded(&self, term: u64) -> bool {
+        self.session.is_some() && self.term < term
     }
 
     /// Number of statuses that the dispatcher has not confirmed.
@@ -551,7 +556,7 @@ impl Agent {
         if self.session.is_some()
             && let Some(report) = self.networks.next_report(now)
         {
-            out.push(Effect::ReportNetworks(report));
+            out.push(Effect::ReportNetworks(Box::new(report)));
         }
     }
 

@@ -17,6 +17,7 @@ pub mod observed;
 pub mod reporter;
 pub mod writer;
 
+pub mod floating;
 pub mod networks;
 
 pub mod container;

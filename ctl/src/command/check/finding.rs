@@ -27,7 +27,7 @@ const LEAST_FREE: u64 = 1 << 30;
 const PLENTY_FREE: u64 = 10 << 30;
 
 /// Checks for which a user who is limited to stacks may read the facts.
-const FOR_STACKS: [&str; 4] = ["nodes", "managers", "domains", "services"];
+const FOR_STACKS: [&str; 5] = ["nodes", "managers", "addresses", "domains", "services"];
 
 /// Outcome of a check, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,7 +97,7 @@ pub(super) struct NodeFacts {
 
 impl NodeFacts {
     /// True if the node is ready, and has not been silent just now.
-    fn responds(&self) -> bool {
+    pub(super) fn responds(&self) -> bool {
         self.node.status.state == NodeState::Ready && !matches!(self.machine, Err(NoMachine::Silent(_)))
     }
 }
@@ -155,8 +155,9 @@ pub(super) fn all(cluster: &Cluster, others: Vec<Finding>) -> Vec<Finding> {
     all.sort_by_key(|finding| (!(has_root_cause && finding.check == "managers"), finding.result));
     if cluster.is_limited {
         all.retain(|finding| FOR_STACKS.contains(&finding.check));
-        for finding in
-            all.iter_mut().filter(|one| ["nodes", "managers"].contains(&one.check) && !one.remedy.is_empty())
+        for finding in all
+            .iter_mut()
+            .filter(|one| ["nodes", "managers", "addresses"].contains(&one.check) && !one.remedy.is_empty())
         {
             finding.remedy = "contact a cluster administrator".into();
         }

@@ -7,16 +7,17 @@ use futures::future::join_all;
 use swarm_proto::refusal::{NODE_REMOVED, Refusal};
 use swarm_proto::v1;
 use swarm_types::alert::Alerts;
+use swarm_types::network::floating;
 use swarm_types::node::{Node, NodeState};
 use swarm_types::time::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Code;
 
-use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, has_outage};
+use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, Verdict, has_outage};
 use super::{balancer, image, level, service};
 use crate::client::Client;
-use crate::command::{backup, domain, node};
+use crate::command::{address, backup, domain, node};
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 
@@ -149,13 +150,17 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         Err("needs a leader".into())
     };
     let services = Some(service::findings(services, alerts.as_ref().ok()));
+    let level = response.level.map_or(0, |level| level.level);
+    // The first address raises the feature level.
+    let addresses =
+        if level < floating::LEVEL { None } else { Some(addresses(&own, &nodes, has_leader).await) };
     let spec = cluster.spec.unwrap_or_default();
     let cluster = Cluster {
         closed: closed.unwrap_or_else(|| Err(LATE.to_owned())),
         nodes,
         has_leader,
         has_new_leader,
-        level: response.level.map_or(0, |level| level.level),
+        level,
         is_limited,
         networks,
         cert_life: Duration::from_millis(spec.cert_expiry_ms),
@@ -164,7 +169,21 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         alerts,
         place,
     };
-    Ok(Some((cluster, [balancers, levels, images, services].into_iter().flatten().flatten().collect())))
+    Ok(Some((
+        cluster,
+        [addresses, balancers, levels, images, services].into_iter().flatten().flatten().collect(),
+    )))
+}
+
+/// Reads the floating addresses last, because they move while a failed node is awaited.
+async fn addresses(own: &Client, nodes: &[NodeFacts], has_leader: bool) -> Vec<Finding> {
+    let found = match timeout(GRACE, address::list(own)).await {
+        Ok(Ok(entries)) => return super::address::findings(entries, nodes, has_leader),
+        Ok(Err(status)) => format!("cannot be read: {}", status.message()),
+        Err(_) => format!("cannot be read: {LATE}"),
+    };
+    let remedy = "swarmctl address ls".to_owned();
+    vec![Finding { check: "addresses", result: Verdict::Unknown, node: String::new(), found, remedy }]
 }
 
 fn leads(manager: Option<&v1::ManagerStatus>) -> bool {

@@ -7,6 +7,7 @@ use swarm_types::text::human;
 use swarm_types::time::Timestamp;
 
 use crate::client::Client;
+use crate::command::address;
 use crate::error::Outcome;
 use crate::output;
 use crate::output::listing::{Column, Format, Listing, Row};
@@ -31,6 +32,10 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     output::text(&listing(answer.domains, crate::system::now()).render(&args.format)?);
     if args.format.format.is_none() && !args.format.quiet {
         answer.kept.iter().for_each(|kept| output::line(&format!("\n{kept}")));
+        // On standard error, because scripts read the table.
+        for entry in address::list(client).await? {
+            output::note(&format!("Floating address {}", address::summary(&entry)));
+        }
     }
     Ok(())
 }

@@ -251,7 +251,15 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
         ));
     }
     for port in &spec.endpoint.ports {
-        if let Some(ip) = port.host_ip.filter(|ip| !view.nodes().any(|node| node.has_addr(*ip))) {
+        let floating = port.host_ip.filter(|ip| crate::address::all(view).any(|(addr, _)| addr == *ip));
+        if let Some(ip) = floating {
+            warnings.extend((port.mode == PublishMode::Host).then(|| {
+                format!(
+                    "tasks do not follow the floating address {ip}: publish port {} in ingress mode",
+                    port.published
+                )
+            }));
+        } else if let Some(ip) = port.host_ip.filter(|ip| !view.nodes().any(|node| node.has_addr(*ip))) {
             warnings
                 .push(format!("no node has the address {ip}, on which port {} is published", port.published));
         }

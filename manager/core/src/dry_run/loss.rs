@@ -1,4 +1,4 @@
-//! Loss: what the loss of a host would do to the quorum, the services and the volumes.
+//! Loss: what the loss of a host would do to the quorum, floating addresses, services and volumes.
 //!
 //! Reads:   nodes, services, tasks, volumes.
 //! Writes:  only a copy of the store, in which the node is down.
@@ -6,6 +6,7 @@
 //! Start:   [`effects`].
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub enum Subject {
     Service(String),
     /// The volume with this name.
     Volume(String),
+    /// This floating address.
+    Address(IpAddr),
 }
 
 /// Weight of an effect.
@@ -66,6 +69,10 @@ pub fn effects(
         after = Some(run.settle(may_continue).then(|| run.store.view())?);
     }
     let mut all = vec![(Subject::Managers, severity, text)];
+    for (addr, _) in crate::address::all(view).filter(|(_, address)| address.holder == lost.id) {
+        let (severity, text) = of_address(after.as_ref(), addr, &lost.id);
+        all.push((Subject::Address(addr), severity, text));
+    }
     let left = left_behind(view, &lost.id);
     for service in view.services().filter(|service| !service.spec.mode.is_job()) {
         let name = &service.spec.annotations.name;
@@ -93,6 +100,18 @@ fn of_managers(lost: &NodeId, managers: &BTreeMap<NodeId, bool>) -> (Severity, S
         ),
         () if 2 * left > managers.len() => (Severity::Harmless, format!("the quorum would hold: {figures}")),
         () => (Severity::Failure, format!("the quorum would be lost: {figures}")),
+    }
+}
+
+fn of_address(after: Option<&View>, addr: IpAddr, lost: &NodeId) -> (Severity, String) {
+    let Some(after) = after else {
+        return (Severity::Failure, "would be unreachable: it cannot move without a quorum".into());
+    };
+    match crate::address::all(after).find(|(one, address)| *one == addr && address.holder != *lost) {
+        Some((_, address)) => {
+            (Severity::Warning, format!("would move to {}", after.node_name(&address.holder)))
+        }
+        None => (Severity::Failure, "would be unreachable: no other node can hold it".into()),
     }
 }
 

@@ -6,8 +6,9 @@
 //! Start:   [`Step`], [`Steps::add_plan`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
-use swarm_types::id::{ServiceId, TaskId};
+use swarm_types::id::{NodeId, ServiceId, TaskId};
 use swarm_types::node::NodeState;
 use swarm_types::service::{Service, pre_deploy};
 use swarm_types::task::Task;
@@ -31,11 +32,11 @@ pub enum Action {
     Pause,
     /// An update is rolled back.
     RollBack,
-    /// The data of a volume arrives on a node.
+    /// The data of a volume, or a floating address, arrives on a node.
     Move,
     /// A backup replaces the data of a volume.
     Restore,
-    /// The move of a volume fails.
+    /// The move of a volume fails, or a floating address loses its last holder.
     GiveUp,
     /// A task or an update still waits at the end.
     Wait,
@@ -58,7 +59,7 @@ impl Action {
     }
 }
 
-/// An effect on a task, a service or a volume.
+/// An effect on a task, a service, a volume or a floating address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Step {
     /// Position in the order, from 1. Steps with the same number happen at the same time.
@@ -126,11 +127,27 @@ impl Steps {
                 self.tasks.insert(task.id, Some(*reason));
             } else if let Event::Updated { old: Object::Task(old), new: Object::Task(new) } = event {
                 steps.extend(self.of_change(old, new, *reason));
+            } else if let Event::Updated { old: Object::Cluster(old), new: Object::Cluster(new) } = event {
+                for (addr, address) in &new.addresses {
+                    let former = old.addresses.get(addr).filter(|old| old.holder != address.holder);
+                    steps.extend(
+                        former.map(|old| self.of_address(*addr, old.holder, address.holder, *reason)),
+                    );
+                }
             } else if let Some(Object::Service(service)) = event.now() {
                 steps.extend(of_update(service, *reason));
             }
         }
         self.add(steps);
+    }
+
+    fn of_address(&self, addr: IpAddr, from: NodeId, to: NodeId, reason: Reason) -> Step {
+        let origin =
+            if from.is_empty() { String::new() } else { format!(" of {}", self.before.node_name(&from)) };
+        let (action, rest) =
+            if to.is_empty() { (Action::GiveUp, "; no node can hold it") } else { (Action::Move, "") };
+        let step = Step::new(action, &addr.to_string(), format!("floating address{origin}: {reason}{rest}"));
+        Step { node: self.before.node_name(&to), ..step }
     }
 
     fn of_change(&mut self, old: &Task, new: &Task, reason: Reason) -> Option<Step> {

@@ -43,7 +43,7 @@ pub enum Input {
     /// An event of the session of a node's agent.
     Session(NodeId, SessionInput),
     /// An agent reports how its kernel applied the network configuration.
-    NetworkStatus(NodeId, SessionId, NetworkReport),
+    NetworkStatus(NodeId, SessionId, Box<NetworkReport>),
     /// An agent reports the states of its tasks.
     Statuses(NodeId, SessionId, Vec<(TaskId, TaskStatus)>),
 }

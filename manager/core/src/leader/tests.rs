@@ -237,7 +237,7 @@ impl Cluster {
     pub(super) fn agrees(&self, node: NodeId) -> Input {
         let agent = &self.agents[&node];
         let report = NetworkReport { applied: agent.networks.version, ..NetworkReport::default() };
-        Input::NetworkStatus(node, agent.session, report)
+        Input::NetworkStatus(node, agent.session, Box::new(report))
     }
 
     pub(super) fn register(&mut self, node: &str) -> SessionId {

@@ -5,6 +5,7 @@
 //! Never:   sends a message; warns of use alone: busy is not broken.
 //! Start:   [`Watcher::look`] for notifications, [`current()`] for lists.
 
+mod address;
 mod admin_certificate;
 mod backup;
 mod cause;

@@ -36,7 +36,8 @@ const LEADERS: [&str; 4] =
 
 /// Calls of these that any manager may answer from its own state, if the caller requests it ([`STALE_METADATA`]):
 /// without a quorum there is no leader.
-const FROM_ANYBODY: [&str; 13] = [
+const FROM_ANYBODY: [&str; 14] = [
+    "ListAddresses",
     "GetCluster",
     "ListNodes",
     "GetNode",

@@ -32,6 +32,7 @@ fn to_wire((subject, severity, text): Effect) -> v1::LossEffect {
         Subject::Managers => (loss_effect::Kind::Managers, String::new()),
         Subject::Service(name) => (loss_effect::Kind::Service, name),
         Subject::Volume(name) => (loss_effect::Kind::Volume, name),
+        Subject::Address(addr) => (loss_effect::Kind::Address, addr.to_string()),
     };
     let severity = match severity {
         Severity::Harmless => loss_effect::Severity::Harmless,

@@ -157,7 +157,7 @@ async fn call(
 
 /// Returns the name of the node with an address from the network.
 fn node_at<'a>(mut nodes: impl Iterator<Item = &'a Node>, addr: IpAddr) -> Option<String> {
-    let node = nodes.find(|node| !addr.is_loopback() && node.has_addr(addr))?;
+    let node = nodes.find(|node| !addr.is_loopback() && node.serves_addr(addr))?;
     Some(node.display_name().to_owned())
 }
 

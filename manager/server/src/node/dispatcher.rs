@@ -220,7 +220,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
             description: description.map(TryInto::try_into).transpose().map_err(malformed)?,
         };
         let report = limits::report(report).map_err(|e| too_large("description", &e))?;
-        self.shared.leader.send(Input::NetworkStatus(node, session, report));
+        self.shared.leader.send(Input::NetworkStatus(node, session, Box::new(report)));
         Ok(Response::new(v1::UpdateNetworkStatusResponse {}))
     }
 

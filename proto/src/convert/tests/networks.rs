@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use swarm_types::domain::acme::DomainCertificates;
 use swarm_types::network::endpoint::{Balance, EndpointMode};
+use swarm_types::network::floating::{FloatingAddress, FloatingPart, FloatingRole, FloatingSpec};
 use swarm_types::network::set::{NetworkChange, NetworkPart, Peer, SelfPart, ServiceEndpoint, TaskEndpoint};
 use swarm_types::network::{Network, NetworkDriver, NetworkSpec, Subnet};
+use swarm_types::task::placement::Constraint;
 use swarm_types::time::Timestamp;
 
 use super::samples::{full_listeners, full_places, full_ports, full_subnet};
@@ -46,10 +48,32 @@ pub(super) fn full_network() -> Network {
     }
 }
 
+pub(super) fn full_address() -> FloatingAddress {
+    FloatingAddress {
+        spec: FloatingSpec {
+            constraints: vec![Constraint::parse("node.role==worker").unwrap()],
+            hook: "/h".into(),
+        },
+        holder: "a".into(),
+        generation: 3,
+        since: Timestamp(1),
+        routed_to: "b".into(),
+        routed_generation: 2,
+        hook_error: "failed".into(),
+    }
+}
+
+fn floating_parts() -> impl Iterator<Item = (std::net::IpAddr, FloatingPart)> {
+    let part = |role| FloatingPart { role, is_routed: true, lifetime: std::time::Duration::from_secs(9) };
+    let parts = [FloatingRole::Standby, FloatingRole::Holder(4), FloatingRole::Former].map(part);
+    (1..).map(|host| [192, 0, 2, host].into()).zip(parts)
+}
+
 /// One change of each kind, none with a default value.
 pub(super) fn network_changes() -> Vec<NetworkChange> {
     let entry = vec!["10.255.0.3".parse().unwrap(), "fd01::3".parse().unwrap()];
     let own = SelfPart {
+        floating: floating_parts().collect(),
         node: "n".into(),
         index: 3,
         addr: Some("192.0.2.1".parse().unwrap()),

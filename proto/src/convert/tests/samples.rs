@@ -15,6 +15,7 @@ use swarm_types::meta::Annotations;
 use swarm_types::network::endpoint::{
     Balance, Endpoint, EndpointMode, EndpointSpec, Listener, Port, Protocol, PublishMode,
 };
+use swarm_types::network::floating::FloatingStatus;
 use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, SubnetSpec};
 use swarm_types::node::{
@@ -457,6 +458,10 @@ pub(super) fn full_places() -> StandalonePlaces {
     [("c".into(), place("")), ("d".into(), place("because"))].into()
 }
 
+fn full_floating_status() -> FloatingStatus {
+    FloatingStatus { is_held: true, is_releasing: true, obstacle: "down".into(), conflict: "mac".into() }
+}
+
 pub(super) fn full_listeners() -> BTreeSet<Listener> {
     [Listener { protocol: Protocol::Udp, port: 53, addr: "192.0.2.2".parse().unwrap() }].into()
 }
@@ -504,6 +509,7 @@ pub(super) fn full_node() -> Node {
         .into(),
         host_addrs: vec!["192.0.2.1".parse().unwrap(), "2001:db8::1".parse().unwrap()],
         listeners: full_listeners(),
+        floating: [([192, 0, 2, 50].into(), full_floating_status())].into(),
     };
     node
 }

@@ -56,6 +56,8 @@ pub fn service_of(command: &Command) -> Option<&str> {
         Command::Create(spec) => Some(&spec.annotations.name),
         Command::Update { name, .. } | Command::Rollback(name) | Command::Remove(name) => Some(name),
         Command::Rebalance
+        | Command::AddAddress(_)
+        | Command::RemoveAddress
         | Command::CreateNetwork(_)
         | Command::RemoveNetwork(_)
         | Command::CreateSecret(_)

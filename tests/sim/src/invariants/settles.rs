@@ -62,6 +62,7 @@ pub fn check(sim: &Sim) -> Result<(), String> {
         has_result(view, service)?;
     }
     super::told_the_truth::check(sim)?;
+    super::one_holder_per_address::check(sim)?;
     (0..sim.hosts.len()).try_for_each(|host| node(sim, host, &restless))
 }
 

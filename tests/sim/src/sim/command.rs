@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_manager_core::address;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::cluster::Joining;
 use swarm_manager_core::control::{self, Denied, resolve};
@@ -12,9 +13,12 @@ use swarm_manager_core::store::Draft;
 use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::id::NodeId;
 use swarm_types::network::NetworkSpec;
+use swarm_types::network::floating::FloatingSpec;
 use swarm_types::node::{Availability, ManagerMembership, NodeSpec, Role};
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::TaskSpec;
+
+use super::floating::ADDRESS;
 
 /// Change that a user, or the leader's driver, wants written.
 #[derive(Debug, Clone)]
@@ -29,6 +33,9 @@ pub enum Command {
     Remove(String),
     /// Rebalances all services once.
     Rebalance,
+    /// Adds the floating address, or replaces its settings.
+    AddAddress(FloatingSpec),
+    RemoveAddress,
     CreateNetwork(NetworkSpec),
     RemoveNetwork(String),
     CreateSecret(DataSpec),
@@ -108,6 +115,8 @@ impl Command {
                 control::service::remove(draft, &id)
             }
             Command::Rebalance => rebalance::control::request(draft, &[]).map(|_| ()),
+            Command::AddAddress(spec) => address::control::add(draft, ADDRESS, spec),
+            Command::RemoveAddress => address::control::remove(draft, ADDRESS),
             Command::CreateNetwork(spec) => control::network::create(draft, spec.clone(), ctx).map(|_| ()),
             Command::RemoveNetwork(name) => {
                 let id = resolve::network(draft, name)?.id;

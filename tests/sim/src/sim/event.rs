@@ -67,6 +67,8 @@ pub enum What {
     Idea,
     /// Leases are renewed or end, and leaders look at standby copies.
     LeaseTick,
+    /// Nodes add, announce and remove the floating address.
+    AddressTick,
 }
 
 /// Answer that an agent waits for.

@@ -136,7 +136,9 @@ impl Sim {
         state.has_power = true;
         state.up = true;
         (state.paused, state.asleep) = (false, false);
-        state.worker.description.network.site = vec![own_addr(host)];
+        state.worker.description.network.site = vec![own_addr(host), super::floating::own_addr(host)];
+        state.worker.description.network.floating.clear();
+        state.worker.floating.restart();
         state.worker.description.is_shutting_down = false;
         state.backlog.clear();
         state.life += 1;

@@ -39,7 +39,7 @@ impl Sim {
         let current = self.session_is_current(host, from, conn, session);
         if current {
             let node = self.hosts[from].node;
-            self.leader_in(host, LeaderInput::NetworkStatus(node, session, report));
+            self.leader_in(host, LeaderInput::NetworkStatus(node, session, Box::new(report)));
         }
         current
     }

@@ -45,6 +45,8 @@ pub struct Outcome {
     pub waits_for_volume: u64,
     /// Number of tasks that rebalancing has moved.
     pub moved: u64,
+    /// Number of times that the floating address was announced by another host.
+    pub takeovers: u64,
 }
 
 /// Runs a seed. Records the trace as text if `is_told`.
@@ -71,6 +73,7 @@ pub fn run(seed: u64, is_told: bool) -> Outcome {
         with_secrets: sim.with_secrets,
         waits_for_volume: sim.waits_for_volume,
         moved: sim.invariants.moves.moved,
+        takeovers: sim.subnet.takeovers,
     }
 }
 

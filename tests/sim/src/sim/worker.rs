@@ -81,6 +81,7 @@ pub struct Worker {
     pub(crate) networks: Option<Arc<NetworkSet>>,
     pub managers: Managers,
     pub containers: Containers,
+    pub floating: super::floating::Interface,
     pub running: Option<Running>,
     /// Description of the machine.
     pub description: NodeDescription,
@@ -90,6 +91,7 @@ impl Worker {
     /// The host loses power.
     pub fn power_loss(&mut self, dice: &mut IdSource) {
         self.containers.power_loss();
+        self.floating = super::floating::Interface::default();
         if dice.below(2) == 0 {
             self.journal.clone_from(&self.synced);
         }
@@ -262,6 +264,18 @@ impl Sim {
         self.after(after, What::Dial { host, life, conn: id });
     }
 
+    /// The agent of a manager leaves its session for a newer leader.
+    pub(super) fn follow_election(&mut self, host: Host) {
+        let Some((term, Some(leader))) = self.running(host).map(|r| (r.core.term(), r.core.leader())) else {
+            return;
+        };
+        if self.working(host).is_some_and(|r| !r.leaving && r.agent.is_superseded(term)) {
+            let leader = self.host_of(leader);
+            self.hosts[host].worker.managers.named(leader);
+            self.lost(host, LostReason::Redirected);
+        }
+    }
+
     /// The agent dials.
     pub fn dial(&mut self, host: Host, conn: u64) {
         let life = self.hosts[host].life;
@@ -391,8 +405,7 @@ impl Sim {
         );
     }
 
-    fn report_networks(&mut self, host: Host, report: NetworkReport) {
-        let report = Box::new(report);
+    fn report_networks(&mut self, host: Host, report: Box<NetworkReport>) {
         self.call(host, |conn, session, n| Body::ReportNetworks { conn, session, n, report });
     }
 

@@ -44,6 +44,12 @@ impl Sim {
         if self.dice.below(5) == 0 {
             self.want(Command::Rebalance);
         }
+        match self.dice.below(40) {
+            0 => drop(self.want(Command::RemoveAddress)),
+            1 => self.add_address(&["node.role==worker"]),
+            2..=5 => self.add_address(&[]),
+            _ => {}
+        }
         match self.dice.below(10) {
             0 | 1 => return self.idea_about_a_node(),
             2 => return self.idea_about_a_network(),

@@ -1,6 +1,7 @@
 //! Tests that run the simulator.
 
 mod data;
+mod floating;
 mod pre_deploy;
 mod rebalance;
 mod scenarios;

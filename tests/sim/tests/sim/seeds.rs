@@ -21,7 +21,7 @@ fn nothing_breaks_on_any_seed() {
     // All runs together must reach these states, which no single run has to: otherwise the faults miss their
     // target.
     let (resyncs, joined) = (AtomicU64::new(0), AtomicU64::new(0));
-    let (with_secrets, moved) = (AtomicU64::new(0), AtomicU64::new(0));
+    let (with_secrets, moved, takeovers) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(2, std::num::NonZero::get) {
             scope.spawn(|| {
@@ -35,6 +35,7 @@ fn nothing_breaks_on_any_seed() {
                     joined.fetch_add(outcome.joined as u64, Ordering::Relaxed);
                     with_secrets.fetch_add(outcome.with_secrets, Ordering::Relaxed);
                     moved.fetch_add(outcome.moved, Ordering::Relaxed);
+                    takeovers.fetch_add(outcome.takeovers, Ordering::Relaxed);
                     if outcome.broken.is_some() {
                         broken.lock().unwrap().push(outcome.to_string());
                     }
@@ -49,6 +50,7 @@ fn nothing_breaks_on_any_seed() {
         assert!(joined.into_inner() > seeds / 10, "no machine joined");
         assert!(with_secrets.into_inner() > seeds, "hardly a task had a secret");
         assert!(moved.into_inner() > 0, "no task was rebalanced");
+        assert!(takeovers.into_inner() > seeds * 2, "the floating address hardly moved");
     }
 }
 

@@ -132,7 +132,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn report_networks(&mut self, report: NetworkReport) {
+    pub(super) fn report_networks(&mut self, report: Box<NetworkReport>) {
         for problem in &report.problems {
             debug!(subject = problem.subject, problem = problem.text, "network problem");
         }

@@ -44,6 +44,10 @@ pub trait NetworkService: Send + Sync {
     fn host_problems(&self) -> BoxFuture<'_, Vec<NetworkProblem>> {
         Box::pin(std::future::ready(Vec::new()))
     }
+    /// Returns the MAC address of another machine in this node's subnet that has an address.
+    fn probe_address(&self, _: IpAddr) -> BoxFuture<'_, Result<Option<String>, ExecError>> {
+        Box::pin(std::future::ready(Err(no_networks())))
+    }
     /// Sets the host's address for network traffic between nodes (`--data-path-addr`); `None`: the address
     /// that managers see. Called before the node registers.
     fn set_data_addr(&self, _addr: Option<IpAddr>) {}

@@ -12,6 +12,17 @@ pub(super) async fn served(networks: &dyn NetworkService) -> Result<v1::ListServ
     Ok(v1::ListServedDomainsResponse { domains: domains.iter().map(Into::into).collect() })
 }
 
+/// Checks whether another machine has an address.
+pub(super) async fn probe(
+    networks: &dyn NetworkService,
+    address: &str,
+) -> Result<v1::ProbeAddressResponse, Status> {
+    let addr = swarm_types::network::floating::parse(address).map_err(Status::invalid_argument)?;
+    Ok(v1::ProbeAddressResponse {
+        mac: networks.probe_address(addr).await.map_err(status)?.unwrap_or_default(),
+    })
+}
+
 /// Returns the differences and problems of one network, or of all if the id is empty.
 pub(super) async fn check(
     networks: &dyn NetworkService,

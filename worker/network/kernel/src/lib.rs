@@ -13,6 +13,7 @@ mod describe;
 mod docker_user;
 mod engine;
 mod feature;
+pub mod floating;
 mod kernel;
 mod link;
 mod links;

@@ -33,6 +33,7 @@ pub(crate) struct Device {
     pub(crate) index: u32,
     pub(crate) name: String,
     pub(crate) is_up: bool,
+    pub(crate) has_carrier: bool,
     pub(crate) mac: Option<Mac>,
     pub(crate) mtu: u32,
     /// Kind, such as `veth` or `vxlan`. Empty for hardware.
@@ -86,6 +87,7 @@ pub(crate) fn read(body: &[u8]) -> Option<Device> {
     let mut device = Device {
         index: netlink::u32_at(body, 4)?,
         is_up: netlink::u32_at(body, 8)? & UP != 0,
+        has_carrier: netlink::u32_at(body, 8)? & libc::IFF_LOWER_UP.cast_unsigned() != 0,
         ..Default::default()
     };
     for (kind, value) in attributes_after(body, HEAD) {

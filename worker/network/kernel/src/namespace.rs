@@ -142,7 +142,7 @@ pub fn addresses(namespace: &Path) -> io::Result<Vec<(String, IpNet)>> {
     thread.join().unwrap_or_else(|_| Err(io::Error::other("the inspection thread panicked")))
 }
 
-fn subnet(found: InterfaceAddress) -> Option<(String, IpNet)> {
+pub(crate) fn subnet(found: InterfaceAddress) -> Option<(String, IpNet)> {
     let ip = |addr: SockaddrStorage| {
         let v4 = addr.as_sockaddr_in().map(|addr| IpAddr::V4(addr.ip()));
         v4.or_else(|| addr.as_sockaddr_in6().map(|addr| IpAddr::V6(addr.ip())))

@@ -45,7 +45,7 @@ pub(crate) fn addr(value: &[u8]) -> Option<IpAddr> {
     v4.map(IpAddr::from).or(v6.map(IpAddr::from)).ok()
 }
 
-fn family(addr: IpAddr) -> u8 {
+pub(crate) fn family(addr: IpAddr) -> u8 {
     if addr.is_ipv4() { V4 } else { V6 }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn packet(from: SocketAddr, to: SocketAddr, flags: u8) -> Vec<u8> {
 }
 
 /// Returns the Internet checksum (RFC 1071) of an even number of bytes.
-fn checksum<'a>(bytes: impl Iterator<Item = &'a u8>) -> u16 {
+pub(crate) fn checksum<'a>(bytes: impl Iterator<Item = &'a u8>) -> u16 {
     let weigh = |(n, byte): (usize, &u8)| u32::from(*byte) << if n % 2 == 0 { 8 } else { 0 };
     let mut sum: u32 = bytes.enumerate().map(weigh).sum();
     while sum > 0xffff {

@@ -35,11 +35,11 @@ pub(crate) fn attach_filter(socket: BorrowedFd<'_>, program: &mut [libc::sock_fi
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Binds a packet socket to the frames of all protocols on the device with this index.
-pub(crate) fn bind_to_frames(socket: BorrowedFd<'_>, device: u32) -> io::Result<()> {
+/// Binds a packet socket to the frames of a protocol (`ETH_P_…`) on the device with this index.
+pub(crate) fn bind_to_frames(socket: BorrowedFd<'_>, device: u32, protocol: libc::c_int) -> io::Result<()> {
     let addr = libc::sockaddr_ll {
         sll_family: u16::try_from(libc::AF_PACKET).map_err(io::Error::other)?,
-        sll_protocol: u16::try_from(libc::ETH_P_ALL).map_err(io::Error::other)?.to_be(),
+        sll_protocol: u16::try_from(protocol).map_err(io::Error::other)?.to_be(),
         sll_ifindex: i32::try_from(device).map_err(io::Error::other)?,
         sll_hatype: 0,
         sll_pkttype: 0,

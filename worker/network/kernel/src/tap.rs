@@ -48,7 +48,7 @@ impl Tap {
         setsockopt(&socket, sockopt::RcvBuf, &BUFFER)?;
         let ignored = BTreeSet::new();
         sys::attach_filter(socket.as_fd(), &mut filter(own, &ignored))?;
-        sys::bind_to_frames(socket.as_fd(), device)?;
+        sys::bind_to_frames(socket.as_fd(), device, libc::ETH_P_ALL)?;
         Ok(Tap { socket, vni, own, ignored })
     }
 

@@ -40,6 +40,7 @@ use connections::ConnectionResets;
 
 use crate::config::Configs;
 use crate::facts;
+use crate::floating::FloatingAddresses;
 use crate::https::{self, CertificateEnds, Https};
 use crate::keys::Keys;
 use crate::mtu_probe::MtuProbe;
@@ -87,6 +88,7 @@ pub(crate) struct Engine {
     names: Resolver,
     holds: PortReservations,
     https: Https,
+    floating: FloatingAddresses,
     facts: Facts,
     ipv6_seen_at: Instant,
     wires: MtuProbe,
@@ -146,6 +148,7 @@ impl Engine {
         Kept { records, standalone, configs, own, ids }: Kept,
         keys: Keys,
         names: NameSettings,
+        floating: FloatingAddresses,
         (tasks_out, set_out, status, certificates): Watched,
     ) -> Self {
         let tasks = Arc::clone(&tasks_out.borrow());
@@ -162,6 +165,7 @@ impl Engine {
             names: Resolver::new(names, settings.run_dir.join("names"), settings.shim.clone()),
             holds: PortReservations::open(settings.state_dir.join("ports")),
             https: Https::new(settings, certificates),
+            floating,
             facts: Facts::default(),
             ipv6_seen_at: Instant::now(),
             wires: MtuProbe::open(settings.state_dir.join("width")),
@@ -230,6 +234,7 @@ impl Engine {
                     self.look_at_listeners().await;
                 }
                 Ok(()) = problems.changed() => {}
+                Ok(()) = self.floating.statuses.changed() => {}
                 Ok(()) = repairs.changed(), if self.has_set => {
                     // The repair may have replaced namespaces, and the sockets in them are gone.
                     self.reachability.update(&self.received_set, &self.plan);
@@ -259,6 +264,7 @@ impl Engine {
             }
             Command::Apply(set, done) => {
                 self.has_set = true;
+                self.floating.set_roles(&set);
                 self.take_set(set);
                 waiting.push(Waiting::Applied(done));
             }

@@ -15,6 +15,7 @@ mod engine;
 
 mod config;
 mod facts;
+mod floating;
 mod http_log;
 mod https;
 mod keys;
@@ -32,6 +33,7 @@ mod sys;
 mod tunnel;
 mod unit_order;
 
+pub use swarm_worker_network_kernel::floating::own_interface_addresses;
 pub use swarm_worker_network_kernel::missing_features;
 
 pub use plane::{DataPlane, OpenError};

@@ -33,6 +33,7 @@ use tokio::task::JoinSet;
 
 use crate::config::Configs;
 use crate::engine::{Command, Engine, Kept, OwnCommand};
+use crate::floating::{self, FloatingAddresses};
 use crate::https::CertificateEnds;
 use crate::keys::{Keys, seed};
 use crate::node_networks::OwnNetworks;
@@ -55,6 +56,8 @@ pub enum OpenError {
     Folder(PathBuf, #[source] io::Error),
     #[error("load or generate the tunnel key")]
     Keys(#[source] io::Error),
+    #[error("start the thread for floating addresses")]
+    Floating(#[source] io::Error),
     #[error(transparent)]
     Kernel(#[from] KernelError),
 }
@@ -110,8 +113,16 @@ impl DataPlane {
         let watched = (tasks.subscribe(), set.subscribe(), Arc::clone(&status));
         let kept = Kept { records, standalone, configs, own, ids };
         let names = NameSettings { resolv_conf: settings.resolv_conf.clone(), ..NameSettings::default() };
-        let engine =
-            Engine::new(&settings, Arc::clone(&kernel), kept, keys, names, (tasks, set, status, ends));
+        let floating = FloatingAddresses::start().map_err(OpenError::Floating)?;
+        let engine = Engine::new(
+            &settings,
+            Arc::clone(&kernel),
+            kept,
+            keys,
+            names,
+            floating,
+            (tasks, set, status, ends),
+        );
         let mut running = JoinSet::new();
         running.spawn(engine.run(orders));
         let (tasks, set, status) = watched;
@@ -182,6 +193,13 @@ impl NetworkService for DataPlane {
     fn host_problems(&self) -> BoxFuture<'_, Vec<NetworkProblem>> {
         let own = self.status.borrow().description.host_addrs.first().copied();
         Box::pin(async move { Vec::from_iter(crate::unit_order::problem(own).await) })
+    }
+
+    fn probe_address(&self, addr: IpAddr) -> BoxFuture<'_, Result<Option<String>, ExecError>> {
+        Box::pin(async move {
+            let probed = tokio::task::spawn_blocking(move || floating::probe(addr)).await;
+            probed.map_err(io::Error::other).flatten().map_err(|e| ExecError::Fatal(e.to_string()))
+        })
     }
 
     fn status(&self) -> watch::Receiver<NetworkStatus> {

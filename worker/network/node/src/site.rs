@@ -7,6 +7,7 @@ use std::path::Path;
 use ipnet::IpNet;
 use nix::ifaddrs::InterfaceAddress;
 use swarm_types::network::site::{SiteKind, SitePrefix};
+use swarm_worker_network_kernel::floating::own_interface_addresses;
 
 use crate::facts::ip;
 
@@ -69,7 +70,7 @@ fn is_somewhere(addr: IpAddr) -> bool {
 /// Returns `addr`, if the host has it, and the other addresses of its device that are unique for other hosts.
 /// Private addresses of another subnet are left out: elsewhere they may belong to another host.
 pub(crate) fn beside(addr: IpAddr) -> Vec<IpAddr> {
-    let all: Vec<_> = nix::ifaddrs::getifaddrs().into_iter().flatten().collect();
+    let all = own_interface_addresses().unwrap_or_default();
     let has = |one: &&InterfaceAddress| one.address.as_ref().and_then(ip) == Some(addr);
     let Some(own) = all.iter().find(has) else { return Vec::new() };
     let there = all.iter().filter(|one| one.interface_name == own.interface_name);
@@ -98,7 +99,7 @@ fn is_shared(addr: Ipv4Addr) -> bool {
 }
 
 fn addresses() -> Vec<IpNet> {
-    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    let all = own_interface_addresses().into_iter().flatten();
     all.filter(|one| !one.interface_name.starts_with(OURS)).filter_map(|one| connected(&one)).collect()
 }
 

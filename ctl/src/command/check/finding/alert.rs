@@ -51,6 +51,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             | AlertKind::NodeDown
             | AlertKind::DaemonSilent
             | AlertKind::NetworkProblem
+            | AlertKind::FloatingAddress
             | AlertKind::ClusterBackup
             | AlertKind::CertificateEnds => return None,
         };

@@ -105,7 +105,7 @@ impl PortPath {
                 opened(task, number, protocol).is_some() && entry.is_none_or(|entry| task.node == entry)
             });
         }
-        let open = |node: &&Node| port.host_ip.is_none_or(|ip| node.has_addr(ip));
+        let open = |node: &&Node| port.host_ip.is_none_or(|ip| node.serves_addr(ip));
         let is_entry = |node: &&Node| match port.mode {
             _ if entry.is_some() => entry == Some(node.id),
             PublishMode::Ingress => true,

@@ -75,6 +75,7 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
+        | AlertKind::FloatingAddress
         | AlertKind::ServerErrors => 0,
         AlertKind::ManagerAway
         | AlertKind::OutOfMemory
@@ -143,6 +144,7 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
+        | AlertKind::FloatingAddress
         | AlertKind::ServerErrors => Vec::new(),
     }
 }

@@ -17,7 +17,8 @@ use crate::monitoring::verdict::judge;
 use crate::monitoring::why::Query;
 
 /// Kinds, other than those of verdicts, whose condition needs no call to a node and no earlier measurement.
-const INSTANT: [AlertKind; 7] = [
+const INSTANT: [AlertKind; 8] = [
+    AlertKind::FloatingAddress,
     AlertKind::NodeDown,
     AlertKind::DaemonSilent,
     AlertKind::ManagerAway,

@@ -43,6 +43,7 @@ pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Time
     let mut found = Found::new();
     found.extend(volume_backup::conditions(view, now));
     found.extend(super::standby::conditions(view, measured, now));
+    found.extend(super::address::conditions(view));
     found.extend(backup::condition(measured));
     found.extend(super::control_loop::condition(view, measured));
     found.extend(super::admin_certificate::conditions(view, now));
@@ -145,6 +146,7 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
         | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
+        | AlertKind::FloatingAddress
         | AlertKind::OutOfMemory
         | AlertKind::UpdateFailed
         | AlertKind::ServerErrors => true,

@@ -100,6 +100,12 @@ pub(super) fn cluster(cluster: &Cluster, view: &View, is_by_user: bool) -> Field
         fields.show("authority.mail", &account.mail);
         fields.hide("authority.dns-hook", &account.dns_hook);
     }
+    fields.list("addresses", cluster.addresses.keys());
+    for (addr, address) in &cluster.addresses {
+        fields.list(&format!("addresses.{addr}.constraints"), address.spec.constraints.iter());
+        fields.show(format!("addresses.{addr}.hook"), &address.spec.hook);
+        fields.show(format!("addresses.{addr}.holder"), view.node_name(&address.holder));
+    }
     for (key, value) in &cluster.middlewares.0 {
         fields.hide(key.as_str(), value);
     }

@@ -107,12 +107,16 @@ pub fn network(sent: &NetworkDescription) -> Bytes {
         configs,
         host_addrs,
         listeners,
+        floating,
     } = sent;
+    let statuses = floating.values().flat_map(|status| [&status.obstacle, &status.conflict]);
     Ok(texts("network.keys", keys, TEXTS)?
         + name("network.encryption", encryption)?
         + items("network.site", site.len(), ITEMS)?
         + items("network.host_addrs", host_addrs.len(), ITEMS)?
         + items("network.listeners", listeners.len(), ITEMS)?
+        + items("network.floating", floating.len(), ITEMS)?
+        + texts("network.floating", statuses, TEXTS)?
         + bytes("network.standalone", standalone.iter().map(standalone_size).sum(), STANDALONE)?
         + bytes("network.configs", configs.iter().map(|(name, c)| name.len() + config(c)).sum(), TEXTS)?)
 }

@@ -312,6 +312,7 @@ impl Networks {
             keys: self.keys.get(id).map(|keys| keys.confirmed.clone()).unwrap_or_default(),
             standalone: node.standalone.clone(),
             trusted_proxies: cluster.spec.trusted_proxies.clone(),
+            floating: crate::address::for_node(cluster, id),
         })
     }
 

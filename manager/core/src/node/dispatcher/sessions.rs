@@ -12,6 +12,7 @@
 //! gets no tasks and keeps its current ones, for as long as the cluster's settings allow.
 
 mod awake;
+mod holder;
 mod host;
 mod overload;
 mod record;
@@ -109,6 +110,8 @@ pub struct Sessions {
     /// Silent nodes whose host has joined as another node, and the time when this was detected: from then on only
     /// answers through their tunnel count.
     replaced: BTreeMap<NodeId, Timestamp>,
+    /// Nodes that hold a floating address and are not Down.
+    holders: BTreeMap<NodeId, holder::Watch>,
     /// True if hosts must be probed.
     probes_due: bool,
     /// Nodes that are Down here, but not yet in the store.
@@ -290,6 +293,7 @@ impl ControlLoop for Sessions {
             hosts: BTreeMap::new(),
             silent_since: BTreeMap::new(),
             replaced: BTreeMap::new(),
+            holders: BTreeMap::new(),
             probes_due: false,
             gone: BTreeMap::new(),
             queue: BTreeSet::new(),

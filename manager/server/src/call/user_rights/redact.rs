@@ -261,7 +261,7 @@ mod tests {
     /// Calls of viewers whose responses have no spec of a service, container or volume, and no command line.
     const WITHOUT_SETTINGS: &str = "GetRootCertificate JoinCluster RenewAdminCertificate ListImages Logs GetCluster \
         ListNodes GetNode GetBalance ListNetworks ListAlerts GetReasons ListMiddlewares CheckNetworks CheckDomain \
-        ListVerdicts PreviewNodeLoss \
+        ListVerdicts PreviewNodeLoss ListAddresses \
         PreviewNodeLeave GetBackupTarget ListVolumeBackups ListVolumeSnapshots Info ListOwnImages ListChangedFiles ReadLog \
         ReadLogs ReadRequests GetUsage GetUsageHistory GetImage GetDiskUsage GetMachineState CheckOwnNetworks WaitContainer";
 

@@ -200,7 +200,7 @@ impl Scope {
 
     fn has_effect(&self, effect: &v1::LossEffect) -> bool {
         match effect.kind() {
-            v1::loss_effect::Kind::Managers => true,
+            v1::loss_effect::Kind::Managers | v1::loss_effect::Kind::Address => true,
             v1::loss_effect::Kind::Service => self.sees(Kind::Service, &effect.name),
             v1::loss_effect::Kind::Volume => self.sees(Kind::Volume, &effect.name),
         }

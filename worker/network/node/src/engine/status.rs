@@ -41,7 +41,7 @@ impl Engine {
     }
 
     /// Publishes the current problems and this node's network description, if they have changed.
-    pub(super) fn publish(&self) {
+    pub(super) fn publish(&mut self) {
         let mut problems = self.planned.clone();
         problems.extend(self.broken.clone());
         problems.extend(self.missed());
@@ -52,6 +52,7 @@ impl Engine {
         problems.extend(self.reachability.problems(&self.set));
         problems.sort();
         problems.dedup();
+        self.floating.set_problems(&problems);
         let description = NetworkDescription {
             keys: self.tunnel.keys.published(),
             tunnel_port: self.tunnel.port(),
@@ -62,6 +63,7 @@ impl Engine {
             standalone: self.standalone.requests(),
             configs: self.configs.all().clone(),
             host_addrs: self.host_addrs.clone(),
+            floating: self.floating.statuses.borrow().clone(),
             listeners: self.holds.listeners().into_iter().filter(|l| !l.addr.is_loopback()).collect(),
         };
         let now = NetworkStatus { problems, description };

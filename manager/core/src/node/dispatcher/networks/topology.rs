@@ -57,6 +57,7 @@ struct Dirty {
     nodes: BTreeSet<NodeId>,
     /// Entries of [`Topology::superseded`] that may have changed.
     superseded: BTreeSet<ServiceId>,
+    addresses: bool,
 }
 
 /// Changes found by a refresh.
@@ -99,6 +100,9 @@ impl Topology {
                 let is_same = |old: &Cluster| old.spec == cluster.spec && old.key_epoch == cluster.key_epoch;
                 if !matches!(event.before(), Some(Object::Cluster(old)) if is_same(old)) {
                     self.dirty.nodes.extend(self.nodes.keys());
+                }
+                if let Some(Object::Cluster(old)) = event.before() {
+                    self.dirty.addresses |= old.addresses != cluster.addresses;
                 }
             }
             Object::Network(network) => drop(self.dirty.networks.insert(network.id)),
@@ -162,7 +166,7 @@ impl Topology {
             self.refresh_node(view, id, &mut dirty.tasks, &mut delta);
         }
         let mtu = self.mtus.values().min().copied().unwrap_or(0);
-        delta.settings = std::mem::replace(&mut self.mtu, mtu) != mtu;
+        delta.settings = std::mem::replace(&mut self.mtu, mtu) != mtu || dirty.addresses;
         for id in &std::mem::take(&mut dirty.networks) {
             self.refresh_network(view, id, &mut dirty, &mut delta);
         }

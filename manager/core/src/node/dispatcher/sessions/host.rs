@@ -66,13 +66,18 @@ impl Sessions {
                 // If the host only has a new address, its tunnel will have answered by then.
                 self.queue.insert((self.now.plus(self.period * 2), node));
             }
-            let mut at = HostAddrs::of(stored)?;
-            if self.replaced.contains_key(&node) {
-                at.direct = None;
-            }
-            Some((node, at))
+            Some((node, self.probe_addrs(stored)?))
         };
-        silent.into_iter().filter_map(probe).filter(|(_, at)| *at != HostAddrs::default()).collect()
+        silent.into_iter().filter_map(probe).collect()
+    }
+
+    /// Returns the addresses at which only the host of this node responds.
+    pub(super) fn probe_addrs(&self, node: &Node) -> Option<HostAddrs> {
+        let mut at = HostAddrs::of(node)?;
+        if self.replaced.contains_key(&node.id) {
+            at.direct = None;
+        }
+        (at != HostAddrs::default()).then_some(at)
     }
 
     /// Records that the host of a node answered the probe sent at `sent_at`.

@@ -56,6 +56,7 @@ impl Sessions {
             // other.
             return;
         }
+        self.holders.insert(former, super::holder::Watch::overdue(now));
         // Only the daemon may have failed. Its host is first probed at `watch`, and needs time to answer.
         let sooner = sooner.max(self.watch.plus(self.period / 2));
         if let Some(until) = self.awaited.get_mut(&former).filter(|until| **until > sooner) {
