@@ -6,7 +6,7 @@ use swarm_worker_agent::{Agent, Dialer, Handle as AgentHandle, Settings as Agent
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::{Machine, MemberError};
+use super::{Machine, Member, MemberError};
 use crate::entropy;
 use crate::state_dir::NodeRecord;
 
@@ -32,6 +32,16 @@ pub(crate) fn start_agent(
     // The task belongs to `Member`, which waits for it.
     let task = machine.agent_runtime.spawn(async move { agent.run(stop).await });
     Ok((handle, task))
+}
+
+impl Member {
+    /// Passes the leader that this manager knows to its agent.
+    pub(crate) fn follow_election(&self) {
+        let Some(status) = self.manager.as_ref().map(|role| role.manager.raft().status()) else { return };
+        if let Some(leader) = status.leader {
+            self.agent.follow_election(status.term, leader.address);
+        }
+    }
 }
 
 pub(crate) fn ended(agent: Result<(), tokio::task::JoinError>) {

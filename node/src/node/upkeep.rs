@@ -159,6 +159,7 @@ impl Node {
             return self.try_again(&mut phase).await;
         }
         let Phase::Member(active) = &mut *phase else { return Ok(()) };
+        active.follow_election();
         let is_removed = active.agent.status().borrow().removed;
         if let Some(role) = active.manager.as_ref().filter(|_| is_removed) {
             role.manager.set_removed();

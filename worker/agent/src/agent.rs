@@ -56,12 +56,16 @@ pub struct Agent {
     pub(crate) leave: CancellationToken,
     pub(crate) host_shutdown: watch::Sender<HostShutdown>,
     pub(crate) named_leader: NamedLeader,
+    pub(crate) elected: Elected,
     pub(crate) extension: watch::Sender<Extension>,
     pub(crate) layers: LayerApi,
 }
 
 /// Address of a leader that the daemon has learned from elsewhere, until the agent dials it.
 pub(crate) type NamedLeader = Arc<Mutex<Option<String>>>;
+
+/// Term and address of the newest leader that the manager of this node knows.
+pub(crate) type Elected = watch::Sender<(u64, String)>;
 
 /// State of the announcement that this node shuts down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +83,7 @@ pub struct Handle {
     leave: CancellationToken,
     host_shutdown: watch::Sender<HostShutdown>,
     named_leader: NamedLeader,
+    elected: Elected,
     extension: watch::Sender<Extension>,
     layers: LayerApi,
 }
@@ -102,6 +107,13 @@ impl Handle {
     /// Makes the agent dial this manager next, `host:port`, if it has no session.
     pub fn name_leader(&self, addr: String) {
         *self.named_leader.lock().unwrap_or_else(PoisonError::into_inner) = Some(addr);
+    }
+
+    /// Makes the agent leave the session with an earlier leader for this one, without waiting for a timeout.
+    pub fn follow_election(&self, term: u64, addr: String) {
+        if self.elected.borrow().0 < term {
+            self.elected.send_replace((term, addr));
+        }
     }
 
     /// Requests longer leases for the tasks of this node, because the daemon is about to stop while its containers go on.
@@ -159,7 +171,7 @@ impl Agent {
         let leave = CancellationToken::new();
         let host_shutdown = watch::Sender::new(HostShutdown::None);
         let tasks = OwnTasks::default();
-        let named_leader = NamedLeader::default();
+        let (named_leader, elected) = (NamedLeader::default(), Elected::default());
         let extension = watch::Sender::new(Extension::None);
         let layers = LayerApi::new(Arc::clone(&executor), Arc::clone(&clock));
         let containers = TaskContainers::new(Arc::clone(&executor), EventLog::new(Arc::clone(&clock)));
@@ -169,6 +181,7 @@ impl Agent {
             leave: leave.clone(),
             host_shutdown: host_shutdown.clone(),
             named_leader: named_leader.clone(),
+            elected: elected.clone(),
             extension: extension.clone(),
             layers: layers.clone(),
         };
@@ -185,6 +198,7 @@ impl Agent {
                 leave,
                 host_shutdown,
                 named_leader,
+                elected,
                 extension,
                 layers,
             },

@@ -165,6 +165,7 @@ impl Driver {
     async fn serve(&mut self, shutdown: CancellationToken) {
         let (leave, mut host_shutdown) = (self.agent.leave.clone(), self.agent.host_shutdown.subscribe());
         host_shutdown.mark_changed();
+        let mut elected = self.agent.elected.subscribe();
         let mut disk_error = self.agent.executor.disk_error();
         let mut containers = self.agent.executor.container_changes();
         loop {
@@ -185,6 +186,7 @@ impl Driver {
                 Some(done) = self.running.join_next(), if !self.running.is_empty() => {
                     self.joined(done);
                 }
+                Ok(()) = elected.changed(), if !self.leaving => self.follow_election(),
                 Some(input) = self.waits.recv() => self.handle(input),
                 changed = containers.recv(), if !containers.is_closed() => match changed {
                     Ok(task) => drop(self.agent.containers.refresh(task)),
@@ -239,6 +241,16 @@ impl Driver {
         let manager = self.agent.status.borrow().manager.clone();
         if let Some(manager) = manager {
             self.managers.named_leader(manager);
+            self.session_number += 1;
+            self.lost(LostReason::Redirected);
+        }
+    }
+
+    fn follow_election(&mut self) {
+        let (term, leader) = self.agent.elected.borrow().clone();
+        if self.core.is_superseded(term) {
+            info!(manager.addr = leader, "another leader was elected, connecting to it");
+            self.managers.named_leader(leader);
             self.session_number += 1;
             self.lost(LostReason::Redirected);
         }
