@@ -209,6 +209,29 @@ test("a drain moves the volume and the tasks of a node", async ({ page, ui }) =>
   expect(swarmctl("node inspect m2 --format {{.Spec.Availability}}")).toBe("active\n");
 });
 
+test("a floating address is shown with its holder, and in the previews of that node", async ({
+  page,
+  ui,
+}) => {
+  const address = swarmctl("node inspect m2 --format {{.Status.Addr}}").trim().replace(/\d+$/, "250");
+  swarmctl(`address add ${address} --constraint node.hostname==m2`);
+  swarmctl(`address add ${address} --constraint node.role==manager`);
+  await page.goto(await ui.link("/data"));
+  const entry = page.getByRole("row", { name: address });
+  await expect(entry).toContainText(/m2.*active.*cannot move if m2 fails/);
+  await screenshots(page, "addresses");
+  await entry.getByRole("link", { name: "m2" }).click();
+  const card = page.getByRole("article", { name: "m2", exact: true });
+  await expect(card).toContainText(`Floating address ${address}`);
+  await expect(page.getByRole("region", { name: "If this host is lost" })).toContainText(
+    `${address} would be unreachable`,
+  );
+  await expect(page.getByRole("region", { name: "If it is drained" })).toContainText(`move ${address} to m1`);
+  await screenshots(page, "holder");
+  swarmctl(`address rm ${address}`);
+  await expect(card).not.toContainText("Floating address");
+});
+
 test("a drain with volumes continues after the SSH connection has ended", async ({ page, ui }) => {
   await page.goto(await ui.link("/nodes/m1"));
   await button(page, "Drain").click();

@@ -2,6 +2,7 @@
 
 import { session } from "../connection/socket";
 import { bytes, cores, counted, groupBy } from "../format";
+import { NodeStatus_State } from "../gen/objects_pb";
 import type { GetMachineStateResponse } from "../gen/reach_pb";
 import { Availability, Role } from "../gen/specs_pb";
 import { nodePath, servicePath, type NodeView } from "../state/cluster";
@@ -69,6 +70,13 @@ export function NodeCard({
           .filter(Boolean)
           .join(" · ")}
       </p>
+      {Object.entries(description?.network?.floating ?? {})
+        .filter(([, { isHeld }]) => isHeld && status?.state !== NodeStatus_State.DOWN)
+        .map(([address]) => (
+          <p key={address} class="muted facts">
+            Floating address {address}
+          </p>
+        ))}
       {/* A user of single stacks sees too few tasks for sums. */}
       {session.value?.stacks.length === 0 && (
         <div class="meters">

@@ -1,4 +1,4 @@
-// Data: volumes with the age of their copies, domains, secrets, configs and networks.
+// Data: volumes with the age of their copies, domains, floating addresses, secrets, configs and networks.
 
 import type { ComponentChildren } from "preact";
 import { ActionButtons } from "../components/action-buttons";
@@ -6,7 +6,7 @@ import { matches, Search } from "../components/controls";
 import { ServiceLinks } from "../components/service-links";
 import type { Polled } from "../connection/polling";
 import { duration, now, time, withLocalTimes } from "../format";
-import type { DataEntry } from "../gen/control_pb";
+import { AddressEntry_State, type DataEntry } from "../gen/control_pb";
 import type { Network } from "../gen/objects_pb";
 import { NetworkSpec_Driver, Port_Mode } from "../gen/specs_pb";
 import { parameter } from "../router";
@@ -57,6 +57,22 @@ export function Data() {
           <>
             {issuer ? `${issuer}, until ${time(expiresMs)}` : "the cluster's own authority"}
             {problem && <p class="name warning">{withLocalTimes(problem)}</p>}
+          </>,
+        ]}
+      />
+      <Table
+        title="Floating addresses"
+        columns={["Node", "State"]}
+        command="swarmctl address add ADDRESS"
+        list={lists.addresses}
+        isShown={({ address, nodeName }) => matches([address, nodeName])}
+        row={({ address, nodeName, state, problem, remedy, warning }) => [
+          address,
+          nodeName ? <a href={nodePath(nodeName)}>{nodeName}</a> : <span class="muted">none</span>,
+          <>
+            {AddressEntry_State[state].toLowerCase()}
+            {problem && <p class="name warning">{remedy ? `${problem}. Remedy: ${remedy}` : problem}</p>}
+            {warning && <p class="muted">{warning}</p>}
           </>,
         ]}
       />

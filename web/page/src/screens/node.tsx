@@ -76,6 +76,18 @@ function Loss({ view }: { view: NodeView }) {
               </span>
             ))}
           </dd>
+          {of(Kind.ADDRESS).length > 0 && (
+            <>
+              <dt>Addresses</dt>
+              <dd>
+                {of(Kind.ADDRESS).map(({ name, severity, text }) => (
+                  <p key={name}>
+                    <span class={`name ${TONES[severity]}`}>{name}</span> {text}.
+                  </p>
+                ))}
+              </dd>
+            </>
+          )}
           <dt>Services</dt>
           <dd>
             {of(Kind.SERVICE).length === 0 && <p>No task runs here.</p>}

@@ -1,4 +1,4 @@
-// Volumes, domains, secrets, configs and networks. A watch begins without them, so they are listed while a screen needs them.
+// Volumes, domains, addresses, secrets, configs and networks. A watch begins without them, so they are listed while a screen needs them.
 
 import { control, isPermitted, unary } from "../connection/api";
 import { loadEach, usePolled, type Polled } from "../connection/polling";
@@ -37,7 +37,7 @@ function viewOf({ volume, services }: VolumeEntry): VolumeView[] {
   ];
 }
 
-/** Each list has its own result, because only volumes and networks can be read without a leader. */
+/** Each list has its own result, because only volumes, addresses and networks can be read without a leader. */
 function useList<T>(
   pauseMs: number,
   list: (options: { abort: AbortSignal; stale: boolean }) => Promise<T[]>,
@@ -78,6 +78,11 @@ export const useData = () => ({
     NODES_POLL_MS,
     async (options) => (await unary(control.listDomains, {}, options)).domains,
     (entry) => entry.domain?.name ?? "",
+  ),
+  addresses: useList(
+    POLL_MS,
+    async (options) => (await unary(control.listAddresses, {}, options)).addresses,
+    (entry) => entry.address,
   ),
   secrets: useDataObjects(DataKind.SECRET),
   configs: useDataObjects(DataKind.CONFIG),
