@@ -79,6 +79,9 @@ fn a_domain_is_reached_through_a_drain_a_power_loss_a_partition_and_without_a_qu
     add(&h, &all);
     until_on(&h, &all, "w1", &["m1", "w2"]);
     is_shown(&h, all[0]);
+    for task in h.running("m1", "web") {
+        h.ok("m1", &format!("exec {} wget -qO- http://{}:8080/who", task.id, all[0]));
+    }
 
     let steps = h.rows("m1", "node update --availability drain --dry-run w1");
     assert!(steps.iter().any(|step| step["Name"] == all[0].to_string() && step["Node"] == "w2"), "{steps:?}");
@@ -145,7 +148,7 @@ fn is_shown(h: &Hosts, ip: IpAddr) {
 
 /// The test plays the provider: it changes a route of the router when the hook requests it.
 #[test]
-fn a_hook_is_retried_under_an_alert_and_runs_before_a_shutdown() {
+fn a_hook_is_retried_and_runs_before_a_shutdown() {
     let (mut h, tools) = shutdown::hosts(1, 1);
     h.expect_log(&["hook of a floating address failed", "floating-address"]);
     deploy(&h, 2);
@@ -157,7 +160,6 @@ fn a_hook_is_retried_under_an_alert_and_runs_before_a_shutdown() {
     fs::write(&hook, script).unwrap();
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o755)).unwrap();
     h.refused("m1", &add, "invalid token");
-    until("an alert", || h.ok("m1", "alert ls").contains("its hook failed: invalid token"));
     assert!(h.ctl("m1", "check --format '{{.Check}} {{.Result}}'").out.contains("addresses wrong"));
 
     let request = hook.with_extension("request");
@@ -175,7 +177,6 @@ fn a_hook_is_retried_under_an_alert_and_runs_before_a_shutdown() {
     fs::write(hook.with_extension("token"), "").unwrap();
     until_requested("w1");
     assign("w1");
-    assert!(!h.ok("m1", "alert ls").contains("hook"));
 
     std::thread::scope(|scope| {
         scope.spawn(|| shutdown::shut_down(&h, "w1"));

@@ -26,7 +26,7 @@ const LINGER: Duration = Duration::from_secs(5);
 const RIVAL_GONE: Duration = Duration::from_millis(3500);
 /// Time after which two machines with the address are a conflict, and not a move.
 const CONFLICT_AFTER: Duration = Duration::from_secs(10);
-/// Time after which an obstacle is reported, which moves the address. Restarts of a network manager are shorter.
+/// Time after which a holder reports an obstacle, which moves the address. Restarts of a network manager are shorter.
 const OBSTACLE_AFTER: Duration = Duration::from_secs(2);
 
 /// A packet which shows that another machine has the address.
@@ -140,6 +140,10 @@ impl Tenure {
 
     fn as_holder(&mut self, generation: u64, seen: &Observation, now: Duration) -> State {
         let is_new = std::mem::replace(&mut self.generation, generation) != generation;
+        if let Some(rival) = self.rival.as_mut().filter(|_| is_new) {
+            // Each move has its own overlap, and a series of them is no conflict.
+            rival.first = now;
+        }
         if self.state == State::Absent && !seen.is_confirmed && !seen.is_configured {
             return State::Absent;
         }
@@ -185,7 +189,8 @@ impl Tenure {
 
     /// Returns the status for the managers; none if there is nothing to report. `is_configured`: after the last actions.
     pub fn status(&self, is_configured: bool, now: Duration) -> Option<FloatingStatus> {
-        let obstacle = self.obstacle.as_ref().filter(|(since, _)| now >= *since + OBSTACLE_AFTER);
+        let obstacle =
+            self.obstacle.as_ref().filter(|(since, _)| !self.is_active() || now >= *since + OBSTACLE_AFTER);
         let rival = self
             .rival
             .as_ref()

@@ -25,6 +25,8 @@ use crate::store::View;
 
 /// Time for which a worker must be ready, and an address must not have moved, before it leaves a healthy manager.
 pub const RETURN_DELAY: Duration = Duration::from_secs(30);
+/// Time that a node needs after its return to set up its networks and get its certificates.
+const STARTUP: Duration = Duration::from_secs(5);
 
 /// What the leader knows about a node beyond its stored state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +44,7 @@ pub enum Liveness {
 enum Fitness {
     Fit,
     Drained,
+    Starting,
     Impaired,
     ShuttingDown,
     Lost,
@@ -71,13 +74,18 @@ fn decide(
     liveness: &dyn Fn(&NodeId) -> Liveness,
     now: Timestamp,
 ) -> Option<(NodeId, Reason)> {
+    let as_successor = |node: &Node| {
+        let has_returned = !address.holder.is_empty() && node.status.since > address.since;
+        let is_starting = has_returned && now.since(node.status.since) < STARTUP;
+        fitness(node, addr).max(if is_starting { Fitness::Starting } else { Fitness::Fit })
+    };
     let best = || {
         let load = |node: &Node| super::all(view).filter(|(_, one)| one.holder == node.id).count();
         let others = candidates(view, addr, &address.spec)
             .filter(|node| node.id != address.holder && liveness(&node.id) == Liveness::Responsive);
         // Workers come first, because their failure needs no election.
         others.min_by_key(|node| {
-            (fitness(node, addr), node.spec.availability, node.role, load(node), node.status.since, node.id)
+            (as_successor(node), node.spec.availability, node.role, load(node), node.status.since, node.id)
         })
     };
     let stored = view.node(&address.holder).filter(|node| !has_left(node));
@@ -96,12 +104,12 @@ fn decide(
         Fitness::Fit if holder.role == Role::Worker || has_spare_manager(view) => return None,
         Fitness::Fit => Reason::WorkerPreferred,
         Fitness::Drained => Reason::NodeDrained,
-        Fitness::Impaired => Reason::NodeUnfit,
+        Fitness::Starting | Fitness::Impaired => Reason::NodeUnfit,
         Fitness::ShuttingDown => Reason::NodeShutDown,
         Fitness::Lost => Reason::NodeDown,
     };
     let next = best()?;
-    let is_better = match (current, fitness(next, addr)) {
+    let is_better = match (current, as_successor(next)) {
         (Fitness::Fit, Fitness::Fit) => {
             let is_settled = now.since(address.since.max(next.status.since)) >= RETURN_DELAY;
             next.role == Role::Worker && next.spec.availability == Availability::Active && is_settled

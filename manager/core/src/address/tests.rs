@@ -144,6 +144,17 @@ fn an_address_moves_only_to_a_fitter_node() {
 }
 
 #[test]
+fn a_drained_holder_waits_for_a_node_that_has_just_booted() {
+    let mut world = World::new("w1 w2", &spec(&[], ""));
+    let booted = Timestamp(1000);
+    world.now = booted;
+    world.change("w2", |node| node.status.since = booted);
+    assert_eq!(world.change("w1", drain), "w1");
+    world.now = Timestamp(6000);
+    assert_eq!(world.change("w1", |_| ()), "w2");
+}
+
+#[test]
 fn constraints_hold_even_if_no_node_is_left() {
     let mut world = World::new("w1 w2", &spec(&["node.labels.edge!=no"], ""));
     let exclude = |node: &mut Node| drop(node.spec.annotations.labels.insert("edge".into(), "no".into()));

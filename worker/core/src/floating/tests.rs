@@ -111,3 +111,24 @@ fn only_lasting_obstacles_and_conflicts_are_reported() {
     node.run(4, &[]);
     assert_eq!(node.status(), held);
 }
+
+/// Otherwise a node would look fitter than the holder after each restart, if all nodes have the same obstacle.
+#[test]
+fn other_nodes_report_an_obstacle_immediately() {
+    let mut node = Node::new(Standby);
+    node.seen.obstacle = Some("port 80 is closed".into());
+    node.step(&[]);
+    assert_eq!(node.status().obstacle, "port 80 is closed");
+}
+
+#[test]
+fn a_series_of_moves_is_no_conflict() {
+    let mut node = Node::new(Standby);
+    for generation in (2..40).step_by(2) {
+        node.part.role = Holder(generation);
+        node.run(1, &[0]);
+        assert_eq!(node.status().conflict, "");
+        node.part.role = Standby;
+        node.step(&[generation + 1]);
+    }
+}

@@ -30,3 +30,42 @@ pub(super) fn conditions(view: &View) -> impl Iterator<Item = (AlertKey, Conditi
         Some((key, Condition { name: addr.to_string(), text, patience, tasks: 0 }))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_types::cluster::Cluster;
+    use swarm_types::network::floating::FloatingAddress;
+    use swarm_types::testing;
+    use swarm_types::time::Timestamp;
+
+    use super::*;
+    use crate::monitoring::alert::{Measured, Watcher, rule};
+    use crate::store::Draft;
+
+    #[test]
+    fn a_hook_is_an_alert_while_it_fails() {
+        let (addr, mut node) = ([203, 0, 113, 50].into(), testing::node("w1"));
+        node.description.network.floating.entry(addr).or_default().is_held = true;
+        let mut address = FloatingAddress { holder: node.id, generation: 1, ..FloatingAddress::default() };
+        address.spec.hook = "/hook".into();
+        let mut draft = Draft::new(View::default(), Timestamp(1));
+        draft.put_cluster(Cluster {
+            id: "c".into(),
+            addresses: [(addr, address)].into(),
+            ..Cluster::default()
+        });
+        draft.put_node(node);
+        let mut after = |result| {
+            address::control::record_hook(&mut draft, addr, ("w1".into(), 1), &result).unwrap();
+            let key = AlertKey { kind: AlertKind::FloatingAddress, subject: addr.to_string() };
+            rule::all(&draft, &Measured::default(), &Watcher::default(), Timestamp(1)).remove(&key)
+        };
+        assert!(
+            after(Err("denied".into()))
+                .unwrap()
+                .text
+                .starts_with("its hook failed: denied. Remedy: fix /hook")
+        );
+        assert_eq!(after(Ok(())), None);
+    }
+}
