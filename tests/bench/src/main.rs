@@ -4,6 +4,7 @@
 //! results.
 #![allow(clippy::print_stdout, reason = "prints a table for people")]
 
+mod address;
 mod api;
 mod client;
 mod cluster;
@@ -66,6 +67,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   failover   leader killed -> next write accepted; clean hand-over
   loss       host killed -> Down -> its tasks run elsewhere
   outage     requests that fail or take over 2 s when a host fails
+  address    a floating address after a power loss, against keepalived; in a drain; through an upgrade
   run        `docker run` on a bridge network, one after the other and 100 at once, against dockerd
   api        `docker service ls` and `docker ps`, against dockerd
   reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
@@ -81,7 +83,7 @@ Without a name: all of them. Needs root. `cargo xtask bench build` measures buil
 --peers   installs Debian's docker.io, containerd, runc, crun and etcd and measures them in the same run.
           A `dockerd` that is first in PATH is taken instead
 --quick   fewer repetitions
-`network` and `http` install Debian's haproxy, and `http` nginx, in any case: targets are ratios to them.";
+`network` and `http` install Debian's haproxy, `http` nginx, and `address` keepalived, in any case: targets are ratios to them.";
 
 /// Options of the command line.
 pub(crate) struct Order {
@@ -114,6 +116,7 @@ const BENCHES: &[(&str, Bench)] = &[
     ("failover", |order| Box::pin(failover::run(order))),
     ("loss", |order| Box::pin(loss::run(order))),
     ("outage", |order| Box::pin(outage::run(order))),
+    ("address", |order| Box::pin(address::run(order))),
     ("run", |order| Box::pin(run::run(order))),
     ("api", |order| Box::pin(client::api(order))),
     ("reach", |order| Box::pin(client::reach(order))),
