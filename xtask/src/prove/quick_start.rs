@@ -1,4 +1,5 @@
-//! The ring `machines`: the README's quick start on a fresh Debian 12, the self-test, `exec`, a health check and a reboot.
+//! The ring `machines`: the README's quick start on a fresh Debian 12, the self-test, `exec`, a health check, a floating
+//! address and a reboot.
 
 use anyhow::{Result, ensure};
 
@@ -15,6 +16,19 @@ const CHECKED_SERVICE: &str = "mkdir -m 777 /srv/checked
     --mount type=bind,src=/srv/checked,dst=/state nginx:1 sh -c 'mkdir /state/failed && exit 1; exec /usr/sbin/nginx'";
 const CHECKED_RESPONDS: &str =
     "curl -fsS -m 20 http://10.0.0.1:8080; swarmctl exec checked grep nginx /tmp/checked";
+
+/// systemd-networkd removes addresses that it has not configured. Prints the longest gap in seconds of the machine's own clock,
+/// which a busy host does not stretch.
+const RESTART_NETWORK: &str = r#"ip -o -ts monitor address > /root/addresses &
+    for command in 'systemctl restart systemd-networkd' "networkctl reconfigure $(ip -br addr show to 10.0.0.1 | cut -d' ' -f1)"; do
+        $command; sleep 3; ip -o addr | grep -q ' 10.0.0.50/32 '
+    done
+    kill $!
+    awk -F'[]T:]' '/ 10.0.0.50.32 / {
+        now = $2 * 3600 + $3 * 60 + $4
+        if (/Deleted/) lost = now; else if (lost) { gap = (now - lost + 86400) % 86400; if (gap > most) most = gap; lost = 0 }
+    } END { print most + 0 }' /root/addresses"#;
+const ADDRESS_RESPONDS: &str = "curl -fsS -m 20 http://10.0.0.50:8080";
 
 /// Stand-ins for a VPN, which records the state of the daemon when it stops, and for a file server that takes its time.
 const OTHER_UNITS: &str = r#"cd /etc/systemd/system
@@ -62,6 +76,12 @@ pub fn run(bed: &Testbed) -> Result<()> {
     machine.ok(CHECKED_SERVICE)?;
     machine.until_ok(CHECKED_RESPONDS)?;
 
+    bed.step("a floating address, and a restart of systemd-networkd");
+    machine.ok("swarmctl address add 10.0.0.50")?;
+    let gap: f64 = machine.ok(RESTART_NETWORK)?.trim().parse()?;
+    ensure!(gap < 1.0, "the floating address was missing for {gap} s");
+    machine.ok(ADDRESS_RESPONDS)?;
+
     bed.step("reboot");
     machine.ok(OTHER_UNITS)?;
     machine.reboot()?;
@@ -69,5 +89,6 @@ pub fn run(bed: &Testbed) -> Result<()> {
     bed.step("the daemon stopped before the VPN, and started after the remote file system");
     machine.ok(ARE_ORDERED)?;
     bed.step("the service without restart attempts runs again");
-    machine.until_ok(CHECKED_RESPONDS).map(drop)
+    machine.until_ok(CHECKED_RESPONDS)?;
+    machine.until_ok(ADDRESS_RESPONDS).map(drop)
 }
