@@ -417,7 +417,7 @@ impl Leader {
         let sessions = self.sessions.next_deadline();
         let retry = self.retry_at.filter(|_| !self.in_flight);
         let all = [at, paused.then_some(self.pause_until), sessions, self.networks.next_deadline(), retry];
-        let next = all.into_iter().flatten().min();
+        let next = all.into_iter().flatten().chain(self.sessions.next_holder_check()).min();
         if next != self.timer_at {
             self.timer_at = next;
             effects.extend(next.map(Effect::WakeAt));

@@ -25,7 +25,7 @@ pub(super) struct Watch {
     alive_at: Timestamp,
     probes: u32,
     /// Time of the next probe or of the verdict; none if the host is lost.
-    pub(super) due: Option<Timestamp>,
+    due: Option<Timestamp>,
 }
 
 impl Watch {
@@ -57,6 +57,11 @@ impl Sessions {
             self.holders.insert(id, watch);
         }
         (probes, has_lost)
+    }
+
+    /// Returns the time for the next call of [`Sessions::watch_holders`].
+    pub fn next_holder_check(&self) -> Option<Timestamp> {
+        self.holders.values().filter_map(|watch| watch.due).min().map(|due| self.awake.at(due))
     }
 
     /// Returns whether a node responds.

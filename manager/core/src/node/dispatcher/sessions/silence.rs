@@ -193,7 +193,6 @@ impl Sessions {
     /// Returns the time for the next call of [`Sessions::expire`].
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let due = self.queue.first().map(|(at, _)| (*at).max(self.gives_up_from()))?;
-        let due = self.holders.values().filter_map(|watch| watch.due).fold(due, Timestamp::min);
         Some(self.awake.at(due).min(self.watch))
     }
 }
