@@ -27,7 +27,7 @@ const LEAST_FREE: u64 = 1 << 30;
 const PLENTY_FREE: u64 = 10 << 30;
 
 /// Checks for which a user who is limited to stacks may read the facts.
-const FOR_STACKS: [&str; 5] = ["nodes", "managers", "addresses", "domains", "services"];
+const FOR_STACKS: [&str; 5] = ["nodes", "managers", "domains", "addresses", "services"];
 
 /// Outcome of a check, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -457,7 +457,7 @@ fn a_user_of_stacks_sees_no_failure_for_what_it_may_not_read() {
         Cluster { is_limited: true, networks: Err("denied".into()), alerts: Err("denied".into()), ..cluster }
     };
     let other = |check| Finding { result: Verdict::Right, ..wrong(check, "", "", "") };
-    let lines = all(&limit(five()), vec![other("services"), other("images")]);
+    let lines = all(&limit(five()), vec![other("addresses"), other("services"), other("images")]);
     assert_eq!(
         lines.iter().map(|line| (line.check, line.result)).collect::<Vec<_>>(),
         FOR_STACKS.map(|check| (check, Verdict::Right))
