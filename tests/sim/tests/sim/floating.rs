@@ -38,12 +38,14 @@ fn assert_stays(sim: &mut Sim, holder: usize, ms: u64) {
 fn the_address_moves_before_its_node_is_down_and_does_not_return() {
     for (seed, workers) in (0..20).flat_map(|seed| [(seed, 0), (seed, 2)]) {
         let (mut sim, holder) = cluster(seed, workers);
-        sim.kill(holder, true);
+        // `kill` would end the sessions of a leader, which a host without power cannot do.
+        sim.sleep(holder, None);
         assert!(
             sim.run_while(VRRP_MS, |sim| sim.subnet.next_hop != Some(holder)),
             "{seed}, {workers} workers"
         );
         let next = sim.subnet.next_hop.unwrap();
+        sim.kill(holder, true);
         sim.boot(holder);
         assert_stays(&mut sim, next, 40_000);
     }
@@ -77,7 +79,10 @@ fn the_address_stays_without_managers() {
 #[test]
 fn a_holder_that_reaches_no_manager_yields_to_its_successor() {
     let (mut sim, holder) = cluster(1, 2);
-    (0..3).for_each(|manager| sim.net.cut(holder, manager));
+    for manager in 0..3 {
+        sim.net.cut(holder, manager);
+        sim.net.cut(manager, holder);
+    }
     sim.run_until(sim.now_ms + 3000);
     let next = sim.subnet.next_hop.unwrap();
     assert_ne!(next, holder);
