@@ -141,7 +141,7 @@ impl Tenure {
     fn as_holder(&mut self, generation: u64, seen: &Observation, now: Duration) -> State {
         let is_new = std::mem::replace(&mut self.generation, generation) != generation;
         if let Some(rival) = self.rival.as_mut().filter(|_| is_new) {
-            // Each move has its own overlap, and a series of them is no conflict.
+            // Each move has its own overlap, so consecutive moves do not count as a conflict.
             rival.first = now;
         }
         if self.state == State::Absent && !seen.is_confirmed && !seen.is_configured {
