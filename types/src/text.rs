@@ -6,6 +6,7 @@ pub mod duration;
 pub mod file;
 pub mod human;
 pub mod port;
+pub mod search;
 pub mod size;
 pub mod volume;
 pub mod words;

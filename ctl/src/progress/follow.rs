@@ -239,7 +239,7 @@ async fn last_lines(client: &Client, task: &str, tail: i64) -> Vec<String> {
         services: Vec::new(),
         tasks: vec![task.to_owned()],
         options: Some(options),
-        grep: String::new(),
+        ..LogsRequest::default()
     };
     let Ok(answer) = client.control().logs(request).await else { return Vec::new() };
     let (mut stream, mut lines) = (answer.into_inner(), Vec::new());

@@ -6534,6 +6534,9 @@ pub struct LogsRequest {
     /// Only lines that contain this text. Nodes of older versions send all lines.
     #[prost(string, tag = "50")]
     pub grep: ::prost::alloc::string::String,
+    /// The same as `grep`, in any letter case. Managers and nodes before 0.5.0 ignore it.
+    #[prost(string, tag = "1110")]
+    pub grep_any_case: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogsMessage {
@@ -13774,6 +13777,9 @@ pub struct ReadLogsRequest {
     /// Only lines that contain this text. While a node finds none, it sends empty messages.
     #[prost(string, tag = "50")]
     pub grep: ::prost::alloc::string::String,
+    /// The same as `grep`, in any letter case.
+    #[prost(string, tag = "1110")]
+    pub grep_any_case: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadLogsResponse {

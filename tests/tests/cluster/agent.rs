@@ -135,8 +135,7 @@ async fn pending_tasks_explain_every_node() {
 
 async fn read_logs(control: &mut Control, service: &str) -> (Vec<String>, Vec<String>) {
     let options = Some(v1::LogOptions { tail: -1, since_ms: 0, follow: false, stdout: true, stderr: true });
-    let request =
-        v1::LogsRequest { services: vec![service.into()], tasks: vec![], options, grep: String::new() };
+    let request = v1::LogsRequest { services: vec![service.into()], options, ..Default::default() };
     let mut stream = control.logs(request).await.unwrap().into_inner();
     let (mut lines, mut warnings) = (Vec::new(), Vec::new());
     while let Some(message) = stream.message().await.unwrap() {
@@ -179,8 +178,7 @@ async fn slow_log_reader_does_not_block_others() {
     create(&mut control, service("talk", "talker", 2)).await.unwrap();
     all_running(&cluster, "talk", 2).await;
     let options = Some(v1::LogOptions { tail: -1, since_ms: 0, follow: true, stdout: true, stderr: true });
-    let request =
-        v1::LogsRequest { services: vec!["talk".into()], tasks: vec![], options, grep: String::new() };
+    let request = v1::LogsRequest { services: vec!["talk".into()], options, ..Default::default() };
     // Two connections, so that a reader who stops reading does not fill the flow-control window of the other.
     let slow = cluster.any().control().logs(request.clone()).await.unwrap().into_inner();
     let mut fast = cluster.any().control().logs(request).await.unwrap().into_inner();

@@ -7,14 +7,13 @@ use std::time::Duration;
 use futures::stream::{BoxStream, StreamExt};
 use swarm_proto::v1;
 use swarm_types::id::TaskId;
+use swarm_types::text::search::Search;
 use swarm_types::time::Timestamp;
 
 use crate::executor::{ExecError, Executor, LogLine, LogOptions, LogStream};
 use crate::log_source::{self, Read};
 use crate::task_states::TaskStates;
 
-const ESCAPE: u8 = 0x1b;
-const BELL: u8 = 7;
 /// Most lines in one message.
 const MAX_LINES: usize = 512;
 /// Most bytes of text in one message; a single longer line is sent anyway.
@@ -28,17 +27,17 @@ const MAX_GATHER: Duration = Duration::from_millis(20);
 /// Interval of empty messages while no line contains the requested text: managers take a silent node for a lost one.
 const SEARCHES: Duration = Duration::from_secs(2);
 
-/// Returns the lines of `tasks` that contain `grep`, without the node's id.
+/// Returns the lines of `tasks` that match `search`, without the node's id.
 pub(crate) fn batches(
     executor: Arc<dyn Executor>,
     states: Arc<TaskStates>,
     tasks: Vec<TaskId>,
     options: &LogOptions,
-    grep: String,
+    search: Search,
 ) -> BoxStream<'static, v1::ReadLogsResponse> {
     let mut lines = log_source::lines(executor, states, tasks, options);
     Box::pin(async_stream::stream! {
-        let mut reader = Reader { grep, ..Reader::default() };
+        let mut reader = Reader { search, ..Reader::default() };
         let mut sent = tokio::time::Instant::now();
         while let Some(first) = lines.next().await {
             let mut message = v1::ReadLogsResponse::default();
@@ -93,8 +92,7 @@ struct Reader {
     /// Beginnings of lines of which more pieces will follow.
     pieces: BTreeMap<(TaskId, LogStream), v1::LogLine>,
     warnings: Vec<String>,
-    /// Text that lines must contain.
-    grep: String,
+    search: Search,
 }
 
 impl Reader {
@@ -119,7 +117,7 @@ impl Reader {
             self.pieces.insert(key, whole);
             return 0;
         }
-        if !contains(&whole.data, &self.grep) {
+        if !self.search.matches(&whole.data) {
             return 0;
         }
         let bytes = whole.data.len();
@@ -129,39 +127,8 @@ impl Reader {
 
     /// Returns the last message, with incomplete lines and remaining warnings.
     fn end(self) -> v1::ReadLogsResponse {
-        let lines = self.pieces.into_values().filter(|line| contains(&line.data, &self.grep)).collect();
+        let lines = self.pieces.into_values().filter(|line| self.search.matches(&line.data)).collect();
         v1::ReadLogsResponse { lines, warnings: self.warnings }
-    }
-}
-
-/// True if a line contains the text, as it is stored or as a terminal shows it.
-fn contains(line: &[u8], text: &str) -> bool {
-    has_bytes(line, text) || (line.contains(&ESCAPE) && has_bytes(&without_escapes(line), text))
-}
-
-/// Removes the sequences for colors and cursor movements (CSI), and for titles and links (OSC).
-fn without_escapes(line: &[u8]) -> Vec<u8> {
-    let mut parts = line.split(|byte| *byte == ESCAPE);
-    let mut shown = parts.next().unwrap_or_default().to_vec();
-    for part in parts {
-        let end = match part {
-            [b'[', rest @ ..] => rest.iter().position(|byte| (b'@'..=b'~').contains(byte)),
-            [b']', rest @ ..] => rest.iter().position(|byte| *byte == BELL),
-            _ => {
-                shown.extend(part.strip_prefix(b"\\").unwrap_or(part));
-                continue;
-            }
-        };
-        shown.extend(end.map_or(&[][..], |end| &part[end + 2..]));
-    }
-    shown
-}
-
-/// A line may contain any bytes.
-fn has_bytes(line: &[u8], text: &str) -> bool {
-    match std::str::from_utf8(line) {
-        Ok(line) => line.contains(text),
-        Err(_) => text.is_empty() || line.windows(text.len()).any(|part| part == text.as_bytes()),
     }
 }
 
@@ -233,22 +200,8 @@ mod tests {
     }
 
     #[test]
-    fn a_search_ignores_colors_and_links() {
-        for line in [
-            "\x1b[1;31mERROR\x1b[0m payment timeout",
-            "ERROR \x1b]8;;https://a.example\x1b\\payment\x1b]8;;\x07 timeout\x1b[",
-        ] {
-            assert!(contains(line.as_bytes(), "ERROR payment timeout"), "{line:?}");
-            assert!(
-                contains(line.as_bytes(), "\x1b[") && !contains(line.as_bytes(), "ERRORpayment"),
-                "{line:?}"
-            );
-        }
-    }
-
-    #[test]
     fn whole_lines_are_searched() {
-        let mut reader = Reader { grep: "order 4711".into(), ..Reader::default() };
+        let mut reader = Reader { search: Search::new("order 4711", ""), ..Reader::default() };
         let mut message = v1::ReadLogsResponse::default();
         for (data, partial) in [
             (&b"order 47"[..], true),

@@ -45,7 +45,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         services: Vec::new(),
         tasks: vec![subject.id],
         options: Some(options),
-        grep: String::new(),
+        ..LogsRequest::default()
     };
     let lines = follow(Lines::new(client, request));
     tokio::pin!(lines);

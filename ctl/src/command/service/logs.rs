@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use swarm_proto::v1::logs_message::Message;
 use swarm_proto::v1::{GetTaskRequest, LogLine, LogOptions, LogsRequest};
 use swarm_types::task::Task;
+use swarm_types::text::search::Search;
 use swarm_types::time::Timestamp;
 
 use crate::client::{Client, task_name};
@@ -46,6 +47,9 @@ pub(crate) struct LogFlags {
     /// Only show lines that contain this text. Each node searches its own logs
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     grep: String,
+    /// Ignore letter case in --grep
+    #[arg(short, long, requires = "grep")]
+    ignore_case: bool,
     /// Print the IDs of node, service and task before each line
     #[arg(long)]
     details: bool,
@@ -72,7 +76,13 @@ pub(crate) struct LogFlags {
 impl LogFlags {
     /// True if the line contains the requested text. Nodes of older versions send all lines.
     fn has_text(&self, line: &LogLine) -> bool {
-        String::from_utf8_lossy(&line.data).contains(&self.grep)
+        let (exact, any_case) = self.texts();
+        Search::new(exact, any_case).matches(&line.data)
+    }
+
+    /// Returns the text to find as it is, and that to find in any letter case.
+    fn texts(&self) -> (&str, &str) {
+        if self.ignore_case { ("", &self.grep) } else { (&self.grep, "") }
     }
 }
 
@@ -111,7 +121,8 @@ pub(crate) async fn show(
     if !args.raw || args.details {
         prefixes.learn(client, &services, args).await?;
     }
-    let request = LogsRequest { services, tasks, options: Some(options), grep: args.grep.clone() };
+    let (grep, grep_any_case) = (args.texts().0.to_owned(), args.texts().1.to_owned());
+    let request = LogsRequest { services, tasks, options: Some(options), grep, grep_any_case };
     let now = crate::system::now();
     let until =
         args.until.as_deref().map(|text| since::parse(text, now)).transpose().map_err(Failure::Usage)?;

@@ -144,6 +144,7 @@ pub(super) fn selection(
         tasks: request.tasks.iter().map(task).collect::<Result<_, _>>()?,
         options,
         grep: request.grep,
+        grep_any_case: request.grep_any_case,
         requested_at,
     })
 }

@@ -46,6 +46,8 @@ pub struct Selection {
     pub options: v1::LogOptions,
     /// Text that lines must contain.
     pub grep: String,
+    /// Text that lines must contain in any letter case.
+    pub grep_any_case: String,
     /// Time of the request.
     pub requested_at: Timestamp,
 }
@@ -93,7 +95,7 @@ fn open_all(shared: &Arc<Shared>, view: &View, selection: &Selection) -> (Vec<So
     let mut sources = Vec::new();
     let mut warnings = Vec::new();
     for (node, tasks) in by_node {
-        let mut source = Source::new(view, node, tasks, selection.again(), &selection.grep);
+        let mut source = Source::new(view, node, tasks, selection.again(), selection);
         match source.open(shared, selection.options) {
             Err(e) if !selection.options.follow => {
                 warnings.push(format!("logs are incomplete: node {} is not responding ({e})", source.name));
@@ -124,8 +126,9 @@ struct Source {
     tasks: BTreeSet<TaskId>,
     /// Options for a repeated request.
     again: v1::LogOptions,
-    /// Text that lines must contain.
+    /// The texts of the [`Selection`].
     grep: String,
+    grep_any_case: String,
     /// `None` when the node has sent everything, or is not connected.
     running: Option<Messages<v1::ReadLogsResponse>>,
     /// True if the node has disconnected and may have more lines.
@@ -139,8 +142,14 @@ struct Source {
 }
 
 impl Source {
-    fn new(view: &View, node: NodeId, tasks: BTreeSet<TaskId>, again: v1::LogOptions, grep: &str) -> Source {
-        let grep = grep.to_owned();
+    fn new(
+        view: &View,
+        node: NodeId,
+        tasks: BTreeSet<TaskId>,
+        again: v1::LogOptions,
+        selection: &Selection,
+    ) -> Source {
+        let (grep, grep_any_case) = (selection.grep.clone(), selection.grep_any_case.clone());
         let name = view.node(&node).map_or_else(|| node.to_string(), |n| n.display_name().to_owned());
         let (buffered, warnings, refusal) = (VecDeque::new(), VecDeque::new(), String::new());
         let cursor = LogCursor::default();
@@ -150,6 +159,7 @@ impl Source {
             tasks,
             again,
             grep,
+            grep_any_case,
             running: None,
             lost: true,
             buffered,
@@ -162,7 +172,8 @@ impl Source {
     /// Requests the logs from the node.
     fn open(&mut self, shared: &Arc<Shared>, options: v1::LogOptions) -> Result<(), NotConnected> {
         let task_ids = self.tasks.iter().map(ToString::to_string).collect();
-        let request = v1::ReadLogsRequest { task_ids, options: Some(options), grep: self.grep.clone() };
+        let (grep, grep_any_case) = (self.grep.clone(), self.grep_any_case.clone());
+        let request = v1::ReadLogsRequest { task_ids, options: Some(options), grep, grep_any_case };
         self.running = Some(shared.node_client(self.node)?.read_logs(request));
         self.lost = false;
         Ok(())
@@ -306,7 +317,7 @@ fn follow(
                         let Some(task) = started(&event, &selection, &mut followed) else { continue };
                         let mut options = selection.options;
                         options.tail = -1;
-                        let mut source = Source::new(&view, task.node, [task.id].into(), options, &selection.grep);
+                        let mut source = Source::new(&view, task.node, [task.id].into(), options, &selection);
                         // If the node is disconnected, the request is repeated later.
                         let _away = source.open(&shared, options);
                         lines.push(source.lines_as_they_come(Arc::clone(&shared)));
@@ -344,9 +355,15 @@ mod tests {
         let again = |follow, tail, since_ms| {
             let options = v1::LogOptions { follow, tail, since_ms, ..v1::LogOptions::default() };
             let (services, tasks) = Default::default();
-            let again =
-                Selection { services, tasks, options, grep: String::new(), requested_at: Timestamp(7000) }
-                    .again();
+            let again = Selection {
+                services,
+                tasks,
+                options,
+                grep: String::new(),
+                grep_any_case: String::new(),
+                requested_at: Timestamp(7000),
+            }
+            .again();
             (again.tail, again.since_ms)
         };
         assert_eq!(again(true, 0, 0), (-1, 7000));

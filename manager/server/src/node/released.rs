@@ -128,7 +128,7 @@ impl NodeClient for ReleasedNode {
     }
 
     fn read_logs(&self, request: v1::ReadLogsRequest) -> Messages<v1::ReadLogsResponse> {
-        let v1::ReadLogsRequest { task_ids, options, grep: _ } = request;
+        let v1::ReadLogsRequest { task_ids, options, grep: _, grep_any_case: _ } = request;
         let mut answers = self.run(Command::StreamLogs(v1::StreamLogs { task_ids, options }));
         Box::pin(async_stream::try_stream! {
             while let Some(answer) = answers.next().await {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use swarm_proto::v1;
 use swarm_types::id::TaskId;
+use swarm_types::text::search::Search;
 use tonic::Status;
 
 use super::{Answers, NodeApi, status, task};
@@ -26,8 +27,8 @@ pub(super) fn read_all(
 ) -> Result<Answers<v1::ReadLogsResponse>, Status> {
     let tasks = request.task_ids.iter().map(|id| task(id)).collect::<Result<_, _>>()?;
     let (executor, states) = (Arc::clone(&node.executor), Arc::clone(&node.states));
-    let (options, grep) = (options(request.options), request.grep.clone());
-    Ok(batches(executor, states, tasks, &options, grep).map(Ok).boxed())
+    let (options, search) = (options(request.options), Search::new(&request.grep, &request.grep_any_case));
+    Ok(batches(executor, states, tasks, &options, search).map(Ok).boxed())
 }
 
 /// Returns the requests to the domains of a service.

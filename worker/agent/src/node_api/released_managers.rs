@@ -110,7 +110,8 @@ fn log_messages(
 ) -> impl Stream<Item = v1::PublishLogsRequest> + Send + 'static + use<> {
     let tasks = request.task_ids.iter().filter_map(|t| t.parse().ok()).collect();
     let (executor, states) = (Arc::clone(&context.executor), Arc::clone(&context.states));
-    let mut batches = logs::batches(executor, states, tasks, &logs::options(request.options), String::new());
+    let mut batches =
+        logs::batches(executor, states, tasks, &logs::options(request.options), Default::default());
     let (session_id, command_id) = (context.session.to_string(), id.to_owned());
     let empty = v1::PublishLogsRequest { session_id, command_id, ..v1::PublishLogsRequest::default() };
     let node_id = context.node.to_string();
