@@ -1,6 +1,7 @@
 //! Parses environment variables: `NAME=value`, or `NAME` alone with the client's own value.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 
 use crate::output;
 
@@ -28,6 +29,27 @@ pub(crate) fn merge(
         env.push(resolve(flag, own).unwrap_or_else(|| removal(flag)));
     }
     Ok(last_values(&env))
+}
+
+/// Returns `NAME=value` for each entry of a JSON object. No message has a value.
+pub(crate) fn from_json(input: impl Read) -> Result<Vec<String>, String> {
+    let invalid = |why: &str| {
+        format!("--env-stdin: {why}: expected at most 4 MB of JSON, such as {{\"NAME\": \"value\"}}")
+    };
+    let mut bytes = Vec::new();
+    input
+        .take(swarm_stack::LARGEST_FILE as u64 + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|e| invalid(&e.to_string()))?;
+    let text = swarm_stack::document::decode("standard input", &bytes)?;
+    let all: BTreeMap<String, serde_json::Value> = serde_json::from_str(&text)
+        .map_err(|e| invalid(&format!("invalid input at line {}, column {}", e.line(), e.column())))?;
+    let entry = |(name, value): (String, serde_json::Value)| match value.as_str() {
+        _ if name.is_empty() || name.contains('=') => Err(invalid("a name is empty or contains `=`")),
+        Some(text) => Ok(format!("{name}={text}")),
+        None => Err(invalid(&format!("the value of {name} is not in quotes"))),
+    };
+    all.into_iter().map(entry).collect()
 }
 
 /// Returns each variable once: at its first place, with its last value.
@@ -110,6 +132,18 @@ fn lines(path: &str, text: &str) -> Result<Vec<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_has_any_value_and_its_errors_have_none() {
+        let read = |text: &str| from_json(text.as_bytes());
+        assert_eq!(read("\u{feff}{\"A\": \"1\\n=$B\", \"HOME\": \"\"}\r\n").unwrap(), ["A=1\n=$B", "HOME="]);
+        for wrong in
+            ["A=secret", "\"secret\"", r#"{"HOME": null}"#, r#"{"A=secret": ""}"#, r#"{"A": ["secret"]}"#, ""]
+        {
+            let error = read(wrong).unwrap_err();
+            assert!(error.contains("expected") && !error.contains("secret"), "{error}");
+        }
+    }
 
     fn own(name: &str) -> Option<String> {
         (name == "HOME").then(|| "/root".to_owned())

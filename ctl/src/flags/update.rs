@@ -29,6 +29,9 @@ pub(crate) struct UpdateFlags {
     /// Add or change an environment variable
     #[arg(long, value_name = "NAME[=VALUE]")]
     env_add: Vec<String>,
+    /// Add or change the environment variables in a JSON object on standard input, whose values `ps` does not show
+    #[arg(long)]
+    env_stdin: bool,
     /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
@@ -142,6 +145,14 @@ impl UpdateFlags {
     pub(crate) fn networks(&self) -> impl Iterator<Item = &str> {
         let added = self.network_add.iter().map(|wish| wish.name.as_str());
         added.chain(self.network_rm.iter().map(String::as_str))
+    }
+
+    /// Reads the variables of `--env-stdin`.
+    pub(crate) fn read_input(&mut self) -> Result<(), String> {
+        if self.env_stdin {
+            self.env_add.extend(env::from_json(std::io::stdin().lock())?);
+        }
+        Ok(())
     }
 
     fn container(&self, container: &mut ContainerSpec, own: Lookup<'_>) -> Result<(), String> {

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use swarm_proto::v1::{self, CreateDataRequest};
+use swarm_proto::v1::{self, CreateDataRequest, cluster_change::Change};
 use swarm_types::data::{DataKind, DataSpec};
 use swarm_types::meta::Annotations;
 
 use super::source;
 use crate::client::Client;
+use crate::command::dry_run;
 use crate::error::{Failure, Outcome};
 use crate::flags::label;
 use crate::output;
@@ -24,6 +25,11 @@ pub(crate) struct Args {
     /// External secret driver: not supported
     #[arg(short, long, value_name = "DRIVER", hide_short_help = true)]
     driver: Option<String>,
+    /// Only check the change, and show the tasks that would start and stop
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     name: String,
     /// File to read the content from, or - for standard input
     #[arg(required_unless_present = "driver")]
@@ -44,6 +50,17 @@ pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome 
         is_template: args.template_driver.is_some(),
     };
     let request = CreateDataRequest { kind: v1::DataKind::from(kind).into(), spec: Some((&spec).into()) };
+    if args.dry_run {
+        return super::preview(
+            client,
+            '+',
+            kind,
+            &spec.annotations.name,
+            Change::CreateData(request),
+            &args.format,
+        )
+        .await;
+    }
     output::line(&client.control().create_data(request).await?.into_inner().id);
     Ok(())
 }

@@ -8,10 +8,11 @@ mod source;
 pub(super) mod update;
 
 use clap::Subcommand;
-use swarm_proto::v1::{self, GetDataRequest};
+use swarm_proto::v1::{self, GetDataRequest, cluster_change::Change};
 use swarm_types::data::DataKind;
 
 use crate::client::Client;
+use crate::command::dry_run;
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 
@@ -40,6 +41,22 @@ pub(crate) async fn run(kind: DataKind, command: DataCommand, globals: &Globals)
         DataCommand::Rm(args) => rm::run(kind, args, &client).await,
         DataCommand::Update(args) => update::run(kind, args, &client).await,
     }
+}
+
+/// Prints the dry run of a change. `sign`: as in `stack diff`.
+async fn preview(
+    client: &Client,
+    sign: char,
+    kind: DataKind,
+    name: &str,
+    change: Change,
+    format: &dry_run::StepFormat,
+) -> Outcome {
+    dry_run::run(client, vec![dry_run::apply(vec![change])], format).await?;
+    if sign != '~' {
+        dry_run::print_fields(sign, &format!("{} {name}", kind.as_str()), &[]);
+    }
+    Ok(())
 }
 
 /// Returns the entry with this name, id or prefix of an id.

@@ -1,14 +1,20 @@
 //! `swarmctl secret rm` and `swarmctl config rm`: remove secrets or configs.
 
-use swarm_proto::v1::{self, RemoveDataRequest};
+use swarm_proto::v1::{self, RemoveDataRequest, cluster_change::Change};
 use swarm_types::data::DataKind;
 
 use crate::client::Client;
+use crate::command::dry_run;
 use crate::error::{Failure, Outcome, Several};
 use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
+    /// Only check the change, and show the tasks that would start and stop
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
 }
@@ -17,6 +23,12 @@ pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome 
     let mut several = Several::new();
     for name in args.names {
         let request = RemoveDataRequest { kind: v1::DataKind::from(kind).into(), reference: name.clone() };
+        if args.dry_run {
+            several.note(
+                super::preview(client, '-', kind, &name, Change::RemoveData(request), &args.format).await,
+            );
+            continue;
+        }
         let removed = client.control().remove_data(request).await;
         if several.note(removed.map_err(Failure::from)).is_some() {
             output::line(&name);

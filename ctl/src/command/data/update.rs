@@ -7,6 +7,7 @@ use swarm_types::data::DataKind;
 
 use super::source;
 use crate::client::Client;
+use crate::command::dry_run;
 use crate::error::{Failure, Outcome, Several};
 use crate::flags::label;
 use crate::output;
@@ -28,6 +29,11 @@ pub(crate) struct Args {
     label_rm: Vec<String>,
     #[command(flatten)]
     wait: WaitFlags,
+    /// Only check the change, and show the tasks that would start and stop
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    format: dry_run::StepFormat,
     name: String,
     /// File with the new version, or - for standard input. Without a file, only the labels change
     #[arg(required_unless_present_any = ["label_add", "label_rm"])]
@@ -46,6 +52,10 @@ pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome 
         put_labels: args.label_add.into_iter().collect(),
         remove_labels: args.label_rm,
     };
+    if args.dry_run {
+        let change = v1::cluster_change::Change::UpdateData(request);
+        return super::preview(client, '~', kind, &args.name, change, &args.format).await;
+    }
     let answer = send(client, request).await?;
     output::line(&answer.id);
     let mut several = Several::new();

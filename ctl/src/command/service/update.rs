@@ -65,7 +65,8 @@ fn own(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
+pub(crate) async fn run(mut args: Args, client: &Client) -> Outcome {
+    args.flags.read_input().map_err(Failure::Usage)?;
     if args.rollback {
         let service = super::get(client, &args.service).await?;
         let mut spec = service.spec.clone();
