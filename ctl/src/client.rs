@@ -135,6 +135,12 @@ impl Client {
         own_certificate::user(&self.target).is_some_and(|(_, rights)| rights.is_limited())
     }
 
+    /// True if the user's certificate is that of a viewer, for whom the managers redact credentials.
+    pub(crate) fn is_viewer(&self) -> bool {
+        own_certificate::user(&self.target)
+            .is_some_and(|(_, rights)| !rights.has(swarm_types::rights::Right::Operate))
+    }
+
     /// Returns a client for possibly outdated answers, which need no leader.
     pub(crate) fn stale(&self) -> Client {
         Client { stale: true, ..self.clone() }

@@ -30,6 +30,10 @@ pub(crate) enum Extension {
     From,
     /// Limit of the growing restart delay.
     MaxDelay,
+    /// The number of replicas was set by hand.
+    Scaled,
+    /// A service keeps its version of a secret or config.
+    KeepVersion,
 }
 
 /// Mapping of a stack file in which one of these keys has its effect.
@@ -40,6 +44,8 @@ pub(crate) enum Level {
     Volume,
     Port,
     RestartPolicy,
+    Deploy,
+    Reference,
 }
 
 impl Level {
@@ -54,6 +60,10 @@ impl Level {
             {
                 Some(Level::RestartPolicy)
             }
+            [section, _, key] if section == "services" && key == "deploy" => Some(Level::Deploy),
+            [section, _, key] if section == "services" && (key == "secrets" || key == "configs") => {
+                Some(Level::Reference)
+            }
             [section, _] if section == "volumes" => Some(Level::Volume),
             _ => None,
         }
@@ -66,12 +76,14 @@ impl Level {
             Level::Volume => "a volume",
             Level::Port => "a port of a service",
             Level::RestartPolicy => "the restart policy of a service",
+            Level::Deploy => "`deploy` of a service",
+            Level::Reference => "a secret or config of a service",
         }
     }
 }
 
 impl Extension {
-    pub(crate) const ALL: [Extension; 10] = [
+    pub(crate) const ALL: [Extension; 12] = [
         Extension::Domains,
         Extension::DomainCertificates,
         Extension::Schedule,
@@ -82,6 +94,8 @@ impl Extension {
         Extension::Follow,
         Extension::From,
         Extension::MaxDelay,
+        Extension::Scaled,
+        Extension::KeepVersion,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -96,6 +110,8 @@ impl Extension {
             Extension::Follow => "x-follow",
             Extension::From => "x-from",
             Extension::MaxDelay => "x-max_delay",
+            Extension::Scaled => "x-scaled",
+            Extension::KeepVersion => "x-keep_version",
         }
     }
 
@@ -110,6 +126,8 @@ impl Extension {
             Extension::Follow => &[Level::Mount, Level::Volume],
             Extension::From => &[Level::Port],
             Extension::MaxDelay => &[Level::RestartPolicy],
+            Extension::Scaled => &[Level::Deploy],
+            Extension::KeepVersion => &[Level::Reference],
         }
     }
 
@@ -128,6 +146,8 @@ impl Extension {
             Extension::Follow => "whether a task [waits for the newest copy](volumes.md#caches)",
             Extension::From => "the [allowed clients](networks.md#sources-of-a-port)",
             Extension::MaxDelay => "the limit of a [growing restart delay](services.md#restart-policy)",
+            Extension::Scaled => "`replicas` counts as a [manual scale](#export)",
+            Extension::KeepVersion => "this deploy [keeps the service's version](#export) of it",
         }
     }
 
@@ -243,10 +263,12 @@ mod tests {
         let mount = if level == Some(Level::Mount) { line } else { "read_only: false" };
         let port = if level == Some(Level::Port) { line } else { "protocol: tcp" };
         let restart = if level == Some(Level::RestartPolicy) { line } else { "delay: 1s" };
+        let deploy = if level == Some(Level::Deploy) { line } else { "replicas: 1" };
+        let reference = if level == Some(Level::Reference) { line } else { "target: /key" };
         let text = format!(
-            "services:\n  web:\n    image: a\n    {}\n    volumes:\n      - type: volume\n        source: data\n        \
-             target: /data\n        {mount}\n    ports:\n      - target: 80\n        {port}\n    deploy:\n      \
-             restart_policy:\n        {restart}\nvolumes:\n  data:\n    {}\n{}\n",
+            "secrets: {{key: {{external: true}}}}\nservices:\n  web:\n    image: a\n    {}\n    volumes:\n      - type: volume\n        source: data\n        \
+             target: /data\n        {mount}\n    ports:\n      - target: 80\n        {port}\n    secrets:\n      \
+             - source: key\n        {reference}\n    deploy:\n      {deploy}\n      restart_policy:\n        {restart}\nvolumes:\n  data:\n    {}\n{}\n",
             at(Level::Service),
             at(Level::Volume),
             if level.is_none() { line } else { "" },
@@ -256,13 +278,15 @@ mod tests {
         [errors, warnings].map(|all| all.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
     }
 
-    const LEVELS: [Option<Level>; 6] = [
+    const LEVELS: [Option<Level>; 8] = [
         None,
         Some(Level::Service),
         Some(Level::Mount),
         Some(Level::Volume),
         Some(Level::Port),
         Some(Level::RestartPolicy),
+        Some(Level::Deploy),
+        Some(Level::Reference),
     ];
 
     /// Returns the name in other letters, with other separators, and with typing errors.

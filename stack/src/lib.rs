@@ -8,11 +8,13 @@
 //! keys to their new place, `check` validates the project as a whole, `print` writes it as YAML or JSON.
 //!
 //! [`specs()`] converts a project to specs for the cluster, and [`mod@plan`] compares them with the cluster's state.
+//! [`export`] writes a file for that state.
 
 mod check;
 mod decode;
 pub mod document;
 mod env_file;
+pub mod export;
 mod extension;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
@@ -31,7 +33,7 @@ mod variable;
 mod yaml;
 
 pub use decode::LARGEST_FILE;
-pub use load::{Choice, Loaded, Source, Unresolved, Written, load, load_written, variables_in};
+pub use load::{Choice, Isolated, Loaded, Source, Unresolved, Written, load, load_written, variables_in};
 pub use message::{Message, Position};
 pub use print::{json, yaml};
 pub use specs::{

@@ -3,6 +3,7 @@
 mod extends;
 mod file;
 mod include;
+mod isolated;
 mod scope;
 mod unset;
 mod written;
@@ -20,6 +21,7 @@ use crate::resolve;
 use crate::value::path::{folder_of, join};
 use crate::value::{Context, Value};
 use file::File;
+pub use isolated::Isolated;
 use scope::Scope;
 use unset::Unset;
 pub use written::{Written, load_written};

@@ -1,12 +1,14 @@
 //! Plan of a deploy: the changes that `--dry-run` and `stack diff` show and `stack deploy` makes.
 //!
 //! [`plan`] compares the specs of a stack with the state of the cluster. `compare` converts a service's new spec to the
-//! form in which managers store it, `fields` lists the differences of two specs with the key names of stack files,
+//! form in which managers store it, `equivalent` ignores differences without a meaning,
+//! `fields` lists the differences of two specs with the key names of stack files,
 //! `prune` selects what is removed, `removed` records that for a rollback, `refusal` finds changes that cannot be made, and
 //! `rollback` undoes a deploy.
 
 mod compare;
-mod fields;
+mod equivalent;
+pub(crate) mod fields;
 mod prune;
 mod refusal;
 pub mod removed;
@@ -14,6 +16,7 @@ mod rollback;
 mod volume;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::meta::Labels;
@@ -133,15 +136,15 @@ impl Cluster {
     pub fn services_of<'a>(&'a self, stack: &'a str) -> impl Iterator<Item = &'a Service> {
         self.services.iter().filter(move |service| is_of(&service.spec.annotations.labels, stack))
     }
-    fn data_named(&self, kind: DataKind, name: &str) -> Option<&DataObject> {
+    pub(crate) fn data_named(&self, kind: DataKind, name: &str) -> Option<&DataObject> {
         let same =
             |data: &&DataObject| data.kind == kind && data.spec.annotations.name.eq_ignore_ascii_case(name);
         self.data.iter().find(same)
     }
-    fn network_named(&self, name: &str) -> Option<&Network> {
+    pub(crate) fn network_named(&self, name: &str) -> Option<&Network> {
         self.networks.iter().find(|network| network.spec.annotations.name == name)
     }
-    fn volume_named(&self, name: &str) -> Option<&Volume> {
+    pub(crate) fn volume_named(&self, name: &str) -> Option<&Volume> {
         self.volumes.iter().find(|volume| volume.spec.annotations.name == name)
     }
 }
@@ -310,12 +313,15 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
             plan.steps.push(Step::CreateService(Box::new(new)));
             continue;
         };
-        plan.notes.extend(compare::keep_replicas(&mut new.spec, &old.spec));
+        plan.notes.extend(compare::keep_replicas(&mut new, &old.spec));
         compare::keep_restarts(&mut new.spec, &old.spec);
-        compare::keep_pinned(&mut new.spec, &old.spec);
+        compare::keep_versions(&mut new, &old.spec, &changed);
+        equivalent::keep_form(&mut new, &old.spec, cluster);
         compare::keep_userns(&mut new.spec, &old.spec, cluster.is_limited);
         let stored = compare::as_stored(&new, old, cluster);
-        let mut differences = differences(&old.spec, &stored, &cluster.networks);
+        let is_same = equivalent::is_same(&stored, &old.spec);
+        let mut differences =
+            if is_same { Vec::new() } else { differences(&old.spec, &stored, &cluster.networks) };
         let data = stored.task.container.data.iter();
         let new_versions =
             data.filter(|data| !data.is_pinned && changed.contains(&(data.kind, data.name.as_str())));
@@ -327,7 +333,7 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
         // The files accept the rollback of one service. That state gets a number, so that a later rollback can return to it.
         let is_accepted = is_in_effect && old.last_deploy == last && old.spec.revision() < last;
         // The update repeats a release whose step has failed, or dismisses it.
-        if !differences.is_empty() || stored != old.spec || old.pending.is_some() || is_accepted {
+        if !differences.is_empty() || !is_same || old.pending.is_some() || is_accepted {
             plan.is_new_deploy |= !changed.is_empty() || !repeats(&new, old, &stack.name, cluster);
             plan.steps.push(Step::UpdateService {
                 old: Box::new(old.clone()),
@@ -335,7 +341,8 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
                 differences,
             });
         } else if old.is_paused() || may_wait_in_vain(old, cluster) || cluster.given_up.contains(name) {
-            new.spec.annotations.labels = stored.annotations.labels;
+            new.spec.annotations.labels.clone_from(&old.spec.annotations.labels);
+            Arc::make_mut(&mut new.spec.task).container.labels.clone_from(&old.spec.task.container.labels);
             plan.steps.push(Step::RetryService { old: Box::new(old.clone()), new: Box::new(new) });
         } else {
             plan.unchanged.push(name.clone());

@@ -123,7 +123,7 @@ fn yaml_text(text: &str, indent: usize, out: &mut String) {
 }
 
 /// True if all versions of YAML read the text as a text.
-fn is_plain(text: &str) -> bool {
+pub(crate) fn is_plain(text: &str) -> bool {
     const OTHERS: [&str; 12] =
         ["null", "true", "false", "yes", "no", "on", "off", "y", "n", "~", ".inf", ".nan"];
     let word = text.trim_start_matches('-');

@@ -29,6 +29,7 @@ use crate::message::{Message, Position, Report};
 use crate::model::{Condition, Project, PullPolicy};
 use crate::value::Context;
 
+pub(crate) use network::{DEFAULT as DEFAULT_NETWORK, MTU as MTU_OPTION};
 pub use swarm_types::meta::STACK_LABEL as NAMESPACE_LABEL;
 /// Label of a service with the image as written in the file. Same as Docker's.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
@@ -65,6 +66,10 @@ pub struct StackService {
     pub networks: Vec<String>,
     /// Cases in which a deploy looks up the image in the registry; none: always.
     pub pull_policy: Option<PullPolicy>,
+    /// True if its number of replicas counts as set by `service scale` (`x-scaled`).
+    pub is_scaled: bool,
+    /// Secrets and configs of which an existing service keeps its version (`x-keep_version`).
+    pub kept_versions: BTreeSet<(DataKind, String)>,
 }
 
 /// An object that the files refer to and the stack does not create.

@@ -17,6 +17,12 @@ pub(crate) fn as_json(Difference { field, old, new }: &Difference) -> serde_json
     serde_json::json!({ "field": field, "old": old, "new": new })
 }
 
+/// Sends an object that is created (`+`), changed (`~`) or removed (`-`) to the web interface. Returns false if that does not run the command.
+pub(crate) fn send(sign: char, object: &str, differences: &[Difference]) -> bool {
+    let fields = Vec::from_iter(differences.iter().map(as_json));
+    super::message::send("change", &serde_json::json!({ "sign": sign, "object": object, "fields": fields }))
+}
+
 /// Hides the values of environment variables. They may be passwords, and the output often ends up in deployment logs.
 pub(crate) fn hide_variables(differences: &mut [Difference]) {
     for difference in differences.iter_mut().filter(|one| one.field.starts_with("environment.")) {

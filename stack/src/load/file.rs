@@ -9,7 +9,7 @@ use crate::interpolate::{Expanded, Lookup, expand, expand_locally};
 use crate::message::Position;
 use crate::model::Project;
 use crate::node::{Entry, Kind, Node};
-use crate::value::path::folder_of;
+use crate::value::path::{folder_of, unreadable};
 use crate::value::{Context, Value};
 use crate::yaml;
 
@@ -82,12 +82,7 @@ impl Loader<'_> {
     pub(super) fn open_named(&mut self, path: &str, at: Position, scope: usize) -> Option<usize> {
         let exists = self.files.iter().any(|file| file.path == path);
         if !exists && let Err(error) = self.source.read(path, 0) {
-            self.report.error(
-                at,
-                format!(
-                    "cannot read {path}: {error}: check the path, which is relative to this file's directory"
-                ),
-            );
+            self.report.error(at, unreadable(path, &error));
             return None;
         }
         let name = self.shown(path);

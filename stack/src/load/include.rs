@@ -4,7 +4,7 @@ use super::Loader;
 use crate::message::Position;
 use crate::model::Include;
 use crate::node::{Kind, Node};
-use crate::value::path::{folder_of, join};
+use crate::value::path::{folder_of, join, unreadable};
 use crate::value::{Context, Value};
 
 const SECTIONS: [(&str, &str); 6] = [
@@ -57,8 +57,7 @@ impl Loader<'_> {
         let mut missing = false;
         for path in &paths {
             if let Err(error) = self.source.read(path, 0) {
-                let advice = "check the path, which is relative to this file's directory";
-                self.report.error(include.at, format!("include: cannot read {path}: {error}: {advice}"));
+                self.report.error(include.at, format!("include: {}", unreadable(path, &error)));
                 missing = true;
             }
         }

@@ -9,7 +9,7 @@ use crate::env_file::{Parsed, Problem, parse, parse_raw};
 use crate::interpolate::Lookup;
 use crate::message::Position;
 use crate::model::{EnvFile, EnvFormat};
-use crate::value::path::join;
+use crate::value::path::{join, unreadable};
 
 /// Variables of one project, without those of the environment.
 #[derive(Debug, Default, Clone)]
@@ -117,12 +117,7 @@ impl Loader<'_> {
             Err(error) => {
                 let is_missing = error.kind() == ErrorKind::NotFound;
                 if let Some(at) = needed {
-                    let advice = if is_missing {
-                        ": check the path, which is relative to this file's directory"
-                    } else {
-                        ""
-                    };
-                    self.report.error(at, format!("cannot read {path}: {error}{advice}"));
+                    self.report.error(at, unreadable(path, &error));
                 } else if !is_missing {
                     let file = self.name(path);
                     let text = format!("cannot read it: {error}; its variables are not set");

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Loader;
 use crate::interpolate::unset;
 use crate::message::Position;
+use crate::value::path::NO_FOLDER;
 
 /// Names of variables, each with the first position that refers to it.
 #[derive(Debug, Default)]
@@ -18,6 +19,12 @@ pub(super) struct Unset {
 impl Loader<'_> {
     /// Notes a variable in a text. It is an error if the caller wants that; `subject` is the beginning of the message.
     pub(super) fn note_unset(&mut self, name: String, at: Position, subject: &str) {
+        if self.source.folder() == NO_FOLDER {
+            let text = format!(
+                "the variable {name} is not available here: write its value, or `$$` for a literal `$`"
+            );
+            return self.report.error(at, format!("{subject}{text}"));
+        }
         match self.is_strict {
             true => self.report.error(at, format!("{subject}{}", unset(&name))),
             false => first(&mut self.unset.in_texts, name, at),

@@ -1,9 +1,11 @@
 //! Conversion of a service's new spec to the form in which managers store it, for comparison with the existing one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::container::user_namespace::{Userns, has_host_label};
 use swarm_types::container::{Follow, Mount, MountKind};
+use swarm_types::data::{DataKind, DataReference};
 use swarm_types::id::DataId;
 use swarm_types::network::endpoint::PublishMode;
 use swarm_types::service::{Mode, Service, ServiceSpec};
@@ -17,14 +19,20 @@ pub(super) fn set_revision(spec: &mut ServiceSpec, revision: u64) {
 }
 
 /// Keeps a number of replicas that was set by `service scale`, unless the files have another number than at the last
-/// deploy.
-pub(super) fn keep_replicas(new: &mut ServiceSpec, old: &ServiceSpec) -> Option<String> {
+/// deploy. With `x-scaled`, their number is such a one, and the record of the last deploy stays.
+pub(super) fn keep_replicas(service: &mut StackService, old: &ServiceSpec) -> Option<String> {
+    let new = &mut service.spec;
+    let recorded = |spec: &ServiceSpec| spec.annotations.labels.get(REPLICAS_LABEL).cloned();
+    if service.is_scaled {
+        new.annotations.labels.remove(REPLICAS_LABEL);
+        new.annotations.labels.extend(recorded(old).map(|number| (REPLICAS_LABEL.to_owned(), number)));
+        return None;
+    }
     let (Mode::Replicated { replicas: wanted }, Mode::Replicated { replicas: there }) = (new.mode, old.mode)
     else {
         return None;
     };
-    let said = |spec: &ServiceSpec| spec.annotations.labels.get(REPLICAS_LABEL).cloned();
-    if wanted == there || said(new) != said(old) {
+    if wanted == there || recorded(new) != recorded(old) {
         return None;
     }
     new.mode = old.mode;
@@ -57,12 +65,14 @@ pub(super) fn keep_userns(new: &mut ServiceSpec, old: &ServiceSpec, is_limited: 
     };
 }
 
-/// Keeps the version of pinned secrets and configs that the service uses already.
-pub(super) fn keep_pinned(new: &mut ServiceSpec, old: &ServiceSpec) {
-    if !new.task.container.data.iter().any(|data| data.is_pinned) {
-        return;
-    }
-    for data in Arc::make_mut(&mut new.task).container.data.iter_mut().filter(|data| data.is_pinned) {
+/// Keeps the version of secrets and configs that the service uses already, if they are pinned, or have `x-keep_version` and are
+/// not `changed` by this deploy.
+pub(super) fn keep_versions(new: &mut StackService, old: &ServiceSpec, changed: &BTreeSet<(DataKind, &str)>) {
+    let is_kept = |data: &DataReference| {
+        let is_listed = new.kept_versions.contains(&(data.kind, data.name.clone()));
+        data.is_pinned || is_listed && !changed.contains(&(data.kind, data.name.as_str()))
+    };
+    for data in Arc::make_mut(&mut new.spec.task).container.data.iter_mut().filter(|data| is_kept(data)) {
         let mut known = old.task.container.data.iter();
         let known =
             known.find(|known| known.kind == data.kind && known.name.eq_ignore_ascii_case(&data.name));

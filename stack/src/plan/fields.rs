@@ -1,7 +1,7 @@
 //! Differences between two specs, with the key names of stack files.
 
-mod container;
-mod value;
+pub(crate) mod container;
+pub(crate) mod value;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -37,7 +37,7 @@ pub fn differences(old: &ServiceSpec, new: &ServiceSpec, networks: &[Network]) -
 }
 
 /// Formats differences as one line of text.
-pub(super) fn list(differences: &[Difference]) -> String {
+pub(crate) fn list(differences: &[Difference]) -> String {
     let mut text = String::new();
     let shown = |value: &str| if value.is_empty() { "nothing".to_owned() } else { value.to_owned() };
     for Difference { field, old, new } in differences {
@@ -172,23 +172,30 @@ fn service(spec: &ServiceSpec, networks: &[Network]) -> Fields {
     fields
 }
 
-fn policy(fields: &mut Fields, field: &str, policy: &UpdatePolicy) {
-    let UpdatePolicy { parallelism, delay, failure_action, monitor, max_failure_permille, order } = policy;
-    let action = match failure_action {
+/// Returns the failure action and the order of a policy.
+pub(crate) fn policy_words(policy: &UpdatePolicy) -> (&'static str, &'static str) {
+    let action = match policy.failure_action {
         FailureAction::Pause => model::FailureAction::Pause,
         FailureAction::Continue => model::FailureAction::Continue,
         FailureAction::Rollback => model::FailureAction::Rollback,
     };
-    let order = match order {
+    let order = match policy.order {
         UpdateOrder::StopFirst => model::Order::StopFirst,
         UpdateOrder::StartFirst => model::Order::StartFirst,
     };
+    (action.as_str(), order.as_str())
+}
+
+fn policy(fields: &mut Fields, field: &str, policy: &UpdatePolicy) {
+    let UpdatePolicy { parallelism, delay, failure_action: _, monitor, max_failure_permille, order: _ } =
+        policy;
+    let (action, order) = policy_words(policy);
     fields.put(format!("{field}.parallelism"), parallelism);
     fields.put(format!("{field}.delay"), written(&Time(*delay)));
-    fields.put(format!("{field}.failure_action"), action.as_str());
+    fields.put(format!("{field}.failure_action"), action);
     fields.put(format!("{field}.monitor"), written(&Time(*monitor)));
     fields.put(format!("{field}.max_failure_ratio"), written(&Ratio((*max_failure_permille).into())));
-    fields.put(format!("{field}.order"), order.as_str());
+    fields.put(format!("{field}.order"), order);
 }
 
 fn port(port: &Port) -> String {

@@ -83,5 +83,5 @@ fn as_new(service: &Service, cluster: &Cluster) -> StackService {
         network.map_or_else(|| id.to_string(), |network| network.spec.annotations.name.clone())
     };
     let networks = service.spec.task.networks.iter().map(|attachment| name(attachment.network)).collect();
-    StackService { spec: service.spec.clone(), networks, pull_policy: None }
+    StackService { spec: service.spec.clone(), networks, ..StackService::default() }
 }

@@ -1,9 +1,12 @@
 //! Secrets and configs of a stack, with their content.
 
+use std::collections::BTreeSet;
+
 use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::valid;
 
 use super::{External, Scope, StackSpec};
+use crate::extension::Extension;
 use crate::message::Position;
 use crate::model::{FileReference, Service};
 use crate::node::quoted;
@@ -117,10 +120,17 @@ impl Scope<'_> {
 
     /// Returns the secrets and configs that the containers of a service get as files.
     pub(super) fn references(&self, service: &Service, context: &mut Context<'_>) -> Vec<DataReference> {
-        let secrets = service.secrets.iter().map(|reference| (DataKind::Secret, reference));
-        let configs = service.configs.iter().map(|reference| (DataKind::Config, reference));
-        let all = secrets.chain(configs);
-        all.filter_map(|(kind, reference)| self.reference(kind, reference, context)).collect()
+        all_of(service).filter_map(|(kind, reference)| self.reference(kind, reference, context)).collect()
+    }
+
+    /// Returns the secrets and configs of a service that have `x-keep_version`.
+    pub(super) fn kept_versions(
+        &self,
+        service: &Service,
+        context: &mut Context<'_>,
+    ) -> BTreeSet<(DataKind, String)> {
+        let kept = all_of(service).filter(|(_, one)| one.extensions.is_on(Extension::KeepVersion, context));
+        kept.map(|(kind, one)| (kind, self.data_name(kind, &one.source))).collect()
     }
 
     fn reference(
@@ -170,6 +180,11 @@ impl Scope<'_> {
         }
         Ok(wanted.content.unwrap_or_default().as_bytes().to_vec())
     }
+}
+
+fn all_of(service: &Service) -> impl Iterator<Item = (DataKind, &FileReference)> {
+    let secrets = service.secrets.iter().map(|reference| (DataKind::Secret, reference));
+    secrets.chain(service.configs.iter().map(|reference| (DataKind::Config, reference)))
 }
 
 fn section(kind: DataKind) -> &'static str {

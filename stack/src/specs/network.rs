@@ -15,8 +15,8 @@ use crate::node::quoted;
 use crate::value::Context;
 
 /// Name of the network for services that do not specify any.
-pub(super) const DEFAULT: &str = "default";
-const MTU: &str = "com.docker.network.driver.mtu";
+pub(crate) const DEFAULT: &str = "default";
+pub(crate) const MTU: &str = "com.docker.network.driver.mtu";
 /// Addresses for services and tasks in a /24, which a network without a subnet gets by default.
 const USUAL_ADDRESSES: u64 = 253;
 

@@ -75,6 +75,8 @@ impl Scope<'_> {
                 spec,
                 networks: attachments.names,
                 pull_policy: service.resolved_pull_policy(),
+                is_scaled: deploy.extensions.is_on(Extension::Scaled, context),
+                kept_versions: self.kept_versions(service, context),
             }),
             Err(_) if name.contains('.') => {
                 let remedy = format!(

@@ -208,6 +208,11 @@ impl Extensions {
     pub(crate) fn node(&self, key: Extension) -> Option<&Node> {
         self.0.get(key.name())
     }
+    /// True if a key has the value `true`. Reports any value that is no boolean.
+    pub(crate) fn is_on(&self, key: Extension, context: &mut Context<'_>) -> bool {
+        self.node(key).and_then(|node| context.below(key.name(), |context| bool::read(node, context)))
+            == Some(true)
+    }
     /// Returns the text of a key, if it has a single value.
     pub(crate) fn text(&self, key: Extension) -> Option<&str> {
         self.node(key)?.as_text()

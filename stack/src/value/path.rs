@@ -3,6 +3,9 @@
 use super::{Context, Value};
 use crate::node::{Kind, Node, quoted};
 
+/// The directory of a file that has none.
+pub(crate) const NO_FOLDER: &str = "-";
+
 /// A path. A relative one refers to the directory of the file that contains it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostPath(pub String);
@@ -34,9 +37,26 @@ pub(crate) fn resolve(node: &mut Node, context: &mut Context<'_>) {
         node.kind = Kind::Invalid;
         return;
     }
+    if context.folder == NO_FOLDER && !text.starts_with('/') {
+        let text = format!(
+            "{} is a relative path, and this file has no directory: use a volume, a config with `content`, an `external` \
+             secret, `environment`, or an absolute path on the nodes",
+            quoted(text)
+        );
+        context.error(node.at, text);
+        node.kind = Kind::Invalid;
+        return;
+    }
     if !context.keeps_paths {
         *text = join(&context.folder, text, context.home.as_deref());
     }
+}
+
+/// Returns the message for a file that another one names.
+pub(crate) fn unreadable(path: &str, error: &std::io::Error) -> String {
+    let is_missing = error.kind() == std::io::ErrorKind::NotFound;
+    let advice = if is_missing { ": check the path, which is relative to this file's directory" } else { "" };
+    format!("cannot read {}: {error}{advice}", path.strip_prefix(&format!("/{NO_FOLDER}/")).unwrap_or(path))
 }
 
 /// True for paths of Windows: `C:\data`, `C:/data` or `.\data`.

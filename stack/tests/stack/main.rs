@@ -1,6 +1,8 @@
 //! Tests with whole stacks, whose files are in memory.
 
 mod broken;
+mod export;
+mod isolated;
 mod page;
 mod plan;
 mod ports;

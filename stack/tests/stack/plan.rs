@@ -10,6 +10,7 @@ use swarm_stack::plan::{
 };
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::network::Network;
+use swarm_types::network::endpoint::PublishMode;
 use swarm_types::service::{Mode, Service};
 use swarm_types::volume::Volume;
 
@@ -30,7 +31,7 @@ fn shop(text: &str) -> StackSpec {
 }
 
 /// Applies a plan, and fills in the fields that managers add to specs.
-fn deploy(cluster: &mut Cluster, stack: &StackSpec) -> Plan {
+pub(super) fn deploy(cluster: &mut Cluster, stack: &StackSpec) -> Plan {
     let plan = plan(stack, cluster, true).expect("nothing is missing");
     for step in &plan.steps {
         match step {
@@ -84,7 +85,8 @@ fn put_data(cluster: &mut Cluster, kind: DataKind, spec: &swarm_types::data::Dat
 fn stored(cluster: &Cluster, new: &swarm_stack::StackService) -> swarm_types::service::ServiceSpec {
     let mut spec = new.spec.clone();
     let task = Arc::make_mut(&mut spec.task);
-    task.gateway = true;
+    let host_ports = new.spec.endpoint.ports.iter().filter(|port| port.mode == PublishMode::Host);
+    (task.gateway, task.job, task.host_ports) = (true, new.spec.mode.is_job(), host_ports.copied().collect());
     for (attachment, name) in task.networks.iter_mut().zip(&new.networks) {
         let network = cluster.networks.iter().find(|network| network.spec.annotations.name == *name);
         attachment.network = network.expect("made before").id;
@@ -109,7 +111,7 @@ fn changed(name: &str, differences: &[Difference]) -> String {
 }
 
 /// Returns the steps of a plan in a short notation.
-fn steps(plan: &Plan) -> Vec<String> {
+pub(super) fn steps(plan: &Plan) -> Vec<String> {
     let step = |step: &Step| match step {
         Step::CreateNetwork(spec) => format!("+{}", spec.annotations.name),
         Step::CreateVolume(spec) => format!("+{}", spec.annotations.name),

@@ -1,5 +1,6 @@
 //! `swarmctl stack deploy` and `stack rollback` with generated pairs of files. `STACK_SEEDS=N` runs N pairs, and `STACK_SEEDS=A..B` those seeds.
 
+mod export;
 mod file;
 mod repair;
 mod rotation;
@@ -200,6 +201,7 @@ async fn try_pair(cluster: &Cluster, seed: u64) -> &'static str {
     let deployed = stack.deploy(&a, "--prune").await;
     stack.expect(deployed.is_ok(), "the first file runs");
     let (before, objects) = (stack.services().await, stack.objects().await);
+    stack.expect_exact_export().await;
     let result = stack.deploy(&b, "--prune").await;
     let outcome = if second.changes_a_mode(&first) {
         stack.expect(result.is_err_and(|text| text.contains("mode change")), "another mode is refused");
@@ -215,6 +217,7 @@ async fn try_pair(cluster: &Cluster, seed: u64) -> &'static str {
         let undone = stack.roll_back().await;
         stack.expect(undone.is_ok() || is_rolled_back(&undone), "a broken deploy is rolled back");
         stack.expect_services(&before, "the rollback of a broken file gives the first one").await;
+        stack.expect_exact_export().await;
         "restored"
     } else {
         stack.expect(result.is_ok(), "the second file runs over the first");
@@ -230,10 +233,12 @@ async fn undo_and_compare(stack: &mut Stack<'_>, before: &Services, b: &str) {
     let after = stack.services().await;
     let again = stack.deploy(b, "--prune").await;
     stack.expect(again.is_ok_and(|text| text.contains("is up to date")), "a repeated deploy changes nothing");
+    stack.expect_exact_export().await;
     if after != *before {
         let undone = stack.roll_back().await;
         stack.expect(undone.is_ok(), "the second file is rolled back");
         stack.expect_services(before, "the rollback gives the first file").await;
+        stack.expect_exact_export().await;
         let twice = stack.roll_back().await;
         stack.expect(is_rolled_back(&twice), "a second rollback is refused");
     }

@@ -1,6 +1,5 @@
 //! The fields that a dry run changes. They go to standard error, because scripts read the steps.
 
-use serde_json::json;
 use swarm_proto::v1::{DataKind, ListDataRequest, ServiceChange};
 use swarm_stack::plan::Difference;
 use swarm_types::data::DataObject;
@@ -10,7 +9,7 @@ use crate::client::Client;
 use crate::command::network;
 use crate::command::service::history;
 use crate::error::Outcome;
-use crate::output::{self, difference, message};
+use crate::output::{self, difference};
 
 pub(super) async fn print(client: &Client, changes: Vec<ServiceChange>) -> Outcome {
     if changes.is_empty() {
@@ -39,8 +38,7 @@ pub(super) async fn print(client: &Client, changes: Vec<ServiceChange>) -> Outco
 
 /// Prints an object that is created (`+`), changed (`~`) or removed (`-`), as `stack diff` does.
 pub(in crate::command) fn print_fields(sign: char, object: &str, differences: &[Difference]) {
-    let fields = Vec::from_iter(differences.iter().map(difference::as_json));
-    if !message::send("change", &json!({ "object": object, "fields": fields })) {
+    if !difference::send(sign, object, differences) {
         output::note(format!("{sign} {object}\n{}", difference::lines(differences)).trim_end());
     }
 }

@@ -10,6 +10,7 @@ use swarm_stack::plan::{Difference, Step};
 
 use crate::client::Client;
 use crate::error::Outcome;
+use crate::output::difference;
 
 /// Applies all changes, or none if one fails. `dry_run`: only checks whether they can be applied.
 pub(super) async fn apply(client: &Client, changes: Vec<Change>, dry_run: bool) -> Outcome<ApplyResponse> {
@@ -94,12 +95,24 @@ pub(super) fn words(step: &Step) -> (&'static str, String) {
 
 /// Returns a step with all differences, one per line.
 pub(super) fn in_detail(step: &Step) -> String {
-    let (sign, differences): (_, &[Difference]) = match step {
+    let (sign, object, differences) = parts(step);
+    format!("{sign} {object}\n{}", difference::lines(differences))
+}
+
+/// Sends a step to the web interface, if that runs the command.
+pub(super) fn send(step: &Step) {
+    let (sign, object, differences) = parts(step);
+    difference::send(sign, &object, differences);
+}
+
+fn parts(step: &Step) -> (char, String, &[Difference]) {
+    let object = words(step).1;
+    match step {
         Step::UpdateData { differences, .. }
         | Step::UpdateService { differences, .. }
-        | Step::UpdateVolume(_, differences) => ("~", differences),
+        | Step::UpdateVolume(_, differences) => ('~', object, differences),
         Step::CreateNetwork(_) | Step::CreateVolume(_) | Step::CreateData(..) | Step::CreateService(_) => {
-            ("+", &[])
+            ('+', object, &[])
         }
         Step::RetryService { old, .. } => {
             let what = if old.is_paused() {
@@ -109,9 +122,8 @@ pub(super) fn in_detail(step: &Step) -> String {
             } else {
                 "run it again, because it has failed"
             };
-            return format!("~ {}: {what}\n", words(step).1);
+            ('~', format!("{object}: {what}"), &[])
         }
-        Step::RemoveService(_) | Step::RemoveData(..) | Step::RemoveNetwork(_) => ("-", &[]),
-    };
-    format!("{sign} {}\n{}", words(step).1, crate::output::difference::lines(differences))
+        Step::RemoveService(_) | Step::RemoveData(..) | Step::RemoveNetwork(_) => ('-', object, &[]),
+    }
 }

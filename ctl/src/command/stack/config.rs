@@ -150,7 +150,11 @@ mod tests {
     #[test]
     fn a_missing_file_is_an_error_with_its_name() {
         let line = Line::try_parse_from(["config", "-c", "/nowhere/compose.yaml"]).unwrap();
-        let loaded = line.args.files.load(None, &super::super::source::Machine::default());
+        let loaded = line.args.files.load(
+            None,
+            &super::super::source::Machine::default(),
+            line.args.files.compose_file.clone(),
+        );
         assert!(
             loaded.errors[0].to_string().starts_with("/nowhere/compose.yaml: cannot read it: No such file")
         );

@@ -46,6 +46,9 @@ pub(crate) struct Args {
     /// Store your registry credentials in the cluster, so that nodes can pull the images
     #[arg(long)]
     with_registry_auth: bool,
+    /// Fail if the stack has changed since `stack export --format json` printed this version; `none`: fail if it exists
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<String>,
     /// Only show the changes, and the tasks that would start and stop, with their nodes, order and reasons
     #[arg(long)]
     dry_run: bool,
@@ -70,7 +73,8 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
     let mut tries = 0;
     loop {
         tries += 1;
-        let prepared = prepare(stack, args.resolve_image, args.prune, client).await?;
+        let prepared =
+            prepare(stack, args.resolve_image, args.prune, args.if_version.as_deref(), client).await?;
         match once(args, &prepared, client).await {
             // Another client has changed the cluster at the same time. Compares again, because the changes may be
             // different now.
@@ -149,6 +153,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         if !args.format.is_given() {
             output::text(&in_detail(plan));
         }
+        plan.steps.iter().for_each(change::send);
         if !steps.is_empty() {
             dry_run::append(client, vec![dry_run::apply(changes())], &args.format).await?;
         }
@@ -160,6 +165,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         }
         return Ok(Vec::new());
     }
+    output::message::send("applied", &true.into());
     if !args.wait.quiet {
         print_steps(&args.stack, &steps, prepared);
     }

@@ -39,7 +39,7 @@ impl Args {
 }
 
 pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outcome {
-    let prepared = prepare(stack, args.resolve_image, true, client).await?;
+    let prepared = prepare(stack, args.resolve_image, true, None, client).await?;
     prepared.plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     output::text(&in_detail(&prepared.plan));
     output::warnings(&prepared.warnings.kept);

@@ -1,11 +1,12 @@
 //! Flags for the files of a stack, and functions that read them.
 
+use serde_json::json;
 use swarm_stack::model::Project;
-use swarm_stack::{Choice, Loaded, Message, StackSpec};
+use swarm_stack::{Choice, Isolated, LARGEST_FILE, Loaded, Message, Source, StackSpec};
 
 use super::source::{Machine, OptionalFiles};
 use crate::error::{Failure, Outcome};
-use crate::output;
+use crate::output::{self, message};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileFlags {
@@ -18,6 +19,9 @@ pub(super) struct FileFlags {
     /// Fail instead of warning if a file uses an unset variable, or a deploy cannot resolve a tag again
     #[arg(long)]
     pub(super) strict: bool,
+    /// Read only the one stack file: fail if it refers to another file, a relative path or a variable of this machine
+    #[arg(long)]
+    isolated: bool,
 }
 
 /// A stack that is valid, as its files have it and as the cluster gets it.
@@ -27,26 +31,40 @@ pub(super) struct Checked {
 }
 
 impl FileFlags {
-    pub(super) fn load(&self, name: Option<&str>, machine: &Machine) -> Loaded {
+    /// Returns the source of files and variables, and the names of the stack's files in it.
+    fn source(&self) -> Outcome<(Box<dyn Source>, Vec<String>)> {
+        let machine = Machine::default();
+        match self.compose_file.as_slice() {
+            files if !self.isolated => Ok((Box::new(machine), files.to_vec())),
+            [file] => {
+                let text = machine
+                    .read(file, LARGEST_FILE + 1)
+                    .map_err(|e| Failure::io(format!("read {file}"), &e))?;
+                Ok((Box::new(Isolated(text)), vec!["-".into()]))
+            }
+            _ => Err(Failure::Usage(
+                "--isolated reads one file: merge them with `swarmctl stack config` first".into(),
+            )),
+        }
+    }
+
+    pub(super) fn load(&self, name: Option<&str>, source: &dyn Source, files: Vec<String>) -> Loaded {
         let choice = Choice {
             name: name.map(str::to_owned),
-            files: self.compose_file.clone(),
+            files,
             profiles: self.profile.clone(),
             is_strict: self.strict,
             ..Choice::default()
         };
-        swarm_stack::load(&choice, machine)
+        swarm_stack::load(&choice, source)
     }
 
     /// Returns the merged files with their variables as they are.
     pub(super) fn with_variables(&self) -> Outcome<Project> {
-        let choice = Choice {
-            files: self.compose_file.clone(),
-            profiles: self.profile.clone(),
-            keeps_variables: true,
-            ..Choice::default()
-        };
-        project(swarm_stack::load(&choice, &Machine::default()))
+        let (source, files) = self.source()?;
+        let choice =
+            Choice { files, profiles: self.profile.clone(), keeps_variables: true, ..Choice::default() };
+        project(swarm_stack::load(&choice, &*source))
     }
 
     /// Returns the specs of the stack `name`. Prints all errors with file and line.
@@ -59,19 +77,19 @@ impl FileFlags {
     /// and line. Without a name, the stack is not for a deploy: it has the name in its files, and those of its secrets and
     /// configs may be missing.
     pub(super) fn checked(&self, name: Option<&str>, quiet: bool) -> Outcome<Checked> {
-        let machine = Machine::default();
-        let loaded = self.load(name, &machine);
+        let (source, files) = self.source()?;
+        let loaded = self.load(name, &*source, files);
         let own = loaded.project.as_ref().and_then(|project| project.name.clone());
         let own = own.filter(|own| swarm_stack::valid_name(own).is_ok());
-        let optional = OptionalFiles { machine: &machine, missing: Default::default() };
+        let optional = OptionalFiles { source: &*source, missing: Default::default() };
         let specs = match name {
-            Some(name) => swarm_stack::specs(&loaded, name, &machine),
+            Some(name) => swarm_stack::specs(&loaded, name, &*source),
             None => swarm_stack::specs(&loaded, own.as_deref().unwrap_or("stack"), &optional),
         };
         if !quiet {
             let (minor, others): (Vec<&Message>, Vec<_>) =
                 loaded.warnings.iter().chain(&specs.warnings).partition(|warning| warning.is_minor);
-            others.iter().chain(&minor).for_each(|warning| output::note(&format!("Warning: {warning}")));
+            others.iter().chain(&minor).for_each(|warning| print(warning, false));
             for path in optional.missing.take() {
                 output::note(&format!("Warning: {path} does not exist: it is required to deploy"));
             }
@@ -87,8 +105,18 @@ fn project(loaded: Loaded) -> Outcome<Project> {
     loaded.project.ok_or_else(|| invalid(&loaded.errors))
 }
 
+/// Prints an error or a warning. The editor of the web interface gets its position apart.
+fn print(problem: &Message, is_error: bool) {
+    let Message { at, text, .. } = problem;
+    let value =
+        json!({ "line": at.line, "column": at.column, "text": output::harmless(text), "isError": is_error });
+    if !message::send("problem", &value) {
+        output::note(&format!("{}{problem}", if is_error { "" } else { "Warning: " }));
+    }
+}
+
 fn invalid(errors: &[Message]) -> Failure {
-    errors.iter().for_each(|error| output::note(&error.to_string()));
+    errors.iter().for_each(|error| print(error, true));
     let plural = if errors.len() == 1 { "" } else { "s" };
     Failure::Refused(format!("the stack is not valid: {} error{plural}", errors.len()))
 }

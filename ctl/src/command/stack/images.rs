@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use swarm_gateway_model::image_reference::digest_of_tag;
+use swarm_stack::StackSpec;
 use swarm_stack::model::PullPolicy;
 use swarm_stack::plan::Cluster;
-use swarm_stack::{IMAGE_LABEL, StackSpec};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::time::Clock;
 
@@ -56,7 +57,11 @@ pub(super) async fn pin(
     let mut looked: BTreeMap<String, Looked> = BTreeMap::new();
     for (service, old) in stack.services.iter().zip(&olds) {
         let image = &service.spec.task.container.image;
-        let known = old.as_ref().filter(|old| old.spec.annotations.labels.get(IMAGE_LABEL) == Some(image));
+        // Not by the label with the image of the last deploy, which `service update --image` leaves as it is.
+        let known = old.as_ref().filter(|old| {
+            let running = &old.spec.task.container.image;
+            running == image || digest_of_tag(running, image).is_some()
+        });
         let age = known.map(|old| SystemClock.now().since(old.meta.updated_at));
         if is_asked(resolve, service.pull_policy, age) {
             looked.insert(image.clone(), Looked::default());

@@ -7,6 +7,7 @@ mod data;
 mod deferred;
 mod deploy;
 mod diff;
+mod export;
 mod files;
 mod images;
 mod ls;
@@ -33,6 +34,8 @@ pub(crate) enum StackCommand {
     Diff(diff::Args),
     /// Print the merged files of a stack, with variables replaced and in long syntax
     Config(config::Args),
+    /// Print a stack file of the services that run now
+    Export(export::Args),
     /// List stacks
     #[command(visible_alias = "list")]
     Ls(ls::Args),
@@ -64,6 +67,7 @@ pub(crate) async fn run(command: StackCommand, globals: &Globals) -> Outcome {
     match (command, read) {
         (StackCommand::Deploy(args), Some(stack)) => deploy::run(&args, &stack, &client).await,
         (StackCommand::Diff(args), Some(stack)) => diff::run(&args, &stack, &client).await,
+        (StackCommand::Export(args), _) => export::run(&args, &client).await,
         (StackCommand::Ls(args), _) => ls::run(&args, &client).await,
         (StackCommand::Services(args), _) => member::services(args, &client).await,
         (StackCommand::Ps(args), _) => member::ps(args, &client).await,

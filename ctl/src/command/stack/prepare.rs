@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use swarm_proto::v1::{DataKind as WireKind, UpdateDataRequest, cluster_change::Change};
 use swarm_stack::StackSpec;
+use swarm_stack::export::{self, NO_VERSION};
 use swarm_stack::plan::removed::{self, Record};
 use swarm_stack::plan::{Cluster, Plan, Step, plan, refusals};
 use swarm_types::data::DataKind;
@@ -34,10 +35,12 @@ pub(super) async fn prepare(
     stack: &StackSpec,
     resolve: Resolve,
     prune: bool,
+    version: Option<&str>,
     client: &Client,
 ) -> Outcome<Prepared> {
     let (mut cluster, settled) = cluster::read_with_results(&stack.name, client).await?;
     cluster.is_limited = client.is_limited();
+    version.map_or(Ok(()), |version| check_version(&stack.name, version, &cluster))?;
     level::check(client, new_settings(stack, &cluster)).await?;
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();
@@ -57,6 +60,18 @@ pub(super) async fn prepare(
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
     Ok(Prepared { plan, unchanged, settled, record, warnings, refusals })
+}
+
+/// Fails unless the stack has this version. The managers refuse the changes of services that change after this check, and the
+/// deploy then starts again.
+fn check_version(stack: &str, version: &str, cluster: &Cluster) -> Outcome {
+    let why = match export::version(stack, cluster) {
+        now if now == version => return Ok(()),
+        _ if version == NO_VERSION => "already exists: choose another name, or edit its export",
+        now if now == NO_VERSION => "has been removed since this file was exported",
+        _ => "has changed since this file was exported: export it again, and repeat your edits",
+    };
+    Err(Failure::Refused(format!("nothing was deployed, because stack {stack} {why}")))
 }
 
 fn plan_with_record(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Outcome<(Plan, Record)> {

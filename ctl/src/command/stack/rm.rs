@@ -45,6 +45,7 @@ async fn show(stacks: &[String], format: &dry_run::StepFormat, client: &Client) 
         if !format.is_given() {
             steps.iter().for_each(|step| output::text(&change::in_detail(step)));
         }
+        steps.iter().for_each(change::send);
         // Networks are removed later, when their tasks have stopped.
         let now = steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
         commands.push(dry_run::apply(now.map(change::wire).collect()));

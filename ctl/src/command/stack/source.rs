@@ -42,17 +42,16 @@ impl swarm_stack::Source for Machine {
     }
 }
 
-/// This machine for a check of a stack that is not deployed: the files of secrets and configs may be missing, as in CI.
-#[derive(Debug)]
+/// A source for the check of a stack that is not deployed: the files of secrets and configs may be missing, as in CI.
 pub(super) struct OptionalFiles<'a> {
-    pub(super) machine: &'a Machine,
+    pub(super) source: &'a dyn swarm_stack::Source,
     /// Paths of the files that were missing.
     pub(super) missing: RefCell<Vec<String>>,
 }
 
 impl swarm_stack::Source for OptionalFiles<'_> {
     fn read(&self, path: &str, most: usize) -> std::io::Result<Vec<u8>> {
-        match self.machine.read(path, most) {
+        match self.source.read(path, most) {
             Err(e) if e.kind() == ErrorKind::NotFound => {
                 self.missing.borrow_mut().push(path.to_owned());
                 // Empty content would be refused.
@@ -62,12 +61,12 @@ impl swarm_stack::Source for OptionalFiles<'_> {
         }
     }
     fn variable(&self, name: &str) -> Option<String> {
-        self.machine.variable(name)
+        self.source.variable(name)
     }
     fn folder(&self) -> String {
-        self.machine.folder()
+        self.source.folder()
     }
     fn is_file(&self, path: &str) -> bool {
-        self.machine.is_file(path)
+        self.source.is_file(path)
     }
 }

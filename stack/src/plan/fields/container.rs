@@ -92,7 +92,7 @@ fn ulimit(fields: &mut Fields, Ulimit { name, soft, hard }: &Ulimit) {
     fields.put(format!("ulimits.{name}"), format!("{}:{}", number(*soft), number(*hard)));
 }
 
-fn host(HostName { name, ip }: &HostName) -> String {
+pub(crate) fn host(HostName { name, ip }: &HostName) -> String {
     match *ip {
         HOST_GATEWAY => format!("{name}=host-gateway"),
         ip => format!("{name}={ip}"),
@@ -127,8 +127,8 @@ fn rights(fields: &mut Fields, privileges: &Privileges) {
         userns,
         cap_add,
         cap_drop,
-        no_new_privileges,
-        no_seccomp,
+        no_new_privileges: _,
+        no_seccomp: _,
         labels,
         privileged,
         devices,
@@ -138,9 +138,7 @@ fn rights(fields: &mut Fields, privileges: &Privileges) {
     fields.put("userns_mode", if *userns == Userns::Host { "host" } else { "" });
     fields.list("cap_add", cap_add);
     fields.list("cap_drop", cap_drop);
-    let options = [("no-new-privileges", no_new_privileges), ("seccomp:unconfined", no_seccomp)];
-    let options = options.into_iter().filter(|(_, is_on)| **is_on).map(|(option, _)| option.to_owned());
-    fields.list("security_opt", options.chain(labels.options()));
+    fields.list("security_opt", security_options(privileges));
     let relabel = labels.relabel.iter().map(|(source, how)| format!("{source}:{}", how.as_str()));
     fields.list("volumes.bind.selinux", relabel);
     fields.changed("privileged", *privileged);
@@ -150,6 +148,13 @@ fn rights(fields: &mut Fields, privileges: &Privileges) {
     fields.list("devices", devices.iter().map(device));
     fields.put("pid", if *host_pid { "host" } else { "" });
     fields.put("ipc", if *host_ipc { "host" } else { "" });
+}
+
+pub(crate) fn security_options(privileges: &Privileges) -> impl Iterator<Item = String> {
+    let options =
+        [("no-new-privileges", privileges.no_new_privileges), ("seccomp:unconfined", privileges.no_seccomp)];
+    let options = options.into_iter().filter(|(_, is_on)| *is_on).map(|(option, _)| option.to_owned());
+    options.chain(privileges.labels.options())
 }
 
 /// Returns a mount as text: its source, then its options.

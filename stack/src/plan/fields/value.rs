@@ -55,12 +55,12 @@ impl Fields {
 }
 
 /// Returns a value as a stack file has it.
-pub(super) fn written(value: &impl Value) -> String {
+pub(crate) fn written(value: &impl Value) -> String {
     value.write().and_then(|node| node.as_text().map(str::to_owned)).unwrap_or_default()
 }
 
 /// Returns a size with the largest unit of which it is a multiple.
-pub(super) fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let units = [(40, "t"), (30, "g"), (20, "m"), (10, "k")];
     match units.iter().find(|(shift, _)| bytes > 0 && bytes.trailing_zeros() >= *shift) {
         Some((shift, unit)) => format!("{}{unit}", bytes >> shift),
