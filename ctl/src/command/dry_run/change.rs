@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::{DataKind, ListDataRequest, ServiceChange};
 use swarm_stack::plan::Difference;
-use swarm_types::data::DataObject;
+use swarm_types::data::{DataObject, DataReference};
 use swarm_types::service::ServiceSpec;
 
 use crate::client::Client;
@@ -28,7 +28,7 @@ pub(super) async fn print(client: &Client, changes: Vec<ServiceChange>) -> Outco
             continue;
         };
         let mut differences = history::changes(&before.unwrap_or_default(), &after, &networks);
-        name_versions(client, &mut differences).await;
+        name_versions_of(client, &mut differences, &after.task.container.data).await;
         if !differences.is_empty() {
             print_fields(sign, &format!("service {name}"), &differences);
         }
@@ -48,6 +48,15 @@ pub(in crate::command) async fn name_versions<'a>(
     client: &Client,
     differences: impl IntoIterator<Item = &'a mut Difference>,
 ) {
+    name_versions_of(client, differences, &[]).await;
+}
+
+/// `planned`: references after a dry run, which may have created their version.
+async fn name_versions_of<'a>(
+    client: &Client,
+    differences: impl IntoIterator<Item = &'a mut Difference>,
+    planned: &[DataReference],
+) {
     let is_of_data =
         |one: &&mut Difference| one.field.starts_with("secrets.") || one.field.starts_with("configs.");
     let differences: Vec<&mut Difference> = differences.into_iter().filter(is_of_data).collect();
@@ -56,7 +65,14 @@ pub(in crate::command) async fn name_versions<'a>(
         let listed = client.control().list_data(ListDataRequest { kind: kind.into(), all: true }).await;
         let entries = listed.map(|answer| answer.into_inner().data).unwrap_or_default();
         let objects = entries.into_iter().filter_map(|entry| DataObject::try_from(entry.object?).ok());
-        versions.extend(objects.map(|one| (one.id.short().to_owned(), one.revision.max(1))));
+        let objects: Vec<DataObject> = objects.collect();
+        versions.extend(objects.iter().map(|one| (one.id.short().to_owned(), one.revision.max(1))));
+        // A version that exists is found first.
+        versions.extend(planned.iter().filter_map(|new| {
+            let same =
+                objects.iter().filter(|one| one.kind == new.kind && one.spec.annotations.name == new.name);
+            Some((new.id.short().to_owned(), same.map(|one| one.revision.max(1)).max()? + 1))
+        }));
     }
     differences.into_iter().for_each(|one| with_numbers(one, &versions));
 }
