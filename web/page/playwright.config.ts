@@ -5,7 +5,7 @@ import { defineConfig } from "@playwright/test";
 
 export default defineConfig({
   testDir: "tests",
-  // The tests share one cluster, and the last one takes its quorum away.
+  // The numbered files share one cluster, and the last one takes its quorum away.
   workers: 1,
   maxFailures: 1,
   forbidOnly: true,

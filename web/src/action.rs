@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use swarm_types::rights::Rights;
 
-/// A command that a page may run. It has `--dry-run`, and exactly one argument.
+/// A command that a page may run. The page chooses exactly one argument.
 pub struct Action {
     /// Such as `service scale`.
     pub command: &'static str,
@@ -13,20 +13,45 @@ pub struct Action {
     pub flags: &'static [&'static str],
     /// If it loses data: the flags that replace its own prompt, after the user has typed the name.
     pub confirmed_flags: Option<&'static [&'static str]>,
+    /// Flags that it always gets.
+    pub fixed_flags: &'static [&'static str],
+    /// True if a file follows the argument. That is always `-`, the input from the page.
+    pub has_file: bool,
+    /// False for a command that changes neither a spec nor a task.
+    pub has_dry_run: bool,
 }
 
 const fn action(command: &'static str, call: &'static str, flags: &'static [&'static str]) -> Action {
-    Action { command, call, flags, confirmed_flags: None }
+    Action {
+        command,
+        call,
+        flags,
+        confirmed_flags: None,
+        fixed_flags: &[],
+        has_file: false,
+        has_dry_run: true,
+    }
 }
 
-/// The image, and the flags in the remedies of `why`.
+const fn removal(command: &'static str, call: &'static str) -> Action {
+    Action { confirmed_flags: Some(&[]), ..action(command, call, &[]) }
+}
+
+const fn with_file(action: Action) -> Action {
+    Action { has_file: true, ..action }
+}
+
+/// The image, variables, limits, and the flags in the remedies of `why`. `--env-add NAME` would read a variable of the server.
 const UPDATE_FLAGS: &[&str] = &[
     "--constraint-rm=",
     "--detach",
     "--domain-add=",
+    "--env-rm=",
+    "--env-stdin",
     "--generic-resource-add=",
     "--generic-resource-rm=",
     "--image=",
+    "--limit-cpu=",
     "--limit-memory=",
     "--publish-add=",
     "--publish-rm=",
@@ -44,10 +69,28 @@ pub const ACTIONS: &[Action] = &[
     action("service restart", "UpdateService", &[]),
     action("service rollback", "UpdateService", &["--to="]),
     action("service run", "RunService", &[]),
+    removal("service rm", "RemoveService"),
+    Action {
+        fixed_flags: &["--isolated", "--compose-file=-"],
+        ..action("stack deploy", "Apply", &["--if-version=", "--prune", "--resolve-image="])
+    },
     action("stack rollback", "Apply", &[]),
-    action("node update", "UpdateNode", &["--availability=", "--label-add=", "--move-volumes"]),
+    removal("stack rm", "Apply"),
+    with_file(action("secret create", "CreateData", &["--label="])),
+    with_file(action("secret update", "UpdateData", &[])),
+    removal("secret rm", "RemoveData"),
+    with_file(action("config create", "CreateData", &["--label="])),
+    with_file(action("config update", "UpdateData", &[])),
+    removal("config rm", "RemoveData"),
+    action(
+        "node update",
+        "UpdateNode",
+        &["--availability=", "--label-add=", "--label-rm=", "--move-volumes"],
+    ),
     action("volume move", "MoveVolume", &["--to="]),
-    Action { confirmed_flags: Some(&[]), ..action("node rm", "RemoveNode", &[]) },
+    Action { has_dry_run: false, ..action("volume snapshot", "SnapshotVolumes", &[]) },
+    Action { has_dry_run: false, ..action("volume backup", "SaveVolumesNow", &[]) },
+    removal("node rm", "RemoveNode"),
     Action {
         confirmed_flags: Some(&["--force"]),
         ..action("volume restore", "RestoreVolume", &["--id=", "--node=", "--together"])
@@ -96,13 +139,17 @@ impl Request {
             arguments.push(format!("{known}{value}"));
         }
         let last_flags = match action.confirmed_flags {
+            _ if self.is_dry_run && !action.has_dry_run => return Err(format!("`{command}` has no dry run")),
             _ if self.is_dry_run => &["--dry-run", "--format=json"],
             Some(_) if self.confirmation != *subject => {
                 return Err(format!("`{command}` loses data: type the name {subject} to confirm"));
             }
             flags => flags.unwrap_or_default(),
         };
-        arguments.extend(last_flags.iter().chain(&["--", subject]).map(ToString::to_string));
+        arguments.extend(
+            action.fixed_flags.iter().chain(last_flags).chain(&["--", subject]).map(ToString::to_string),
+        );
+        arguments.extend(action.has_file.then(|| "-".to_owned()));
         Ok(arguments)
     }
 }
@@ -129,7 +176,9 @@ mod tests {
             "service update --image=--env-file --detach -- --host"
         );
         for (line, part) in [
-            ("service rm web", "may not run `service rm`"),
+            ("volume rm data", "may not run `volume rm`"),
+            ("stack deploy --compose-file /etc/passwd shop", "may not pass `--compose-file`"),
+            ("secret update key /etc/passwd", "may not pass `key`"),
             ("--host unix:///other service restart web", "may not run"),
             ("service update --env-add HOME web", "may not pass `--env-add`"),
             ("service update --image=a --context other web", "may not pass `--image=a`"),
@@ -144,6 +193,21 @@ mod tests {
             let error = checked(&request(line)).unwrap_err();
             assert!(error.contains(part), "{line}: {error}");
         }
+    }
+
+    #[test]
+    fn the_only_file_is_the_input_from_the_page() {
+        assert_eq!(checked(&request("secret create /etc/passwd")).unwrap(), "secret create -- /etc/passwd -");
+        assert_eq!(
+            checked(&request("stack deploy --prune shop")).unwrap(),
+            "stack deploy --prune --isolated --compose-file=- -- shop"
+        );
+    }
+
+    #[test]
+    fn a_command_without_a_dry_run_does_not_run_as_one() {
+        let error = checked(&Request { is_dry_run: true, ..request("volume backup data") }).unwrap_err();
+        assert!(error.contains("no dry run"), "{error}");
     }
 
     #[test]
@@ -162,10 +226,12 @@ mod tests {
     }
 
     #[test]
-    fn a_viewer_may_run_nothing_and_an_operator_of_a_stack_only_changes_services() {
+    fn a_viewer_may_run_nothing_and_an_operator_of_a_stack_only_changes_that() {
         let permitted = |rights: Rights| {
             let is_permitted = |command: &&str| {
-                Request { is_dry_run: true, ..request(&format!("{command} x")) }.arguments(&rights).is_ok()
+                Request { confirmation: "x".into(), ..request(&format!("{command} x")) }
+                    .arguments(&rights)
+                    .is_ok()
             };
             ACTIONS.iter().map(|action| action.command).filter(is_permitted).collect::<Vec<_>>()
         };
@@ -178,7 +244,16 @@ mod tests {
                 "service restart",
                 "service rollback",
                 "service run",
-                "stack rollback"
+                "service rm",
+                "stack deploy",
+                "stack rollback",
+                "stack rm",
+                "secret create",
+                "secret update",
+                "secret rm",
+                "config create",
+                "config update",
+                "config rm",
             ]
         );
     }

@@ -13,6 +13,7 @@ const FILES: &[(&str, &str, &[u8])] = files![
     "index.html" "text/html; charset=utf-8",
     "main.js" "text/javascript; charset=utf-8",
     "terminal.js" "text/javascript; charset=utf-8",
+    "editor.js" "text/javascript; charset=utf-8",
     "main.css" "text/css; charset=utf-8",
     "icon.svg" "image/svg+xml",
     "inter.woff2" "font/woff2",

@@ -18,7 +18,7 @@ const CANCEL: u8 = 3;
 const CREDIT: u8 = 4;
 /// To the page, which cannot see the pings of WebSocket.
 const HEARTBEAT: u8 = 5;
-/// From the page: a further request of a call that takes a stream.
+/// From the page: a further request of a call that takes a stream, or a part of a command's standard input.
 const INPUT: u8 = 6;
 
 /// The method of a call, and all metadata that a page may set.
@@ -31,6 +31,9 @@ pub(crate) struct Target {
     /// A manager may answer from its own state.
     #[serde(default)]
     pub(crate) stale: bool,
+    /// Size of a command's standard input, which follows in further messages.
+    #[serde(default, rename = "inputBytes")]
+    pub(crate) input_bytes: usize,
 }
 
 /// A message from the page.
@@ -121,7 +124,7 @@ mod tests {
         fn a_call_is_read_back_and_no_part_of_it_panics(call: u32, method: String, request: Vec<u8>, at: usize, byte: u8) {
             let bytes = page::open(call, &json!({ "method": method }), &request);
             let header = bytes.len() - request.len();
-            let expected = Frame::Open(Target { method, node: None, stale: false }, request.into());
+            let expected = Frame::Open(Target { method, node: None, stale: false, input_bytes: 0 }, request.into());
             prop_assert_eq!(parse(bytes.clone()), Some((call, expected)));
             prop_assert_eq!(parse(bytes.slice(..at % header)), None);
             let mut damaged = bytes.to_vec();

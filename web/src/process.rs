@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
 use tokio::process::Child;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -18,21 +18,26 @@ const MOST_PROCESSES: usize = 32;
 pub(crate) struct Processes(Mutex<JoinSet<()>>);
 
 impl Processes {
-    /// Starts a command. The receiver gets `{"output": LINE}` for standard output, the objects that `swarmctl` writes to standard
+    /// Starts a command with this standard input. The receiver gets `{"output": LINE}` for standard output, the objects that `swarmctl` writes to standard
     /// error (`{"note": LINE}` for other lines), and last `{"code": EXIT_CODE}`. `only_reads`: the command is killed when the receiver is dropped.
-    pub(crate) fn start(&self, command: Command, only_reads: bool) -> Result<mpsc::Receiver<Value>, Status> {
+    pub(crate) fn start(
+        &self,
+        command: Command,
+        input: Vec<u8>,
+        only_reads: bool,
+    ) -> Result<mpsc::Receiver<Value>, Status> {
         let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         while tasks.try_join_next().is_some() {}
         if tasks.len() >= MOST_PROCESSES {
             return Err(Status::resource_exhausted(format!("{MOST_PROCESSES} commands are still running")));
         }
         let mut command = tokio::process::Command::from(command);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn().map_err(|e| Status::internal(format!("start swarmctl: {e}")))?;
         let (sender, receiver) = mpsc::channel(64);
         tasks.spawn(async move {
             tokio::select! {
-                () = follow(child, &sender) => {}
+                () = follow(child, input, &sender) => {}
                 () = sender.closed(), if only_reads => {}
             }
         });
@@ -46,13 +51,16 @@ impl Processes {
     }
 }
 
-async fn follow(mut child: Child, sender: &mpsc::Sender<Value>) {
+async fn follow(mut child: Child, input: Vec<u8>, sender: &mpsc::Sender<Value>) {
     let (output, notes) = (child.stdout.take(), child.stderr.take());
+    let mut pipe = child.stdin.take();
+    // A command that does not read its input reports why.
+    let write = async move { pipe.as_mut()?.write_all(&input).await.ok() };
     let of_output = |line: &str| json!({ "output": line });
     let of_error = |line: &str| {
         serde_json::from_str(line).ok().filter(Value::is_object).unwrap_or_else(|| json!({ "note": line }))
     };
-    tokio::join!(send_lines(of_output, output, sender), send_lines(of_error, notes, sender));
+    tokio::join!(write, send_lines(of_output, output, sender), send_lines(of_error, notes, sender));
     let code = child.wait().await.ok().and_then(|status| status.code());
     // Without a code, a signal has ended it.
     sender.send(json!({ "code": code.unwrap_or(-1) })).await.ok();
@@ -84,11 +92,19 @@ mod tests {
     #[tokio::test]
     async fn lines_arrive_before_the_exit_code() {
         let processes = Processes::default();
-        let mut messages =
-            processes.start(shell(r#"printf '{"warning":"a"}\nno \377' >&2; exit 3"#), false).unwrap();
+        let mut messages = processes
+            .start(shell(r#"printf '{"warning":"a"}\nno \377' >&2; exit 3"#), Vec::new(), false)
+            .unwrap();
         assert_eq!(messages.recv().await, Some(json!({ "warning": "a" })));
         assert_eq!(messages.recv().await, Some(json!({ "note": "no \u{fffd}" })));
         assert_eq!(messages.recv().await, Some(json!({ "code": 3 })));
+    }
+
+    #[tokio::test]
+    async fn a_command_gets_more_input_than_a_pipe_holds_and_its_end() {
+        let processes = Processes::default();
+        let mut messages = processes.start(shell("wc -c"), vec![0; 1 << 20], false).unwrap();
+        assert_eq!(messages.recv().await, Some(json!({ "output": "1048576" })));
     }
 
     #[tokio::test]
@@ -96,8 +112,12 @@ mod tests {
         let (processes, folder) = (Processes::default(), tempfile::tempdir().unwrap());
         let done = folder.path().join("done");
         // More than a pipe holds.
-        drop(processes.start(shell(&format!("seq 30000 && touch {}", done.display())), false).unwrap());
-        drop(processes.start(shell("exec sleep 1000"), true).unwrap());
+        drop(
+            processes
+                .start(shell(&format!("seq 30000 && touch {}", done.display())), Vec::new(), false)
+                .unwrap(),
+        );
+        drop(processes.start(shell("exec sleep 1000"), Vec::new(), true).unwrap());
         tokio::time::timeout(std::time::Duration::from_secs(60), processes.finish()).await.unwrap();
         assert!(done.exists());
     }

@@ -30,13 +30,17 @@ const VERSIONS: &str = "swarmctl/Versions";
 /// The call that runs a command. Its request ([`action::Request`]) and its responses are JSON.
 const RUN: &str = "swarmctl/Run";
 /// The calls that run a command which only reads, because the API does not compute its result. The request replaces `{}`.
-const READS: [(&str, &[&str]); 4] = [
+const READS: [(&str, &[&str]); 6] = [
     ("swarmctl/Audit", &["events", "--audit", "--format=json", "--since={}"]),
     ("swarmctl/Check", &["check", "--format=json"]),
+    ("swarmctl/CheckStack", &["stack", "config", "--isolated", "--compose-file=-", "--services"]),
+    ("swarmctl/Export", &["stack", "export", "--format=json", "--", "{}"]),
     ("swarmctl/Schedules", &["schedule", "ls", "--format=json"]),
     ("swarmctl/VolumeHistory", &["volume", "history", "--format=json", "--", "{}"]),
 ];
 
+/// Most bytes of a command's standard input: the size of a stack file.
+pub(crate) const MOST_INPUT_BYTES: usize = 4 << 20;
 /// Most bytes of a response that the page has not yet processed, so that a flood of logs cannot delay other calls.
 pub(crate) const WINDOW: usize = 256 << 10;
 /// Most bytes in one message. The page may hold back credit for half of the window.
@@ -74,12 +78,12 @@ pub(crate) async fn run(
     let result = if target.method == VERSIONS {
         versions(&server, &request, &reply).await
     } else if target.method == RUN {
-        command(&server, &request, &reply).await
+        command(&server, &request, (target.input_bytes, input), &reply).await
     } else if let Some((_, words)) = READS.iter().find(|(method, _)| *method == target.method) {
         let value = String::from_utf8_lossy(&request);
-        process(&server, &Vec::from_iter(words.iter().map(|word| word.replace("{}", &value))), true, &reply)
-            .await
-    } else if CALLS.lines().any(|call| call == target.method) {
+        let arguments = Vec::from_iter(words.iter().map(|word| word.replace("{}", &value)));
+        process(&server, &arguments, (target.input_bytes, input), true, &reply).await
+    } else if CALLS.lines().any(|call| call == target.method) && target.input_bytes == 0 {
         forward(channel, &target, body(request, input), &reply).await
     } else {
         Err(Status::permission_denied(format!("the web interface may not call {}", target.method)))
@@ -95,22 +99,47 @@ async fn versions(server: &Server, request: &[u8], reply: &Reply) -> Result<(), 
     reply.send(&frame::grpc(versions.to_string().as_bytes())).await
 }
 
-async fn command(server: &Server, request: &[u8], reply: &Reply) -> Result<(), Status> {
+async fn command(server: &Server, request: &[u8], input: Input, reply: &Reply) -> Result<(), Status> {
     let request: action::Request = serde_json::from_slice(request)
         .map_err(|e| Status::invalid_argument(format!("invalid command: {e}")))?;
     let arguments = request.arguments(&server.settings.rights).map_err(Status::permission_denied)?;
-    process(server, &arguments, request.is_dry_run, reply).await
+    process(server, &arguments, input, request.is_dry_run, reply).await
+}
+
+/// The size of a command's standard input, and its parts.
+type Input = (usize, mpsc::Receiver<Bytes>);
+
+/// Waits for the whole input, so that a lost connection never stores half of a secret.
+async fn gather((size, mut parts): Input) -> Result<Vec<u8>, Status> {
+    if size > MOST_INPUT_BYTES {
+        return Err(Status::invalid_argument(format!(
+            "the text has {size} bytes, and the limit is {MOST_INPUT_BYTES}"
+        )));
+    }
+    let mut whole = Vec::new();
+    while whole.len() < size {
+        whole.extend_from_slice(
+            &parts.recv().await.ok_or_else(|| Status::cancelled("the input is incomplete"))?,
+        );
+    }
+    if whole.len() == size {
+        Ok(whole)
+    } else {
+        Err(Status::invalid_argument("the input is longer than announced"))
+    }
 }
 
 async fn process(
     server: &Server,
     arguments: &[String],
+    input: Input,
     only_reads: bool,
     reply: &Reply,
 ) -> Result<(), Status> {
+    let input = gather(input).await?;
     let mut program = server.cluster.program().map_err(Status::failed_precondition)?;
     program.args(arguments);
-    let mut messages = server.processes.start(program, only_reads)?;
+    let mut messages = server.processes.start(program, input, only_reads)?;
     while let Some(message) = messages.recv().await {
         reply.send(&frame::grpc(message.to_string().as_bytes())).await?;
     }

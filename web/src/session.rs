@@ -66,8 +66,15 @@ fn welcome(settings: &Settings, token: &str) -> Value {
     };
     let kind = |kind: &AlertKind| json!({ "number": kind.number(), "name": kind.as_str() });
     let actions = ACTIONS.iter().filter(|action| action.check_rights(&settings.rights).is_ok());
-    let action =
-        |action: &Action| json!({ "command": action.command, "losesData": action.confirmed_flags.is_some() });
+    let action = |action: &Action| {
+        json!({
+            "command": action.command,
+            "losesData": action.confirmed_flags.is_some(),
+            "fixedFlags": action.fixed_flags,
+            "hasFile": action.has_file,
+            "hasDryRun": action.has_dry_run,
+        })
+    };
     json!({
         "token": token,
         "title": settings.title,
@@ -152,7 +159,7 @@ impl Calls<'_> {
                 let credit = Arc::new(Semaphore::new(WINDOW));
                 let reply = Reply { call, credit: Arc::clone(&credit), frames: self.frames.clone() };
                 let (input, inputs) = mpsc::channel(MOST_INPUTS);
-                let input = (target.method == relay::EXEC).then_some(input);
+                let input = (target.method == relay::EXEC || target.input_bytes > 0).then_some(input);
                 let task =
                     relay::run(Arc::clone(self.server), channel.clone(), target, (request, inputs), reply);
                 self.open.insert(call, OpenCall { credit, input, task: self.tasks.spawn(task) });

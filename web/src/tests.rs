@@ -269,3 +269,19 @@ async fn ended_calls_do_not_count_towards_the_limit() {
         assert_eq!(ends, [(call, Code::Unknown, "no such service: web".to_owned())]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_command_starts_only_with_its_whole_input() {
+    let mut tab = Tab::new().await;
+    let open = |call, size: usize| {
+        let target = json!({ "method": "swarmctl/Run", "inputBytes": size });
+        page::open(call, &target, br#"{"words": ["secret", "update", "key"]}"#)
+    };
+    let end =
+        |received: Received| Vec::from_iter(received.ends.into_iter().map(|(_, _, text)| text)).join("");
+    assert_eq!(end(tab.send(open(1, 4)).await) + &end(tab.send(page::input(1, b"ab")).await), "");
+    assert_eq!(end(tab.send(page::input(1, b"cd")).await), "the program was requested");
+    tab.send(open(2, 1)).await;
+    assert_eq!(end(tab.send(page::input(2, b"ab")).await), "the input is longer than announced");
+    assert!(end(tab.send(open(3, relay::MOST_INPUT_BYTES + 1)).await).contains("the limit is"));
+}

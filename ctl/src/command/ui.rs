@@ -194,9 +194,11 @@ mod tests {
                 let takes_value = argument.map(|argument| argument.get_action().takes_values());
                 assert_eq!(takes_value, Some(flag.ends_with('=')), "{} {flag}", action.command);
             }
-            let line = format!("swarmctl {} --dry-run --format=json -- --name", action.command);
+            let dry_run = if action.has_dry_run { "--dry-run --format=json" } else { "" };
+            let (fixed, file) = (action.fixed_flags.join(" "), if action.has_file { "-" } else { "" });
+            let line = format!("swarmctl {} {fixed} {dry_run} -- --name {file}", action.command);
             let line = line.replace("move", "move --to=w1");
-            let words: Vec<OsString> = line.split(' ').map(Into::into).collect();
+            let words: Vec<OsString> = line.split_whitespace().map(Into::into).collect();
             assert!(crate::parse::parse_by(&mut root, &words).is_ok(), "{line}");
         }
     }

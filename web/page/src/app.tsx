@@ -15,6 +15,8 @@ import { Nodes } from "./screens/nodes";
 import { Now } from "./screens/now";
 import { Service } from "./screens/service/service";
 import { Services } from "./screens/services";
+import { NewStack } from "./screens/stack/file";
+import { Stack } from "./screens/stack/stack";
 import { problems } from "./state/problems";
 import { freshness, objects } from "./state/store";
 
@@ -39,7 +41,8 @@ export function App() {
   const [screen = "", name, tab] = segments(url.value.pathname);
   const { title = "swarmd", user = "", stacks = [] } = session.value ?? {};
   const count = problems.value.length;
-  const label = name ?? SCREENS.find(({ path }) => path === `/${screen}`)?.label ?? "Not found";
+  const current = screen === "stacks" ? "/services" : `/${screen}`;
+  const label = name ?? SCREENS.find(({ path }) => path === current)?.label ?? "Not found";
   useEffect(() => {
     document.title = `${count > 0 ? `(${count}) ` : ""}${label} · ${title}`;
   }, [count, label, title]);
@@ -54,7 +57,7 @@ export function App() {
         <strong>{title}</strong>
         <nav aria-label="Screens">
           {SCREENS.map(({ path, label }) => (
-            <a key={path} href={path} aria-current={path === `/${screen}` ? "page" : undefined}>
+            <a key={path} href={path} aria-current={path === current ? "page" : undefined}>
               {label}
             </a>
           ))}
@@ -95,6 +98,8 @@ function Screen({ screen, name, tab = "" }: { screen: string; name?: string; tab
   if (screen === "") return <Now />;
   if (screen === "services")
     return name === undefined ? <Services /> : <Service key={name} name={name} tab={tab} />;
+  if (screen === "stacks")
+    return name === undefined ? <NewStack /> : <Stack key={name} name={name} tab={tab} />;
   if (screen === "nodes") return name === undefined ? <Nodes /> : <Node reference={name} />;
   if (screen === "data") return <Data />;
   if (screen === "activity") return <Activity />;

@@ -7,8 +7,13 @@ import { navigate, SCREENS } from "./router";
 export function handleKeys(): void {
   addEventListener("keydown", (event) => {
     const focused = document.activeElement;
-    // A terminal and a dialog have their own keys.
-    if (focused instanceof HTMLTextAreaElement || document.querySelector("dialog[open]")) return;
+    // A terminal, the editor and a dialog have their own keys.
+    if (
+      focused instanceof HTMLTextAreaElement ||
+      focused?.closest(".editor") ||
+      document.querySelector("dialog[open]")
+    )
+      return;
     if ((event.ctrlKey || event.metaKey) && event.key === "k") {
       event.preventDefault();
       isPaletteOpen.value = true;

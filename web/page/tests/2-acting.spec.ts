@@ -2,19 +2,24 @@
 
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
-import { expect, type Locator, type Page } from "@playwright/test";
-import { create, heading, problem, screenshots, swarmctl, test, Ui, UNMONITORED, variable } from "./fixtures";
+import { expect, type Page } from "@playwright/test";
+import {
+  apply,
+  button,
+  create,
+  heading,
+  problem,
+  screenshots,
+  sheet,
+  swarmctl,
+  test,
+  Ui,
+  UNMONITORED,
+  variable,
+} from "./fixtures";
 
-const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
-const sheet = (page: Page) => page.locator("dialog.sheet");
 const replicas = () =>
   swarmctl("service inspect shop_web --format {{.Spec.Mode.Replicated.Replicas}}").trim();
-
-async function apply(page: Page): Promise<void> {
-  await button(sheet(page), "Apply").click();
-  await expect(sheet(page).getByRole("status")).toHaveText(/Applied|Failed/);
-  expect(await sheet(page).innerText()).toContain("Applied.");
-}
 
 /** Sends a command as a changed page would, and returns the server's refusal. */
 function send(page: Page, line: string): Promise<string> {
@@ -306,7 +311,7 @@ test("removing a node needs its name, and other arguments are refused", async ({
   await expect(button(sheet(page), "Apply")).toBeDisabled();
   expect(await send(page, "node rm w1")).toContain("type the name w1");
   expect(await send(page, "service update --env-add HOME blog")).toContain("may not pass `--env-add`");
-  expect(await send(page, "service rm blog")).toContain("may not run `service rm`");
+  expect(await send(page, "volume rm orders")).toContain("may not run `volume rm`");
   expect(swarmctl("service inspect blog")).not.toContain("HOME=");
   await sheet(page).getByLabel("to confirm").fill("w1");
   await apply(page);

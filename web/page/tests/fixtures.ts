@@ -1,6 +1,6 @@
 import { execFileSync, spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 import { createInterface } from "node:readline";
-import { expect, test as base, type Page } from "@playwright/test";
+import { expect, test as base, type Locator, type Page } from "@playwright/test";
 
 export function variable(name: string): string {
   const value = process.env[name];
@@ -69,6 +69,16 @@ export const test = base.extend<{ ui: Ui }>({
 export const heading = (page: Page) => page.getByRole("heading", { level: 1 });
 export const row = (page: Page, service: string) => page.locator(`a.row[href="/services/${service}"]`);
 export const problem = (page: Page, name: string) => page.getByRole("article", { name: `Problem: ${name}` });
+
+export const button = (within: Page | Locator, name: string) =>
+  within.getByRole("button", { name, exact: true });
+export const sheet = (page: Page) => page.locator("dialog.sheet");
+
+export async function apply(page: Page): Promise<void> {
+  await button(sheet(page), "Apply").click();
+  await expect(sheet(page).getByRole("status")).toHaveText(/Applied|Failed/);
+  expect(await sheet(page).innerText()).toContain("Applied.");
+}
 
 export const dev = (verb: string, host: string) =>
   swarmctl(`dev ${verb} --name ${variable("SWARM_CLUSTER")} ${host}`);

@@ -2,7 +2,13 @@ import { isOffered, open, type Action } from "../state/actions";
 import { isLive } from "../state/store";
 
 /** A button for each action that the user may run. */
-export function ActionButtons({ actions }: { actions: (Action | undefined)[] }) {
+export function ActionButtons({
+  actions,
+  isDisabled,
+}: {
+  actions: (Action | false | undefined)[];
+  isDisabled?: boolean;
+}) {
   const offered = actions.filter(isOffered);
   if (offered.length === 0) return null;
   return (
@@ -11,7 +17,7 @@ export function ActionButtons({ actions }: { actions: (Action | undefined)[] }) 
         <button
           key={action.label}
           title={action.title}
-          disabled={!isLive.value}
+          disabled={!isLive.value || isDisabled}
           onClick={() => void open(action)}
         >
           {action.label}

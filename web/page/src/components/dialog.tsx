@@ -5,11 +5,13 @@ interface DialogProps {
   kind: string;
   label: string;
   onClose: () => void;
+  /** It has typed text, which a stray click must not discard. */
+  hasInput?: boolean;
   children: ComponentChildren;
 }
 
 /** A modal dialog, which Escape and a click beside it close. */
-export function Dialog({ kind, label, onClose, children }: DialogProps) {
+export function Dialog({ kind, label, onClose, hasInput, children }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const element = dialog.current;
@@ -24,7 +26,7 @@ export function Dialog({ kind, label, onClose, children }: DialogProps) {
       aria-label={label}
       onCancel={onClose}
       onPointerDown={(event) => {
-        if (event.target === dialog.current) onClose();
+        if (event.target === dialog.current && !hasInput) onClose();
       }}
     >
       {children}

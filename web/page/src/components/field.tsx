@@ -5,19 +5,24 @@ import type { Note } from "../connection/commands";
 import { messageOf } from "../connection/polling";
 import { sentence } from "../format";
 import type { Field, Option } from "../state/actions";
+import { Content, Pairs } from "./editors";
 import { Notes } from "./plan";
 
-interface InputProps {
+export interface InputProps {
   field: Field;
   value: string;
   isLocked: boolean;
+  /** It gets the focus. */
+  isFirst: boolean;
   onChange: (value: string) => void;
 }
 
 export function Input(props: InputProps) {
-  const { field, value, isLocked, onChange } = props;
+  const { field, value, isLocked, isFirst, onChange } = props;
   const { type, label } = field;
   if (type === "list") return <List {...props} />;
+  if (type === "pairs") return <Pairs {...props} />;
+  if (type === "content") return <Content {...props} />;
   if (type === "checkbox")
     return (
       <label class="check">
@@ -35,7 +40,8 @@ export function Input(props: InputProps) {
       {label}
       <input
         {...(type === "number" ? { type, min: 0 } : { type })}
-        autofocus
+        autofocus={isFirst}
+        placeholder={field.placeholder}
         autocapitalize="off"
         spellcheck={false}
         disabled={isLocked}

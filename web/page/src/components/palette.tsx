@@ -4,10 +4,12 @@ import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { isPermitted, nodeApi } from "../connection/api";
 import { navigate, SCREENS } from "../router";
-import { isOffered, nodeActions, open, serviceActions, type Action } from "../state/actions";
+import { isOffered, nodeActions, open, serviceActions, volumeCopies, type Action } from "../state/actions";
 import { nodePath, nodes, servicePath, services, stackPath } from "../state/cluster";
 import { nameOf, useData, type Data } from "../state/data";
+import { createData, editLimits, editVariables } from "../state/edits";
 import { restore } from "../state/restore";
+import { stackActions } from "../state/stacks";
 import { isLive } from "../state/store";
 import { Dialog } from "./dialog";
 
@@ -27,9 +29,15 @@ function entries(data: Data): Entry[] {
     [...new Set(names)].map((name) => link(kind, name, `/data?q=${encodeURIComponent(name)}`));
   const stacks = [...new Set(services.value.map((view) => view.stack))].filter(Boolean);
   const volumes = data.volumes.value?.filter((view) => !view.isShared) ?? [];
-  const restores = volumes.map(({ name }) => restore(name)).filter(isOffered);
+  const others = [
+    ...services.value.flatMap((view) => [editVariables(view), editLimits(view)]),
+    ...stacks.flatMap(stackActions),
+    ...volumes.flatMap(({ name }) => [restore(name), ...volumeCopies(name)]),
+    createData("secret"),
+    createData("config"),
+  ].filter(isOffered);
   const actions = isLive.value
-    ? [...services.value.flatMap(serviceActions), ...nodes.value.flatMap(nodeActions), ...restores]
+    ? [...services.value.flatMap(serviceActions), ...nodes.value.flatMap(nodeActions), ...others]
     : [];
   return [
     ...SCREENS.map(({ path, label }) => link("screen", label, path)),
@@ -54,6 +62,7 @@ function entries(data: Data): Entry[] {
     ),
     ...inData("network", data.networks.value?.map(nameOf)),
     ...services.value.map(({ name }) => link("", `Logs of ${name}`, servicePath(name, "logs"))),
+    ...stacks.map((stack) => link("", `File of stack ${stack}`, stackPath(stack, "file"))),
     ...(isPermitted(nodeApi.exec) ? services.value : []).map(({ name }) =>
       link("", `Shell in ${name}`, servicePath(name, "shell")),
     ),

@@ -26,9 +26,10 @@ export function Notes({ notes }: { notes: Note[] }) {
 export function Changes({ changes }: { changes: Change[] }) {
   return (
     <>
-      {changes.map(({ object, fields }) => (
+      {changes.map(({ sign, object, fields }) => (
         <section key={object} class="panel changed" aria-label={`Changes of ${object}`}>
-          <span class="name">{sentence(object)}</span> {fields.length === 0 && "is removed"}
+          <span class="name">{sentence(object)}</span> {sign === "+" && "is created"}
+          {sign === "-" && <span class="name failure">is removed</span>}
           <Differences fields={fields} />
         </section>
       ))}

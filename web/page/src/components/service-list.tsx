@@ -1,6 +1,6 @@
 import { useEffect, useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { bytes, groupBy, percent } from "../format";
-import { runningImages, servicePath, summary, type ServiceView } from "../state/cluster";
+import { runningImages, servicePath, stackPath, summary, type ServiceView } from "../state/cluster";
 import { problemById } from "../state/problems";
 import {
   curves,
@@ -28,7 +28,7 @@ export function addressesOf({ service }: ServiceView): string[] {
 }
 
 /** Rows of services, by stack, with their usage of the last hour. A long list draws and measures only what is near the window. */
-export function ServiceList({ services }: { services: ServiceView[] }) {
+export function ServiceList({ services, isOfStack }: { services: ServiceView[]; isOfStack?: boolean }) {
   const isLong = services.length > LONG_LIST;
   const stacks = [...groupBy(services, (view) => view.stack)].map(([stack, views]) => ({
     stack,
@@ -53,7 +53,17 @@ export function ServiceList({ services }: { services: ServiceView[] }) {
       {stacks.map(({ stack, blocks }) => (
         <section key={stack} class="stack" aria-label={stack || "No stack"}>
           <div class="row columns">
-            <h2>{stack || (stacks.length > 1 ? "No stack" : "Services")}</h2>
+            <h2>
+              {stack && !isOfStack ? (
+                <a class="link" href={stackPath(stack)}>
+                  {stack}
+                </a>
+              ) : stacks.length > 1 ? (
+                "No stack"
+              ) : (
+                "Services"
+              )}
+            </h2>
             <span class="cpu">CPU</span>
             <span class="memory">Memory</span>
           </div>

@@ -46,7 +46,11 @@ export function Sheet() {
 }
 
 /** Returns the dry run of each command; undefined until all have one. A new `revision` repeats them. */
-function usePreviews(commands: Words[], revision: string): Preview[] | undefined {
+function usePreviews(
+  commands: Words[],
+  revision: string,
+  input: () => Uint8Array | undefined,
+): Preview[] | undefined {
   const key = JSON.stringify([commands, revision]);
   const [last, setLast] = useState<{ key: string; previews: Preview[] }>();
   useEffect(() => {
@@ -55,7 +59,7 @@ function usePreviews(commands: Words[], revision: string): Preview[] | undefined
       if (last) await sleep(TYPING_MS);
       const previews: Preview[] = [];
       for (const words of commands) {
-        const preview = dryRun(words, controller.signal).then((plan) => ({ plan }));
+        const preview = dryRun(words, controller.signal, input()).then((plan) => ({ plan }));
         previews.push(await preview.catch((error: unknown) => ({ error: messageOf(error) })));
       }
       if (!controller.signal.aborted) setLast({ key, previews });
@@ -67,13 +71,19 @@ function usePreviews(commands: Words[], revision: string): Preview[] | undefined
 }
 
 function Content({ action }: { action: Action }) {
-  const { title, description, field, loss } = action;
-  const [value, setValue] = useState(field?.initial ?? "");
+  const { title, description, fields = [], loss } = action;
+  const [typed, setTyped] = useState(fields.map((field) => field.initial));
   const [confirmation, setConfirmation] = useState("");
   const [attempt, setAttempt] = useState(0);
   const [progress, setProgress] = useState<Progress>();
-  const isMissing = field && field.type !== "checkbox" && !value.trim();
-  const commands = isMissing ? [] : action.commands(value.trim());
+  const values = typed.map((value, at) => (fields[at]?.type === "content" ? value : value.trim()));
+  const isUnchanged = fields.every(({ initial }, at) => initial === values[at]);
+  const isMissing =
+    fields.some(({ type, isOptional }, at) => type !== "checkbox" && !isOptional && !values[at]) ||
+    (action.needsChange === true && isUnchanged);
+  const commands = isMissing ? [] : action.commands(...values);
+  const input = () => action.input?.(...values);
+  const hasDryRun = commands.some((words) => permitted(words)?.hasDryRun);
   const subjects = commands
     .filter((words) => words[0] === "service")
     .map((words) => words.at(-1)?.replace(/=.*/, "") ?? "");
@@ -82,7 +92,11 @@ function Content({ action }: { action: Action }) {
   const changedAt = services.value
     .filter((view) => subjects.includes(view.name) || stacks.includes(view.stack))
     .map((view) => view.service.specAt);
-  const previews = usePreviews(progress ? [] : commands, `${attempt} ${changedAt.join()}`);
+  const previews = usePreviews(
+    progress || !hasDryRun ? [] : commands,
+    [attempt, ...changedAt, ...values].join("\n"),
+    input,
+  );
   const steps = progress?.steps ?? previews?.flatMap((preview) => preview.plan?.steps ?? []) ?? [];
   const changes = progress ? [] : (previews?.flatMap((preview) => preview.plan?.changes ?? []) ?? []);
   const views = affectedBy(steps, subjects);
@@ -105,8 +119,10 @@ function Content({ action }: { action: Action }) {
     update({});
     try {
       for (const words of commands) {
-        const replaced = await run(words, confirmation, (line) =>
-          update({ lines: [...current.lines, line] }),
+        const replaced = await run(
+          { words, confirmation, input: input() },
+          (line) => update({ lines: [...current.lines, line] }),
+          action.onApplied,
         );
         if (replaced) update({ undo: undoRestore(replaced) });
       }
@@ -116,7 +132,7 @@ function Content({ action }: { action: Action }) {
     }
   };
   return (
-    <Dialog kind="sheet" label={title} onClose={close}>
+    <Dialog kind="sheet" label={title} onClose={close} hasInput={!progress && !isUnchanged}>
       <form
         class={isLive.value ? "" : "outdated"}
         onSubmit={(event) => {
@@ -125,13 +141,20 @@ function Content({ action }: { action: Action }) {
         }}
       >
         <div class="body">
-          <h2 tabIndex={-1} autofocus={!field || field.type === "list"}>
+          <h2 tabIndex={-1} autofocus={!fields[0] || ["list", "pairs"].includes(fields[0].type)}>
             {title}
           </h2>
           {description && <p class="muted">{description}</p>}
-          {field && (
-            <Input field={field} value={value} onChange={setValue} isLocked={progress !== undefined} />
-          )}
+          {fields.map((field, at) => (
+            <Input
+              key={at}
+              field={field}
+              value={typed[at] ?? ""}
+              isFirst={at === 0}
+              isLocked={progress !== undefined}
+              onChange={(value) => setTyped((all) => all.with(at, value))}
+            />
+          ))}
           {commands.map((words, at) => (
             <Command key={at} text={lineOf(words)} />
           ))}
@@ -140,7 +163,7 @@ function Content({ action }: { action: Action }) {
               The next deploy of stack {stack} may revert this, unless you change its file too.
             </p>
           )}
-          {!isMissing && <h3>{progress ? "Tasks" : "Dry run"}</h3>}
+          {hasDryRun && (!progress || steps.length > 0) && <h3>{progress ? "Tasks" : "Dry run"}</h3>}
           <Changes changes={changes} />
           <Picture
             views={views}
@@ -156,7 +179,7 @@ function Content({ action }: { action: Action }) {
               ))}
               {progress.error && <Refusal text={progress.error} />}
               <Notes notes={progress.lines.filter((line) => line.isWarning)} />
-              <details>
+              <details open={!hasDryRun}>
                 <summary>Output</summary>
                 <code class="output">
                   {progress.lines
@@ -167,7 +190,7 @@ function Content({ action }: { action: Action }) {
               </details>
             </>
           ) : (
-            <Previews commands={commands} previews={previews} />
+            hasDryRun && <Previews commands={commands} previews={previews} />
           )}
         </div>
         {name !== undefined && !progress && !isRefused && (

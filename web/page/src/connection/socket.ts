@@ -12,7 +12,13 @@ export interface Session {
   /** The methods that the user may call. */
   calls: string[];
   /** The commands that the user may run. */
-  actions: { command: string; losesData: boolean }[];
+  actions: {
+    command: string;
+    losesData: boolean;
+    fixedFlags: string[];
+    hasFile: boolean;
+    hasDryRun: boolean;
+  }[];
   hasAuditLog: boolean;
   taskStates: TaskState[];
   alertKinds: { number: number; name: string }[];
@@ -30,6 +36,8 @@ export interface Target {
   method: string;
   node?: string;
   stale?: boolean;
+  /** The size of a command's standard input, which follows in further requests. */
+  inputBytes?: number;
 }
 
 /** Stays while the socket is closed. */
@@ -37,6 +45,8 @@ export const session = signal<Session>();
 export const socketState = signal<"connecting" | "open" | "closed" | "refused">("connecting");
 
 const [OPEN, DATA, END, CANCEL, CREDIT, INPUT] = [0, 1, 2, 3, 4, 6];
+/** Well below the limit for a message of the socket. */
+export const INPUT_BYTES = 32 << 10;
 const HEADER_BYTES = 5;
 const CREDIT_BYTES = 64 << 10;
 const REFUSED = 4001;

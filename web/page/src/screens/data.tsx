@@ -7,11 +7,13 @@ import { ServiceLinks } from "../components/service-links";
 import type { Polled } from "../connection/polling";
 import { duration, now, time, withLocalTimes } from "../format";
 import { AddressEntry_State, type DataEntry } from "../gen/control_pb";
-import type { Network } from "../gen/objects_pb";
+import type { DataObject, Network } from "../gen/objects_pb";
 import { NetworkSpec_Driver, Port_Mode } from "../gen/specs_pb";
 import { parameter } from "../router";
+import { volumeCopies, type Action } from "../state/actions";
 import { nameOfNode, nodePath, services } from "../state/cluster";
 import { nameOf, useData, useSnapshots, type VolumeView } from "../state/data";
+import { createData, removeData, updateData, type Noun } from "../state/edits";
 import { restore } from "../state/restore";
 
 const MOST_ROWS = 100;
@@ -151,7 +153,7 @@ function volumeCells(
         ))}
       </span>
     ),
-    !isShared && <ActionButtons actions={[restore(name)]} />,
+    !isShared && <ActionButtons actions={[...volumeCopies(name), restore(name)]} />,
   ];
 }
 
@@ -180,11 +182,14 @@ function Age({ kind, at, text, problem, isDue }: AgeProps) {
   );
 }
 
-function DataTable({ title, noun, entries }: { title: string; noun: string; entries: Polled<DataEntry[]> }) {
+function DataTable({ title, noun, entries }: { title: string; noun: Noun; entries: Polled<DataEntry[]> }) {
+  const isNewest = (object?: DataObject) =>
+    entries.value?.find((one) => nameOf(one.object) === nameOf(object))?.object === object;
   return (
     <Table
       title={title}
-      columns={["Services", "Version", "Changed"]}
+      columns={["Services", "Version", "Changed", ""]}
+      create={createData(noun)}
       command={`swarmctl ${noun} create NAME FILE`}
       list={entries}
       isShown={(entry) => matches([nameOf(entry.object), ...entry.services])}
@@ -193,11 +198,14 @@ function DataTable({ title, noun, entries }: { title: string; noun: string; entr
         <ServiceLinks names={services} />,
         <>
           {String(object?.revision || 1)}
-          {entries.value?.find((one) => nameOf(one.object) === nameOf(object))?.object !== object && (
-            <span class="name warning"> outdated</span>
-          )}
+          {!isNewest(object) && <span class="name warning"> outdated</span>}
         </>,
         time(object?.meta?.updatedAtMs ?? 0),
+        object && isNewest(object) && (
+          <ActionButtons
+            actions={[updateData(noun, object), services.length === 0 && removeData(noun, nameOf(object))]}
+          />
+        ),
       ]}
     />
   );
@@ -209,16 +217,20 @@ interface TableProps<T> {
   columns: string[];
   /** Creates the first item. */
   command: string;
+  create?: Action;
   list: Polled<T[]>;
   isShown: (item: T) => boolean;
   row: (item: T) => ComponentChildren[];
 }
 
-function Table<T>({ title, columns, command, list, isShown, row }: TableProps<T>) {
+function Table<T>({ title, columns, command, create, list, isShown, row }: TableProps<T>) {
   const items = list.value?.filter(isShown) ?? [];
   return (
     <section aria-label={title}>
-      <h2>{title}</h2>
+      <div class="heading">
+        <h2>{title}</h2>
+        <ActionButtons actions={[create]} />
+      </div>
       {list.error && <p class="muted">Cannot be read now: {list.error}.</p>}
       {!list.value ? (
         !list.error && <p class="muted">…</p>

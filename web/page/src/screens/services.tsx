@@ -5,9 +5,10 @@ import { Empty } from "../components/empty";
 import { addressesOf, ServiceList } from "../components/service-list";
 import { session } from "../connection/socket";
 import { counted } from "../format";
-import { parameter, setParameters } from "../router";
+import { navigate, parameter, setParameters } from "../router";
 import { runningImages, services, specImage } from "../state/cluster";
 import { problemById } from "../state/problems";
+import { mayDeploy } from "./stack/file";
 
 export function Services() {
   const all = services.value;
@@ -39,6 +40,7 @@ export function Services() {
           ]}
         />
         <Search label="Filter by name or image" />
+        {mayDeploy() && <button onClick={() => navigate("/stacks")}>New stack</button>}
       </header>
       {all.length === 0 && <NoServices />}
       {all.length > 0 && shown.length === 0 && <Empty text="No service matches the filter." />}

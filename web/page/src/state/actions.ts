@@ -7,6 +7,7 @@ import { withoutDigest } from "../format";
 import type { Remedy } from "../gen/control_pb";
 import { Availability } from "../gen/specs_pb";
 import type { NodeView, ServiceView } from "./cluster";
+import { editLabels } from "./edits";
 
 export interface Option {
   value: string;
@@ -17,10 +18,14 @@ export interface Option {
 }
 
 export interface Field {
-  type: "number" | "text" | "checkbox" | "list";
+  type: "number" | "text" | "checkbox" | "list" | "pairs" | "content";
   label: string;
-  /** A checkbox has `on`, or nothing. */
+  /** A checkbox has `on`, or nothing. values.ts has the encodings of pairs and content. */
   initial: string;
+  placeholder?: string;
+  isOptional?: boolean;
+  /** Its values are masked unless they are being edited. */
+  isSecret?: boolean;
   /** Returns the entries of a list. */
   load?: (abort: AbortSignal) => Promise<{ options: Option[]; notes: Note[] }>;
 }
@@ -30,9 +35,15 @@ export interface Action {
   label: string;
   title: string;
   description?: string;
-  field?: Field;
-  /** Returns the commands for a value of the field, in order. */
-  commands: (value: string) => Words[];
+  fields?: Field[];
+  /** It does nothing with the initial values. */
+  needsChange?: boolean;
+  /** Returns the commands for the values of the fields, in order. */
+  commands: (...values: (string | undefined)[]) => Words[];
+  /** Returns their standard input. Other users of the machine can read arguments. */
+  input?: (...values: (string | undefined)[]) => Uint8Array;
+  /** Is called when a deploy has made its changes, even if their tasks fail later. */
+  onApplied?: () => void;
   /** What it loses, if the server needs a confirmation. */
   loss?: string;
   /** Returns the action with details that cost a call. */
@@ -47,7 +58,7 @@ export async function open(action: Action): Promise<void> {
 }
 
 export const isOffered = (action: Action | false | undefined): action is Action =>
-  !!action && action.commands("").every(permitted);
+  !!action && action.commands().every(permitted);
 
 export function serviceActions({ name, service, isJob }: ServiceView): Action[] {
   const mode = service.spec?.mode;
@@ -56,18 +67,20 @@ export function serviceActions({ name, service, isJob }: ServiceView): Action[] 
     mode?.case === "replicated" && {
       label: "Scale",
       title: `Scale ${name}`,
-      field: { type: "number", label: "Tasks", initial: String(mode.value.replicas) },
-      commands: (count) => [["service", "scale", `${name}=${count}`]],
+      fields: [{ type: "number", label: "Tasks", initial: String(mode.value.replicas) }],
+      commands: (count = "") => [["service", "scale", `${name}=${count}`]],
     },
     {
       label: "Change image",
       title: `Change the image of ${name}`,
-      field: {
-        type: "text",
-        label: "Image",
-        initial: withoutDigest(service.spec?.task?.container?.image ?? ""),
-      },
-      commands: (image) => [["service", "update", "--image", image, name]],
+      fields: [
+        {
+          type: "text",
+          label: "Image",
+          initial: withoutDigest(service.spec?.task?.container?.image ?? ""),
+        },
+      ],
+      commands: (image = "") => [["service", "update", "--image", image, name]],
     },
     isJob
       ? { label: "Run now", title: `Run ${name} now`, commands: command("run") }
@@ -81,6 +94,29 @@ export function serviceActions({ name, service, isJob }: ServiceView): Action[] 
   ];
   return all.filter(isOffered);
 }
+
+export const removeService = (name: string): Action => ({
+  label: "Remove",
+  title: `Remove ${name}`,
+  loss: "The service is deleted with its settings and logs. Its named volumes stay.",
+  commands: () => [["service", "rm", name]],
+});
+
+/** Returns the actions that copy the data of a volume now. */
+export const volumeCopies = (name: string): Action[] => [
+  {
+    label: "Snapshot",
+    title: `Take a snapshot of ${name}`,
+    description: "The snapshot stays on the node of the data for a day.",
+    commands: () => [["volume", "snapshot", name]],
+  },
+  {
+    label: "Back up",
+    title: `Back up ${name} now`,
+    description: "Saves the volume to the backup target, with the method of its scheduled backups.",
+    commands: () => [["volume", "backup", name]],
+  },
+];
 
 export const rollbackTo = (name: string, version: number): Action => ({
   label: "Roll back",
@@ -103,11 +139,13 @@ function drain(view: NodeView): Action {
     const names = moves.map(({ volume, nodeName }) => `${volume} to ${nodeName}`).join(", ");
     return {
       ...action,
-      field: {
-        type: "checkbox",
-        label: `First move the volumes that services would wait for: ${names}`,
-        initial: "on",
-      },
+      fields: [
+        {
+          type: "checkbox",
+          label: `First move the volumes that services would wait for: ${names}`,
+          initial: "on",
+        },
+      ],
       commands: (value) => [drainCommand(view).toSpliced(-1, 0, ...(value ? ["--move-volumes"] : []))],
     };
   };
@@ -117,6 +155,7 @@ function drain(view: NodeView): Action {
 export function nodeActions(view: NodeView): Action[] {
   const { name, reference, node, isReady } = view;
   const all: (Action | false)[] = [
+    editLabels(view),
     node.spec?.availability !== Availability.ACTIVE && {
       label: "Activate",
       title: `Activate ${name}`,

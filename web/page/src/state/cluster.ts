@@ -123,4 +123,5 @@ export function runningImages(view: ServiceView): string[] {
   return images.some(Boolean) ? [...new Set(images)] : [specImage(view)];
 }
 
-export const stackPath = (stack: string) => `/services?stack=${encodeURIComponent(stack)}`;
+export const stackPath = (stack: string, tab = "") =>
+  `/stacks/${encodeURIComponent(stack)}${tab && `/${tab}`}`;

@@ -1,9 +1,10 @@
-// The log lines of a service.
+// The log lines of services, as they arrive.
 
 import { useEffect, useState } from "preact/hooks";
 import { control, stream } from "../connection/api";
 import { messageOf, sleep } from "../connection/polling";
 import type { LogsMessage } from "../gen/control_pb";
+import type { LogLine } from "../gen/node_pb";
 import { nameOfNode } from "./cluster";
 import { freshness } from "./store";
 
@@ -27,7 +28,10 @@ export interface Line {
 }
 
 export interface Query {
-  serviceId: string;
+  serviceIds: string[];
+  /** Empty: all tasks of the services. */
+  taskId: string;
+  /** In any letter case. */
   grep: string;
   /** Last lines of each task; -1: all. */
   tail: number;
@@ -51,8 +55,23 @@ const decoder = new TextDecoder();
 // eslint-disable-next-line no-control-regex
 const ESCAPES = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\r$/g;
 
+export const fullText = (data: Uint8Array) => decoder.decode(data).replace(ESCAPES, "");
+
+/** Repeats the search of the nodes, because older ones send all lines. */
+export const hasText = ({ data }: LogLine, grep: string) =>
+  !grep || fullText(data).toLowerCase().includes(grep.toLowerCase());
+
+export function lineOf({ atNs, taskId, nodeId, stderr, data }: LogLine, number: number): Line {
+  return { number, atNs, taskId, nodeId, isError: stderr, text: textOf(data) };
+}
+
+export function requestOf({ serviceIds, taskId, grep, tail, sinceMs }: Query, follow: boolean) {
+  const options = { tail: BigInt(tail), sinceMs: BigInt(sinceMs), follow, stdout: true, stderr: true };
+  return { ...(taskId ? { tasks: [taskId] } : { services: serviceIds }), grepAnyCase: grep, options };
+}
+
 function textOf(data: Uint8Array): string {
-  const text = decoder.decode(data.subarray(0, 4 * MOST_CHARACTERS)).replace(ESCAPES, "");
+  const text = fullText(data.subarray(0, 4 * MOST_CHARACTERS));
   return text.length > MOST_CHARACTERS ? `${text.slice(0, MOST_CHARACTERS)} … (${data.length} bytes)` : text;
 }
 
@@ -117,7 +136,7 @@ async function read(query: Query, log: Log, changed: () => void, controller: Abo
       warnedAtNs = BigInt(Date.now()) * 1_000_000n;
     }
     if (message.case !== "line" || message.value.atNs <= (shown.get(message.value.taskId) ?? -1n)) return;
-    const { atNs, taskId, nodeId, stderr, data } = message.value;
+    const { atNs, taskId, nodeId } = message.value;
     // Without `follow`, lines arrive in the order of their times.
     if (untilNs !== undefined && atNs > untilNs) {
       log.isLoading = false;
@@ -127,7 +146,7 @@ async function read(query: Query, log: Log, changed: () => void, controller: Abo
     newest.set(taskId, atNs);
     if (log.warnings.length > 0 && atNs > warnedAtNs)
       log.warnings = log.warnings.filter((text) => !text.split(/[\s,:]+/).includes(nameOfNode(nodeId)));
-    log.lines.push({ number: log.received++, atNs, taskId, nodeId, isError: stderr, text: textOf(data) });
+    if (hasText(message.value, query.grep)) log.lines.push(lineOf(message.value, log.received++));
     // Timers are slow in hidden tabs.
     if (log.lines.length > 2 * MOST_LINES) trim(log);
   };
@@ -138,15 +157,8 @@ async function read(query: Query, log: Log, changed: () => void, controller: Abo
     const resumeMs = Number([...shown.values()].reduce((a, b) => (a > b ? a : b), 0n) / 1_000_000n) - 10_000;
     const [tail, sinceMs] =
       shown.size > 0 ? [-1, Math.max(query.sinceMs, resumeMs)] : [query.tail, query.sinceMs];
-    const options = {
-      tail: BigInt(tail),
-      sinceMs: BigInt(sinceMs),
-      follow: untilNs === undefined,
-      stdout: true,
-      stderr: true,
-    };
     try {
-      const request = { services: [query.serviceId], grep: query.grep, options };
+      const request = requestOf({ ...query, tail, sinceMs }, untilNs === undefined);
       await stream(control.logs, request, receive, { abort: controller.signal });
       log.isLoading = false;
       changed();

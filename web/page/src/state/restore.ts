@@ -34,17 +34,19 @@ export const restore = (volume: string): Action => ({
   label: "Restore",
   title: `Restore ${volume}`,
   description: "The other volumes of its services are restored too, if they were saved together with it.",
-  field: {
-    type: "list",
-    label: "Snapshots and backups",
-    initial: "",
-    load: async (abort) => {
-      const { entries, notes } = await readVolumeHistory(volume, abort);
-      return { options: entries.map(optionOf), notes };
+  fields: [
+    {
+      type: "list",
+      label: "Snapshots and backups",
+      initial: "",
+      load: async (abort) => {
+        const { entries, notes } = await readVolumeHistory(volume, abort);
+        return { options: entries.map(optionOf), notes };
+      },
     },
-  },
+  ],
   loss: LOSS,
-  commands: (value) => {
+  commands: (value = "") => {
     const [id = "", node = ""] = value.split(" ");
     return [command({ volume, id, node })];
   },

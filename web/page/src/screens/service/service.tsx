@@ -17,7 +17,7 @@ import {
   type ServiceView,
 } from "../../state/cluster";
 import { freshness } from "../../state/store";
-import { Logs } from "./logs";
+import { Logs } from "../logs/logs";
 import { Overview } from "./overview";
 import { Settings } from "./settings";
 import { Shell } from "./shell";
@@ -79,7 +79,7 @@ function Tabs({ view, tab }: { view: ServiceView; tab: string }) {
         </nav>
       </header>
       {tab === "" && <Overview view={view} versions={versions.value ?? []} />}
-      {tab === "logs" && <Logs view={view} />}
+      {tab === "logs" && <Logs name={name} views={[view]} />}
       {tab === "shell" && <Shell view={view} />}
       {tab === "versions" && <Versions name={name} versions={versions} />}
       {tab === "settings" && <Settings view={view} />}

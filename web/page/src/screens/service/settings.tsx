@@ -2,10 +2,14 @@
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { ActionButtons } from "../../components/action-buttons";
 import { Command } from "../../components/command";
 import { bytes, cores } from "../../format";
 import { DataKind, type Limits, type Resources, type ServiceSpec } from "../../gen/specs_pb";
-import type { ServiceView } from "../../state/cluster";
+import { navigate } from "../../router";
+import { removeService } from "../../state/actions";
+import { stackPath, type ServiceView } from "../../state/cluster";
+import { editLimits, editVariables } from "../../state/edits";
 
 const pairs = (labels: Record<string, string> = {}) =>
   Object.entries(labels)
@@ -23,7 +27,8 @@ function modeOf({ mode }: ServiceSpec): string {
   return mode.case?.replace("Job", " job") ?? "";
 }
 
-export function Settings({ view: { id, name, service } }: { view: ServiceView }) {
+export function Settings({ view }: { view: ServiceView }) {
+  const { id, name, service, stack } = view;
   const { spec } = service;
   const container = spec?.task?.container;
   const data = (kind: DataKind) =>
@@ -58,24 +63,37 @@ export function Settings({ view: { id, name, service } }: { view: ServiceView })
     .map(([title, values = []]) => ({ title, values: values.filter(Boolean) }))
     .filter((row) => row.values.length > 0);
   return (
-    <dl class="panel settings">
-      {given.map(({ title, values }) => (
-        <div key={title}>
-          <dt>{title}</dt>
+    <>
+      <div class="toolbar">
+        <ActionButtons actions={[editVariables(view), editLimits(view)]} />
+        <button
+          onClick={() =>
+            navigate(stack ? stackPath(stack, "file") : `/stacks?from=${encodeURIComponent(name)}`)
+          }
+        >
+          {stack ? "Open the stack file" : "Export as a stack file"}
+        </button>
+        <ActionButtons actions={[removeService(name)]} />
+      </div>
+      <dl class="panel settings">
+        {given.map(({ title, values }) => (
+          <div key={title}>
+            <dt>{title}</dt>
+            <dd>
+              {values.map((value, at) => (
+                <code key={at}>{value}</code>
+              ))}
+            </dd>
+          </div>
+        ))}
+        <div>
+          <dt>All settings</dt>
           <dd>
-            {values.map((value, at) => (
-              <code key={at}>{value}</code>
-            ))}
+            <Command text={`swarmctl service inspect ${name}`} />
           </dd>
         </div>
-      ))}
-      <div>
-        <dt>All settings</dt>
-        <dd>
-          <Command text={`swarmctl service inspect ${name}`} />
-        </dd>
-      </div>
-    </dl>
+      </dl>
+    </>
   );
 }
 

@@ -8,6 +8,7 @@ import { Empty } from "../../components/empty";
 import { nodeApi, stream } from "../../connection/api";
 import { lineOf } from "../../connection/commands";
 import { messageOf } from "../../connection/polling";
+import { INPUT_BYTES } from "../../connection/socket";
 import { sentence } from "../../format";
 import type { Task } from "../../gen/objects_pb";
 import { parameter } from "../../router";
@@ -15,8 +16,6 @@ import { nameOfNode, type ServiceView } from "../../state/cluster";
 import { isLive } from "../../state/store";
 
 const PROGRAMS = ["sh", "bash"];
-/** Well below the limit for a message of the socket. */
-const INPUT_BYTES = 32 << 10;
 
 export function Shell({ view }: { view: ServiceView }) {
   const [attempt, setAttempt] = useState(0);

@@ -1,0 +1,148 @@
+// A stack file in the editor: the export of a stack, or the text of a new one.
+
+import { useEffect, useRef, useState } from "preact/hooks";
+import { ActionButtons } from "../../components/action-buttons";
+import { Refusal } from "../../components/field";
+import { Notes } from "../../components/plan";
+import { checkStack, permitted, readExport, type FileProblem } from "../../connection/commands";
+import { messageOf, sleep, usePolled } from "../../connection/polling";
+import { download } from "../../download";
+import { sentence } from "../../format";
+import { navigate, parameter } from "../../router";
+import { stackPath, type ServiceView } from "../../state/cluster";
+import { deploy, drafts, NO_VERSION, setDraft, type Draft } from "../../state/stacks";
+import { isLive } from "../../state/store";
+import type { Editor } from "./editor";
+
+const TYPING_MS = 400;
+const POLL_MS = 15_000;
+const MOST_PROBLEMS = 20;
+
+export const mayDeploy = () => permitted(["stack", "deploy"]) !== undefined;
+
+const warningsOf = (texts: string[] = []) => texts.map((text) => ({ text, isWarning: true }));
+
+/** Follows the stack until the first edit. */
+export function StackFile({ stack, views }: { stack: string; views: ServiceView[] }) {
+  const [applied, setApplied] = useState(0);
+  const key = [isLive.value, applied, ...views.map(({ id, service }) => `${id} ${service.specAt}`)].join();
+  const { value: now, error } = usePolled(key, POLL_MS, (abort) => readExport(stack, abort));
+  const edited = drafts.value.get(stack);
+  const draft = edited ?? (now && { text: now.File, base: now.File, version: now.Version });
+  if (!draft) return error ? <Refusal text={error} /> : <div class="placeholder" aria-busy="true" />;
+  const onApplied = () => {
+    setDraft(stack);
+    setApplied((count) => count + 1);
+  };
+  return (
+    <>
+      <div class="toolbar">
+        <ActionButtons actions={[{ ...deploy(stack, draft, onApplied), label: "Preview and deploy" }]} />
+        {edited && <button onClick={() => setDraft(stack)}>Discard edits</button>}
+        <button onClick={() => download(`${stack}.yaml`, [draft.text])}>Download</button>
+      </div>
+      {edited && now && now.Version !== edited.version && (
+        <Refusal text="The stack has changed since you began to edit, so this text cannot be deployed. Copy what you need, and discard your edits to see the current file." />
+      )}
+      <Notes notes={warningsOf(now?.Warnings)} />
+      <Text stack={stack} draft={draft} />
+    </>
+  );
+}
+
+/** The parameter `from` names a service outside of stacks, whose export is the first text. */
+export function NewStack() {
+  const [name, setName] = useState("");
+  const from = parameter("from");
+  const { value: start, error } = usePolled(from, 3_600_000, async (abort) =>
+    from ? readExport(from, abort) : undefined,
+  );
+  const base = start?.File ?? "";
+  const draft = drafts.value.get("") ?? { text: base, base, version: NO_VERSION };
+  const onApplied = () => {
+    setDraft("");
+    navigate(stackPath(name));
+  };
+  return (
+    <>
+      <h1>New stack</h1>
+      <div class="toolbar">
+        <input
+          aria-label="Name of the stack"
+          placeholder="Name of the stack"
+          autocapitalize="off"
+          spellcheck={false}
+          value={name}
+          onInput={(event) => setName(event.currentTarget.value.trim())}
+        />
+        <ActionButtons
+          actions={[{ ...deploy(name, draft, onApplied), label: "Preview and deploy" }]}
+          isDisabled={!name || !draft.text.trim()}
+        />
+        {draft.text && (
+          <button onClick={() => download(`${name || "compose"}.yaml`, [draft.text])}>Download</button>
+        )}
+      </div>
+      {error && <Refusal text={error} />}
+      <Notes notes={warningsOf(start?.Warnings)} />
+      <Text stack="" draft={draft} />
+    </>
+  );
+}
+
+/** Returns the errors and warnings of a text, after a pause in typing. */
+function useProblems(text: string): FileProblem[] {
+  const [problems, setProblems] = useState<FileProblem[]>([]);
+  useEffect(() => {
+    const controller = new AbortController();
+    const check = async () => {
+      await sleep(TYPING_MS);
+      const found = await checkStack(text, controller.signal).catch((error: unknown) => [
+        { line: 0, column: 0, text: `the file cannot be checked: ${messageOf(error)}`, isError: false },
+      ]);
+      if (!controller.signal.aborted) setProblems(found);
+    };
+    if (text.trim() && mayDeploy()) void check();
+    else setProblems([]);
+    return () => controller.abort();
+  }, [text]);
+  return problems;
+}
+
+function Text({ stack, draft }: { stack: string; draft: Draft }) {
+  const parent = useRef<HTMLDivElement>(null);
+  const [editor, setEditor] = useState<Editor>();
+  const [error, setError] = useState("");
+  const problems = useProblems(draft.text);
+  const latest = useRef(draft);
+  latest.current = draft;
+  useEffect(() => {
+    const onChange = (text: string) => setDraft(stack, { ...latest.current, text });
+    let opened: Editor | undefined;
+    import("./editor").then(
+      ({ openEditor }) => {
+        if (parent.current)
+          setEditor((opened = openEditor(parent.current, mayDeploy() ? onChange : undefined)));
+      },
+      (error: unknown) => setError(`the editor cannot be loaded: ${messageOf(error)}`),
+    );
+    return () => opened?.close();
+  }, []);
+  // Typing may be ahead of the last render.
+  useEffect(() => editor?.setText((drafts.peek().get(stack) ?? draft).text), [editor, draft.text]);
+  useEffect(() => editor?.mark(problems.filter(({ line }) => line > 0)), [editor, problems]);
+  return (
+    <>
+      {error && <Refusal text={error} />}
+      <div class="panel editor" ref={parent} />
+      <ul class="file-problems" aria-label="Problems of the file" aria-live="polite">
+        {problems.slice(0, MOST_PROBLEMS).map((problem, at) => (
+          <li key={at} class={problem.isError ? "refusal" : "note warning"}>
+            {problem.line > 0 && <button onClick={() => editor?.goTo(problem)}>Line {problem.line}</button>}{" "}
+            {sentence(problem.text)}
+          </li>
+        ))}
+      </ul>
+    </>
+  );
+}
