@@ -105,12 +105,18 @@ pub fn way_back<'a>(stack: &'a str, cluster: &'a Cluster, good: u64) -> Result<V
             "stack {stack} {why}: there is nothing to roll back; deploy the files you want instead"
         ));
     }
-    if last == 1 {
+    let way: Result<Vec<_>, _> =
+        changed_after(stack, cluster, good).map(|service| step(service, good)).collect();
+    // Docker's client or `service create` may have made the stack before its first deploy.
+    let removed = way.iter().flatten().filter(|step| matches!(step, Return::Remove(_))).count();
+    let is_older = way.is_ok()
+        && (removed < cluster.services_of(stack).count() || removed::find(stack, cluster).is_some());
+    if last == 1 && !is_older {
         return Err(format!(
             "stack {stack} was deployed only once: there is nothing to roll back to; `stack rm` removes it"
         ));
     }
-    changed_after(stack, cluster, good).map(|service| step(service, good)).collect()
+    way
 }
 
 fn step(service: &Service, good: u64) -> Result<Return<'_>, String> {
