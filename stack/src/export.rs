@@ -21,7 +21,7 @@ use crate::plan::{Cluster, last_deploy};
 use objects::Objects;
 use tree::Mapping;
 
-/// The [`version`] of a stack without services, networks, secrets and configs.
+/// The [`version`] of a stack without services. It may have secrets already, which a user who is limited to it must create first.
 pub const NO_VERSION: &str = "none";
 
 /// First line of a file without the credentials of its services. Every program that reads stack files fails at it.
@@ -55,7 +55,10 @@ pub fn services(services: &[&Service], cluster: &Cluster, is_viewer: bool) -> Op
 pub fn version(name: &str, cluster: &Cluster) -> String {
     let mut services = Vec::from_iter(cluster.services_of(name));
     services.sort_by_key(|service| service.id);
-    let Some(mut state) = write(Some(name), &services, cluster) else { return NO_VERSION.into() };
+    if services.is_empty() {
+        return NO_VERSION.into();
+    }
+    let mut state = write(Some(name), &services, cluster).unwrap_or_default();
     for Service { id, spec_at, pending, .. } in services {
         let _ = write!(state, "{id} {spec_at} {} ", pending.is_some());
     }

@@ -169,7 +169,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("manager/raft", 83),
     ("node", 49),
     ("proto", 24),
-    ("stack", 11),
+    ("stack", 8),
     ("sys", 20),
     ("tests", 531),
     ("tests/bench", 48),

@@ -30,11 +30,21 @@ pub(super) fn keep_form(new: &mut StackService, old: &ServiceSpec, cluster: &Clu
         }
     }
     for (mount, known) in container.mounts.iter_mut().zip(&before.mounts) {
-        if let (MountKind::Volume(volume), MountKind::Volume(known)) = (&mut mount.kind, &known.kind)
-            && volume.driver.is_empty()
-            && known.driver == LOCAL
-        {
-            volume.driver.clone_from(&known.driver);
+        match (&mut mount.kind, &known.kind) {
+            (MountKind::Volume(volume), MountKind::Volume(known))
+                if volume.driver.is_empty() && known.driver == LOCAL =>
+            {
+                volume.driver.clone_from(&known.driver);
+            }
+            // A file's paths lose their last slash. The SELinux option of a mount is stored by its source.
+            (MountKind::Bind { .. }, MountKind::Bind { .. })
+                if known.source.trim_end_matches('/') == mount.source =>
+            {
+                let relabel = &mut container.privileges.labels.relabel;
+                let how = relabel.remove(&std::mem::replace(&mut mount.source, known.source.clone()));
+                relabel.extend(how.map(|how| (known.source.clone(), how)));
+            }
+            _ => {}
         }
     }
 }

@@ -78,16 +78,11 @@ impl Scope<'_> {
                 is_scaled: deploy.extensions.is_on(Extension::Scaled, context),
                 kept_versions: self.kept_versions(service, context),
             }),
-            Err(_) if name.contains('.') => {
-                let remedy = format!(
-                    "rename it to {}, and add {name} to its `aliases` under `networks`",
-                    name.replace('.', "-")
-                );
-                context.error(service.at, format!("the name of a service cannot contain a dot: {remedy}"));
-                None
-            }
             Err(error) => {
-                context.error(service.at, error.to_string());
+                context.error(
+                    service.at,
+                    if name.contains('.') { dot_in_name(name) } else { error.to_string() },
+                );
                 None
             }
         }
@@ -104,6 +99,13 @@ impl Scope<'_> {
         };
         service.depends_on.iter().map(dependency).collect()
     }
+}
+
+fn dot_in_name(name: &str) -> String {
+    format!(
+        "the name of a service cannot contain a dot: rename it to {}, and add {name} to its `aliases` under `networks`",
+        name.replace('.', "-")
+    )
 }
 
 fn mode(deploy: &Deploy) -> Mode {

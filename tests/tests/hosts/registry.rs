@@ -65,6 +65,9 @@ fn a_slow_registry_with_tokens_redirects_and_faults() {
     // The tag moves, and the cluster's login expires.
     let next = registry.state().manifests["next"].clone();
     registry.state().manifests.insert("latest".into(), next);
+    ok(&hosts, "stack export -o export.yml shop");
+    let exported = ok(&hosts, "stack deploy -c export.yml shop");
+    assert!(exported.out.contains("is up to date"), "an export keeps the digest that runs: {exported}");
     change_password(&hosts, &registry, "second");
     registry.state().is_down = true;
     let unverified = ctl(&hosts, deploy);

@@ -50,7 +50,8 @@ async fn changes_by_hand_are_exported_and_replace_no_task_again() {
     let mut stack = Stack::new(&cluster, "shop".into());
     stack.deploy(SHOP, "--prune").await.unwrap();
     let flags = "--no-resolve-image --image web:2 --env-add A=$x --secret-add shop_key --host-add b:10.0.0.2 --host-add \
-                 a:10.0.0.1 --ulimit-add nproc=9 --ulimit-add core=0 --publish-add 8080:80 --replicas 3";
+                 a:10.0.0.1 --ulimit-add nproc=9 --ulimit-add core=0 --publish-add 8080:80 --replicas 3 \
+                 --mount-add type=bind,src=/srv/,dst=/srv";
     stack.run(&format!("service update {flags} shop_web")).await.unwrap();
     let flags = "--no-resolve-image --label com.docker.stack.namespace=shop --update-monitor 50ms";
     stack.run(&format!("service create {flags} --name shop_tool tool:1")).await.unwrap();
@@ -91,6 +92,8 @@ async fn an_edit_after_a_rollback_does_not_bring_the_config_back() {
 async fn a_deploy_with_a_version_is_refused_after_any_change() {
     let cluster = cluster().await;
     let mut stack = Stack::new(&cluster, "shop".into());
+    std::fs::write(stack.dir.path().join("token"), "t").unwrap();
+    stack.run("secret create --label com.docker.stack.namespace=shop shop_token token").await.unwrap();
     stack.deploy(SHOP, "--if-version none").await.unwrap();
     assert!(stack.deploy(SHOP, "--if-version none").await.unwrap_err().contains("already exists"));
     for change in [
@@ -132,4 +135,21 @@ async fn services_outside_of_stacks_become_a_stack_with_their_data() {
         assert!(file.contains(part), "{part}\n{file}");
     }
     assert!(stack.run("stack export shop_web").await.unwrap_err().contains("swarmctl stack export shop`"));
+}
+
+#[tokio::test]
+async fn the_first_edit_of_a_stack_from_another_client_is_rolled_back() {
+    let cluster = cluster().await;
+    let mut stack = Stack::new(&cluster, "shop".into());
+    let flags =
+        "--no-resolve-image --label com.docker.stack.namespace=shop --update-monitor 50ms --replicas 2";
+    for name in ["db", "web"] {
+        stack.run(&format!("service create {flags} --name shop_{name} {name}:1")).await.unwrap();
+    }
+    let (before, file) = (stack.services().await, stack.expect_exact_export().await);
+    let edited = format!("{}  cache: {{image: 'cache:1'}}\n", file.replace("web:1", "web:2"));
+    let output = stack.deploy(&edited, "--prune").await.unwrap();
+    assert!(output.contains("Updating service shop_web") && !output.contains("service shop_db"), "{output}");
+    stack.roll_back().await.unwrap();
+    stack.expect_services(&before, "the rollback gives the stack from before").await;
 }
