@@ -2,7 +2,7 @@
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, type Page } from "@playwright/test";
-import { apply, button, heading, screenshots, sheet, swarmctl, test, Ui, variable } from "./fixtures";
+import { apply, button, create, heading, screenshots, sheet, swarmctl, test, Ui, variable } from "./fixtures";
 
 const QUICK = "update_config: {monitor: 1ms, parallelism: 0}";
 const WIKI = `
@@ -183,6 +183,24 @@ test("variables, limits and labels are edited, and a secret is rotated", async (
   await button(page.getByRole("row", { name: "wiki_pages" }), "Snapshot").click();
   await done();
   expect(swarmctl("volume history wiki_pages --format {{.Kind}}")).toContain("requested");
+});
+
+test("a service outside of stacks becomes a stack after its removal", async ({ page, ui }) => {
+  create("--name single --replicas 0 --env KEPT=1 demo:1");
+  await page.goto(await ui.link("/services/single/settings"));
+  await button(page, "Export as a stack file").click();
+  await expect(editor(page)).toContainText("KEPT");
+  await page.goBack();
+  await button(page, "Remove").click();
+  await sheet(page).getByLabel("to confirm").fill("single");
+  await apply(page);
+  await page.keyboard.press("Escape");
+  await page.getByRole("link", { name: "Services", exact: true }).click();
+  await button(page, "New stack").click();
+  await page.getByLabel("Name of the stack").fill("moved");
+  await button(page, "Preview and deploy").click();
+  await apply(page);
+  expect(swarmctl("service inspect moved_single")).toContain("KEPT=1");
 });
 
 test("a pasted file shows its errors at their lines, and reads nothing of the server", async ({ page }) => {

@@ -24,10 +24,11 @@ const colors = HighlightStyle.define([
   { tag: [tags.comment, tags.punctuation], color: "var(--muted)" },
 ]);
 
-export function openEditor(parent: HTMLElement, onChange?: (text: string) => void): Editor {
+export function openEditor(parent: HTMLElement, doc: string, onChange?: (text: string) => void): Editor {
   let isUser = true;
   const view = new EditorView({
     parent,
+    doc,
     extensions: [
       lineNumbers(),
       history(),

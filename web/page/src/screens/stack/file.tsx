@@ -57,8 +57,12 @@ export function NewStack() {
   const { value: start, error } = usePolled(from, 3_600_000, async (abort) =>
     from ? readExport(from, abort) : undefined,
   );
-  const base = start?.File ?? "";
-  const draft = drafts.value.get("") ?? { text: base, base, version: NO_VERSION };
+  const first = { text: start?.File ?? "", base: "", version: NO_VERSION };
+  const draft = drafts.value.get("") ?? { ...first, text: "" };
+  // As a draft, the export stays while the user removes the old service.
+  useEffect(() => {
+    if (!drafts.peek().has("")) setDraft("", first);
+  }, [first.text]);
   const onApplied = () => {
     setDraft("");
     navigate(stackPath(name));
@@ -79,6 +83,7 @@ export function NewStack() {
           actions={[{ ...deploy(name, draft, onApplied), label: "Preview and deploy" }]}
           isDisabled={!name || !draft.text.trim()}
         />
+        {draft.text !== first.text && <button onClick={() => setDraft("", first)}>Discard edits</button>}
         {draft.text && (
           <button onClick={() => download(`${name || "compose"}.yaml`, [draft.text])}>Download</button>
         )}
@@ -122,7 +127,9 @@ function Text({ stack, draft }: { stack: string; draft: Draft }) {
     import("./editor").then(
       ({ openEditor }) => {
         if (parent.current)
-          setEditor((opened = openEditor(parent.current, mayDeploy() ? onChange : undefined)));
+          setEditor(
+            (opened = openEditor(parent.current, latest.current.text, mayDeploy() ? onChange : undefined)),
+          );
       },
       (error: unknown) => setError(`the editor cannot be loaded: ${messageOf(error)}`),
     );
