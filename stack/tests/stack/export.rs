@@ -28,7 +28,7 @@ fn deployed(text: &str) -> Cluster {
 
 /// Returns the export, whose deploy must change nothing.
 fn exact_export(cluster: &mut Cluster) -> String {
-    let export = export::stack("shop", cluster, false).unwrap();
+    let export = export::stack("shop", cluster, false).expect("the stack exists");
     assert_eq!(export.warnings, [""; 0], "{}", export.text);
     assert_eq!(steps(&deploy(cluster, &Machine::new(&export.text).stack())), [""; 0], "{}", export.text);
     export.text
