@@ -208,7 +208,7 @@ impl Extensions {
     pub(crate) fn node(&self, key: Extension) -> Option<&Node> {
         self.0.get(key.name())
     }
-    /// True if a key has the value `true`. Reports any value that is no boolean.
+    /// True if a key has the value `true`. Reports a value of another type.
     pub(crate) fn is_on(&self, key: Extension, context: &mut Context<'_>) -> bool {
         self.node(key).and_then(|node| context.below(key.name(), |context| bool::read(node, context)))
             == Some(true)
