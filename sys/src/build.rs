@@ -3,6 +3,7 @@
 //! Only the small files with `main` read it at compile time (`SWARM_BUILD`, which `cargo xtask` sets), so that a new commit
 //! compiles nothing else again.
 
+use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
 
 static BUILD: OnceLock<&'static str> = OnceLock::new();
@@ -29,4 +30,10 @@ pub fn with_version(version: &'static str) -> &'static str {
         "" => version,
         build => TEXT.get_or_init(|| format!("{version} ({build})")),
     }
+}
+
+/// Returns a text that identifies the program of this process, also after its file was replaced.
+pub fn own_file() -> String {
+    let about = std::fs::metadata("/proc/self/exe").map(|file| (file.dev(), file.ino(), file.mtime()));
+    format!("{about:?}")
 }

@@ -6,6 +6,7 @@ pub mod build;
 pub mod error;
 pub mod fd;
 pub mod file;
+pub mod libraries;
 pub mod listener;
 pub mod lookup;
 pub mod mount;

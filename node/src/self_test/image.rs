@@ -8,8 +8,6 @@ use std::path::Path;
 use anyhow::Context;
 use tar::{Builder, EntryType, Header};
 
-use super::isolated;
-
 /// Path of the binary in the image.
 pub(super) const BINARY: &str = "/bin/swarmd-shim";
 /// First argument with which it runs a command of `worker/shim/src/self_test_probe.rs`.
@@ -22,10 +20,10 @@ pub(super) fn write(shim: &Path, path: &Path) -> anyhow::Result<()> {
     add(&mut archive, BINARY, &read(shim)?)?;
     // Health checks and `RUN` use a shell.
     add(&mut archive, "/bin/sh", format!("#!{BINARY} {PROBE}\n").as_bytes())?;
-    // A static binary ignores the variable, and prints its usage to standard error.
-    let listed = isolated(shim).env("LD_TRACE_LOADED_OBJECTS", "1").output().context("run swarmd-shim")?;
-    for (target, source) in libraries(&String::from_utf8_lossy(&listed.stdout)) {
-        add(&mut archive, &target, &read(Path::new(source))?)?;
+    for (name, source) in swarm_sys::libraries::of(shim).context("run swarmd-shim")? {
+        // The name of the loader is its path.
+        let target = Path::new("/lib").join(name).display().to_string();
+        add(&mut archive, &target, &read(Path::new(&source))?)?;
     }
     Ok(archive.finish()?)
 }
@@ -39,29 +37,4 @@ fn add(archive: &mut Builder<File>, path: &str, data: &[u8]) -> std::io::Result<
     header.set_gid(0);
     header.set_mtime(0);
     archive.append_data(&mut header, path.trim_start_matches('/'), data)
-}
-
-/// Returns the path in the image and the path on the host of each file in the dynamic loader's list, which has the format
-/// of `ldd`.
-fn libraries(list: &str) -> Vec<(String, &str)> {
-    let files = list.lines().filter_map(|line| {
-        let (file, _address) = line.trim().rsplit_once(" (")?;
-        let (name, source) = file.split_once(" => ").unwrap_or((file, file));
-        let target = Path::new("/lib").join(name).display().to_string();
-        source.starts_with('/').then_some((target, source))
-    });
-    files.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn libraries_go_to_lib_and_the_loader_keeps_its_path() {
-        let list =
-            "\tlinux-vdso.so.1 (0x01)\n\tlibc.so.6 => /usr/lib/x/libc.so.6 (0x02)\n\t/lib64/ld.so.2 (0x03)\n";
-        let expected = [("/lib/libc.so.6", "/usr/lib/x/libc.so.6"), ("/lib64/ld.so.2", "/lib64/ld.so.2")];
-        assert_eq!(libraries(list), expected.map(|(target, source)| (target.to_owned(), source)));
-    }
 }

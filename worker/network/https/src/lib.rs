@@ -48,7 +48,7 @@ mod tls_challenge;
 pub use access_log::{Line, Lines};
 pub use client::Proxy;
 pub use counter::{Counters, LATENCIES_MS};
-pub use message::{Certificate, Reply, Request, own_build};
+pub use message::{Certificate, Reply, Request};
 pub use program::main;
 #[cfg(any(test, fuzzing))]
 pub use proxy_protocol::fuzz;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::os::unix::fs::MetadataExt;
 
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +67,7 @@ impl fmt::Debug for Certificate {
 /// State of the process after a message.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Reply {
-    /// Program that the process runs: see [`own_build`].
+    /// Program that the process runs: see [`swarm_sys::build::own_file`].
     pub build: String,
     /// True if it has listening sockets.
     pub listens: bool,
@@ -84,12 +83,6 @@ pub struct Reply {
     /// Answer to [`Request::Log`].
     #[serde(default)]
     pub log: Lines,
-}
-
-/// Returns a text that identifies the program of this process, also after its file was replaced.
-pub fn own_build() -> String {
-    let about = std::fs::metadata("/proc/self/exe").map(|file| (file.dev(), file.ino(), file.mtime()));
-    format!("{about:?}")
 }
 
 mod octets {

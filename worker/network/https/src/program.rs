@@ -28,7 +28,7 @@ use crate::ARGUMENT;
 use crate::access_log::AccessLog;
 use crate::certificate::{Certificates, tls};
 use crate::forward::{Choice, Forwarder};
-use crate::message::{Reply, Request, own_build};
+use crate::message::{Reply, Request};
 use crate::server::{Scheme, Server};
 
 /// Second argument of the process that stays. The first one starts it and ends, so that the daemon has no child to wait
@@ -67,7 +67,7 @@ fn failed(error: &io::Error) -> ExitCode {
 }
 
 fn run(clock: Arc<dyn Clock>) -> io::Result<()> {
-    let build = own_build();
+    let build = swarm_sys::build::own_file();
     let socket = begin()?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().thread_name("swarmd-https").enable_all().build()?;

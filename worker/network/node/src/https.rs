@@ -22,7 +22,7 @@ use swarm_types::network::set::{NetworkProblem, NetworkSet};
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::{CertificateState, DomainCertificate, ExecError};
 use swarm_worker_network_https::route::Routes;
-use swarm_worker_network_https::{Certificate, Proxy, Request, own_build};
+use swarm_worker_network_https::{Certificate, Proxy, Request};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -203,7 +203,9 @@ impl Https {
     /// Returns the process of an earlier daemon, or a new one with the sockets on which it is to listen, if there are any.
     fn find_or_start(&mut self, routes: &Routes) -> io::Result<(Proxy, Vec<OwnedFd>)> {
         let old = match self.find_left()? {
-            Some(proxy) if proxy.last().build == own_build() => return Ok((proxy, Vec::new())),
+            Some(proxy) if proxy.last().build == swarm_sys::build::own_file() => {
+                return Ok((proxy, Vec::new()));
+            }
             Some(old) => {
                 self.finish_replaced(routes);
                 // This daemon may end before the process does.
