@@ -13,6 +13,7 @@ use swarm_proto::client::{self, Control, NodeApi};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_proto::v1::local_node_client::LocalNodeClient;
+use swarm_proto::v1::web_admin_client::WebAdminClient;
 use swarm_sys::error::chain;
 use swarm_types::network::Network;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -24,7 +25,7 @@ use tower::util::{BoxService, MapResponse};
 use crate::endpoint::{Contexts, Globals, Target};
 use crate::error::{Failure, Outcome};
 use crate::own_certificate;
-pub(crate) use dial::{Dialer, Protocol};
+pub(crate) use dial::{Dialer, Protocol, RELAY};
 pub(crate) use tasks::{Tasks, standalone, task_name};
 
 /// Interval and timeout of HTTP/2 pings. Calls to a daemon that is frozen or unreachable fail after both.
@@ -94,13 +95,22 @@ impl Client {
     pub(crate) async fn open(target: &Target) -> Outcome<Client> {
         let channel = endpoint().connect_with_connector(connector(target)?).await;
         let channel = channel.map_err(|e| unreachable(&target.url, &e))?;
-        Ok(Client {
+        Ok(Client::on(channel, target.clone()))
+    }
+
+    /// Returns a client that connects when it is used.
+    pub(crate) fn lazy(target: &Target) -> Outcome<Client> {
+        Ok(Client::on(endpoint().connect_with_connector_lazy(connector(target)?), target.clone()))
+    }
+
+    fn on(channel: Channel, target: Target) -> Client {
+        Client {
             channel,
             stale: false,
-            target: Arc::new(target.clone()),
+            target: Arc::new(target),
             worker: Arc::default(),
             warnings: Arc::default(),
-        })
+        }
     }
 
     /// Connects over streams that `dial` opens, such as the input and output of a program. `place`: for errors.
@@ -116,13 +126,7 @@ impl Client {
         });
         let channel = Endpoint::from_static("http://swarmd").connect_with_connector(connector).await;
         let channel = channel.map_err(|e| unreachable(place, &e))?;
-        Ok(Client {
-            channel,
-            stale: false,
-            target: Arc::default(),
-            worker: Arc::default(),
-            warnings: Arc::default(),
-        })
+        Ok(Client::on(channel, Target::default()))
     }
 
     /// Returns a channel of its own to the same daemon, which connects when it is used.
@@ -148,6 +152,10 @@ impl Client {
     /// Returns a client of the managers' API, which prints a warning if a call raises the feature level.
     pub(crate) fn control(&self) -> Control<WarningChannel> {
         client::control(WarningChannel::new(self.channel.clone(), print_level_warning), self.stale)
+    }
+    /// Returns a client for the logins of the web interface, which prints the same warning.
+    pub(crate) fn web_admin(&self) -> WebAdminClient<WarningChannel> {
+        WebAdminClient::new(WarningChannel::new(self.channel.clone(), print_level_warning))
     }
     /// Returns a client of the API of the node with this id. A manager forwards the calls.
     pub(crate) fn node_api(&self, node: &str) -> NodeApi {

@@ -225,7 +225,7 @@ impl Contexts {
         self.read(name)?;
         put(&path, format!("{name}\n").as_bytes())
     }
-    fn target(&self, reference: &str) -> Outcome<Target> {
+    pub(crate) fn target(&self, reference: &str) -> Outcome<Target> {
         let (name, host) = match reference.split_once('@') {
             Some((name, host)) => (name, Some(host)),
             None => (reference, None),

@@ -17,6 +17,7 @@ pub mod digest;
 pub mod file_key;
 pub mod handshake;
 pub mod key_store;
+pub mod login_token;
 pub mod peer;
 pub mod pin;
 pub mod renewal;

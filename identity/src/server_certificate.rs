@@ -6,6 +6,7 @@ use std::fmt;
 use pem::Pem;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use sha2::{Digest, Sha256};
 use swarm_types::time::Timestamp;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -64,6 +65,16 @@ pub enum ServerCertificateError {
 }
 
 use ServerCertificateError as Error;
+
+/// Returns a new certificate with its key as PEM, and its SHA-256 in hexadecimal, by which clients must verify it.
+///
+/// # Errors
+/// The system has no random numbers.
+pub fn self_signed(name: &str) -> Result<(String, String), rcgen::Error> {
+    let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
+    let fingerprint = hex::encode(Sha256::digest(made.cert.der()));
+    Ok((made.cert.pem() + &made.signing_key.serialize_pem(), fingerprint))
+}
 
 impl ServerCertificate {
     /// Reads the text.

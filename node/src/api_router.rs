@@ -50,6 +50,8 @@ pub(crate) struct ManagerCalls {
 pub(crate) struct ManagerApi {
     pub(crate) calls: Calls,
     pub(crate) members: Arc<dyn Membership>,
+    /// Address to which its port is bound.
+    pub(crate) listen_addr: String,
 }
 
 /// Membership of this node in a cluster.
@@ -68,6 +70,10 @@ impl ManagerCalls {
     /// Returns the members of the cluster while this node is a manager.
     pub(crate) fn members(&self) -> Option<Arc<dyn Membership>> {
         self.api.load().as_ref().map(|api| Arc::clone(&api.members))
+    }
+    /// Returns the address of the port for other nodes while this node is a manager.
+    pub(crate) fn listen_addr(&self) -> Option<String> {
+        self.api.load().as_ref().map(|api| api.listen_addr.clone())
     }
     /// Called with true when the node has resumed its role after the start of the daemon, or has none; with false while a
     /// locked manager starts.

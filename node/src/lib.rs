@@ -40,6 +40,7 @@ mod telemetry;
 mod usage_recorder;
 mod user_namespaces;
 mod viewer_socket;
+mod web_sockets;
 mod worker_port;
 
 use std::process::ExitCode;

@@ -255,7 +255,7 @@ async fn short_connection(stream: TlsStream<TcpStream>, peer: Peer, calls: Calls
     }
 }
 
-async fn pause(error: &io::Error) {
+pub(crate) async fn pause(error: &io::Error) {
     tracing::warn!(error = %error, "cannot accept connection, will retry");
     tokio::time::sleep(ACCEPT_PAUSE).await;
 }

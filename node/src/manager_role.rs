@@ -132,7 +132,11 @@ impl Candidate<'_> {
         match self.run(record, start).await {
             Ok(manager) => {
                 let calls = manager.calls(machine.manager_calls.own());
-                machine.manager_calls.set(Some(ManagerApi { calls, members: manager.members() }));
+                machine.manager_calls.set(Some(ManagerApi {
+                    calls,
+                    members: manager.members(),
+                    listen_addr: record.listen_addr.clone(),
+                }));
                 manager.wait_for_vote().await;
                 Ok(ManagerRole { manager, listener })
             }

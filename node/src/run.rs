@@ -133,13 +133,14 @@ pub async fn run(
         .add_service(node_api(executor.clone(), task_containers.clone()));
     let own = Arc::new(calls(own.prepare()));
     manager_calls.set_own(&own);
-    let local = calls(ApiRouter { local: Some(own.as_ref().clone()), manager: manager_calls });
+    let local = calls(ApiRouter { local: Some(own.as_ref().clone()), manager: manager_calls.clone() });
     let listeners = open_sockets(&settings)?;
     let docker = Arc::new(DockerApi::new(&settings, clock.clone(), local.clone(), task_containers)?);
     remote_docker.set(&docker);
     let turn = node.first_turn().await;
     let mut parts = JoinSet::new();
     viewer_socket::open(&settings, local.clone(), &docker, &mut parts, stop.clone());
+    crate::web_sockets::open(&settings.socket, manager_calls, &mut parts);
     let local = Arc::new(ArcSwap::from_pointee(local));
     for listener in listeners {
         parts.spawn(serve_local(listener, local.clone(), docker.local(), stop.clone()));

@@ -14,14 +14,19 @@ pub enum Caller {
     Manager,
     /// A client with an admin's certificate, or on the local socket (root or group `swarm`).
     Admin,
+    /// The server of the web interface, on its socket for logins.
+    WebServer,
 }
 
-use Caller::{Admin, Anyone, Expired, Manager, Worker};
+use Caller::{Admin, Anyone, Expired, Manager, WebServer, Worker};
 
 const NODES: &[Caller] = &[Worker, Manager];
 // Includes managers, because followers forward the calls of users to the leader.
 const USERS: &[Caller] = &[Admin, Manager];
 const MANAGERS: &[Caller] = &[Manager];
+const WEB_SERVER: &[Caller] = &[WebServer];
+// Forwarded to the leader.
+const WEB_WRITES: &[Caller] = &[WebServer, Manager];
 const ALL: &[Caller] = &[Anyone, Expired, Worker, Manager, Admin];
 
 /// Path of each RPC, with the roles that may call it.
@@ -219,6 +224,13 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Raft/LeaveGroup", MANAGERS),
     ("/swarm.v1.Raft/Snapshot", MANAGERS),
     ("/swarm.v1.Raft/Step", MANAGERS),
+    ("/swarm.v1.WebAdmin/Invite", USERS),
+    ("/swarm.v1.WebAdmin/ListLogins", USERS),
+    ("/swarm.v1.WebAdmin/RevokeLogins", USERS),
+    ("/swarm.v1.WebLogin/AcceptInvitation", WEB_WRITES),
+    ("/swarm.v1.WebLogin/Authenticate", WEB_SERVER),
+    ("/swarm.v1.WebLogin/GetWebServer", WEB_SERVER),
+    ("/swarm.v1.WebLogin/LogOut", WEB_WRITES),
 ];
 
 /// True if `caller` may call the RPC with this path. An RPC that is not in the list is always refused.

@@ -29,6 +29,7 @@ mod task_origin;
 mod trusted_proxy;
 mod volume_backup;
 mod volume_snapshot;
+mod web;
 
 use std::time::Duration;
 

@@ -181,6 +181,9 @@ pub const RIGHTS: &[(&str, Right, InStacks)] = &[
     ("/swarm.v1.Standalone/CreateNetwork", Operate, Refused),
     ("/swarm.v1.Standalone/RemoveNetwork", Operate, Refused),
     ("/swarm.v1.Standalone/CreateVolume", Operate, Refused),
+    ("/swarm.v1.WebAdmin/Invite", Admin, Refused),
+    ("/swarm.v1.WebAdmin/ListLogins", Admin, Refused),
+    ("/swarm.v1.WebAdmin/RevokeLogins", Admin, Refused),
 ];
 
 /// Checks that a user with limited `rights` may call the RPC with this path, and returns its treatment: [`InStacks::Open`]

@@ -77,6 +77,8 @@ pub struct Cluster {
     pub rebalancing: rebalancing::Rebalancing,
     /// Floating addresses with their holders.
     pub addresses: BTreeMap<IpAddr, FloatingAddress>,
+    /// Logins to the web interface.
+    pub web: crate::web::WebAccess,
 }
 
 impl Cluster {

@@ -115,6 +115,9 @@ impl ContainerSpec {
             log: LogDriver::default(),
             ..self.clone()
         };
+        if self.is_web_interface() {
+            return crate::web::LEVEL;
+        }
         if self.privileges.userns == Userns::Required {
             return crate::container::user_namespace::REQUIRED_LEVEL;
         }
@@ -130,6 +133,11 @@ impl ContainerSpec {
         }
         let has_volume = self.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         u32::from(has_volume || old != *self)
+    }
+
+    /// True if it serves the [web interface](crate::web).
+    pub fn is_web_interface(&self) -> bool {
+        self.image == crate::web::IMAGE
     }
     /// True if nodes of released versions cannot expand the templates in the settings.
     fn has_new_templates(&self) -> bool {

@@ -24,6 +24,7 @@ pub mod alert;
 pub mod cluster;
 pub mod node;
 pub mod rights;
+pub mod web;
 
 pub mod template;
 pub mod text;

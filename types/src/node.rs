@@ -254,8 +254,15 @@ impl Node {
     }
     /// True if the node accepts new tasks.
     pub fn takes_tasks(&self) -> bool {
+        self.spec.availability == Availability::Active && self.can_run_tasks()
+    }
+    /// True if the node accepts a new task with this container. Availability does not apply to the web interface: it runs
+    /// only on managers, which many clusters keep drained.
+    pub fn takes(&self, container: &crate::container::ContainerSpec) -> bool {
+        self.takes_tasks() || container.is_web_interface() && self.can_run_tasks()
+    }
+    fn can_run_tasks(&self) -> bool {
         self.status.state == NodeState::Ready
-            && self.spec.availability == Availability::Active
             && !self.description.is_shutting_down
             && self.description.disk_error.is_empty()
     }

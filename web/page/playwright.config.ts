@@ -3,6 +3,11 @@
 import { execFileSync } from "node:child_process";
 import { defineConfig } from "@playwright/test";
 
+export const launchOptions = {
+  executablePath: execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim(),
+  args: ["--disable-gpu"],
+};
+
 export default defineConfig({
   testDir: "tests",
   // The numbered files share one cluster, and the last one takes its quorum away.
@@ -15,9 +20,6 @@ export default defineConfig({
   expect: { timeout: 60_000 },
   use: {
     screenshot: "only-on-failure",
-    launchOptions: {
-      executablePath: execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim(),
-      args: ["--disable-gpu"],
-    },
+    launchOptions,
   },
 });

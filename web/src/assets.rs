@@ -1,6 +1,8 @@
 //! The files of the page.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 
@@ -20,6 +22,13 @@ const FILES: &[(&str, &str, &[u8])] = files![
     "jetbrains-mono.woff2" "font/woff2",
     "licenses.txt" "text/plain; charset=utf-8",
 ];
+
+/// A number that changes with the files.
+pub(crate) static VERSION: LazyLock<u64> = LazyLock::new(|| {
+    let mut hasher = DefaultHasher::new();
+    FILES.hash(&mut hasher);
+    hasher.finish()
+});
 
 /// Returns the media type and the content for a path. Every path outside of `/assets/` is a screen of the page.
 pub(crate) async fn find(path: &str, directory: Option<&Path>) -> Option<(&'static str, Bytes)> {

@@ -1,18 +1,21 @@
-//! The server of `swarmctl ui`: serves the page on loopback, and relays its calls to a daemon with the user's own
-//! credentials. The daemon checks the rights of each call, as it does for every other client.
+//! The server of the web interface: serves the page, and relays its calls to a daemon with the user's credentials. The daemon
+//! checks the rights of each call, as it does for every other client. `swarmctl ui` serves one user on loopback, and the service of
+//! `swarmctl ui enable` serves a team at a domain.
 //!
-//! In reading order: `request` (HTTP), `keys` (login), `session` (the WebSocket), `frame` (its messages), `relay` (one call),
-//! `action` (the permitted commands), `process` (one command).
+//! In reading order: `request` (HTTP), `keys` (login on loopback), `team` (login at a domain), `session` (the WebSocket), `frame`
+//! (its messages), `relay` (one call), `action` (the permitted commands), `process` (one command), `limit`.
 //! The page is in `web/page`, and its bundle in `web/gen`.
 
 mod action;
 mod assets;
 mod frame;
 mod keys;
+mod limit;
 mod process;
 mod relay;
 mod request;
 mod session;
+mod team;
 #[cfg(test)]
 mod tests;
 
@@ -24,17 +27,24 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_types::rights::Rights;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use tonic::Status;
 use tonic::transport::Channel;
 
 pub use action::{ACTIONS, Action};
 pub use keys::KEY_LIFETIME;
 use keys::Keys;
 use process::Processes;
+use team::Team;
+pub use team::{Logins, NewLogin};
 
 /// Most connections at a time. Further ones wait in the listener's queue.
-const MOST_CONNECTIONS: usize = 512;
+const MOST_CONNECTIONS: usize = 4096;
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Access to the cluster.
 pub trait Cluster: Send + Sync + 'static {
@@ -53,33 +63,68 @@ pub trait Cluster: Send + Sync + 'static {
     /// # Errors
     /// The context has changed or is gone.
     fn program(&self) -> Result<std::process::Command, String>;
+
+    /// Waits until new calls need other credentials, and returns the access with those. Fails with `Unauthenticated` when the
+    /// login has ended.
+    fn renewed(&self) -> BoxFuture<'_, Result<Arc<dyn Cluster>, Status>> {
+        Box::pin(std::future::pending())
+    }
 }
 
-/// Settings of a [`Server`].
-pub struct Settings {
-    /// Name of the cluster in the page's title.
-    pub title: String,
-    /// Name in the user's certificate; empty for a local socket.
-    pub user: String,
-    /// Rights of the user. The page leaves out what they do not permit.
+/// The user of a tab.
+#[derive(Clone)]
+pub struct User {
+    /// Name in the audit log; empty for a local socket.
+    pub name: String,
+    /// The page leaves out what these do not permit.
     pub rights: Rights,
-    /// Directory to serve in place of the embedded bundle, for development.
-    pub directory: Option<PathBuf>,
+    /// Access with the user's credentials.
+    pub cluster: Arc<dyn Cluster>,
+}
+
+/// Who is served.
+enum Audience {
+    /// The user of the process, in the browsers that have opened a link.
+    Local { user: User, title: String, keys: Keys },
+    /// Everyone whom the managers accept.
+    Team(Team),
 }
 
 /// The web server.
 pub struct Server {
-    cluster: Box<dyn Cluster>,
-    settings: Settings,
-    keys: Keys,
+    audience: Audience,
+    /// Directory to serve in place of the embedded bundle.
+    directory: Option<PathBuf>,
+    tls: Option<TlsAcceptor>,
     processes: Processes,
 }
 
 impl Server {
-    /// Returns a server to which no browser is logged in.
-    pub fn new(cluster: impl Cluster, settings: Settings) -> Arc<Server> {
-        let (keys, processes) = Default::default();
-        Arc::new(Server { cluster: Box::new(cluster), settings, keys, processes })
+    /// Returns a server for loopback, to which no browser is logged in. `title`: the name of the cluster. `directory` replaces the
+    /// embedded bundle, for development.
+    pub fn local(user: User, title: String, directory: Option<PathBuf>) -> Arc<Server> {
+        let audience = Audience::Local { user, title, keys: Keys::default() };
+        Arc::new(Server { audience, directory, tls: None, processes: Processes::default() })
+    }
+
+    /// Returns a server for a domain. The nodes' proxies connect to it with TLS, and expect this certificate (PKCS#8 for the key).
+    ///
+    /// # Errors
+    /// The key cannot be used.
+    pub fn for_team(
+        logins: impl Logins,
+        chain: Vec<CertificateDer<'static>>,
+        key: Vec<u8>,
+    ) -> io::Result<Arc<Server>> {
+        let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+        let config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .and_then(|builder| {
+                builder.with_no_client_auth().with_single_cert(chain, PrivatePkcs8KeyDer::from(key).into())
+            });
+        let tls = Some(Arc::new(config.map_err(io::Error::other)?).into());
+        let audience = Audience::Team(Team::new(logins));
+        Ok(Arc::new(Server { audience, directory: None, tls, processes: Processes::default() }))
     }
 
     /// Waits for the commands that pages have started. Dropping the server interrupts them instead.
@@ -90,9 +135,12 @@ impl Server {
     /// Returns a link that logs in one browser. The key is in the fragment, which browsers send to no server or proxy.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// The system has no random numbers, or the server is for a team.
     pub fn link(&self, port: u16) -> io::Result<String> {
-        Ok(format!("http://127.0.0.1:{port}/#key={}", self.keys.issue()?))
+        let Audience::Local { keys, .. } = &self.audience else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
+        Ok(format!("http://127.0.0.1:{port}/#key={}", keys.issue()?))
     }
 
     /// Serves until the future is dropped.
@@ -103,13 +151,20 @@ impl Server {
                 accepted = listener.accept(), if connections.len() < MOST_CONNECTIONS => match accepted {
                     Ok((stream, _)) => {
                         stream.set_nodelay(true).ok();
-                        connections.spawn(request::serve(Arc::clone(&self), stream));
+                        connections.spawn(Arc::clone(&self).serve_connection(stream));
                     }
                     // Out of file descriptors, until a connection ends.
                     Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
                 },
                 Some(_) = connections.join_next() => {}
             }
+        }
+    }
+
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
+        let Some(tls) = &self.tls else { return request::serve(self, stream).await };
+        if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(stream)).await {
+            request::serve(self, stream).await;
         }
     }
 }

@@ -16,9 +16,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::Server;
 use crate::action;
 use crate::frame::{self, Target};
+use crate::{Audience, Server, User};
 
 /// The RPCs that a page may call, one on each line; its types are generated from the same list. The viewer role is not narrow
 /// enough: with `RenewAdminCertificate`, a page could obtain a certificate that outlives this process.
@@ -48,6 +48,12 @@ const PIECE: usize = 32 << 10;
 /// Most parts of a response that are joined.
 const MOST_PARTS: usize = 256;
 
+/// The user of a call, and its server.
+pub(crate) struct Caller {
+    pub(crate) server: Arc<Server>,
+    pub(crate) user: User,
+}
+
 /// The way from a call to the page.
 pub(crate) struct Reply {
     pub(crate) call: u32,
@@ -69,20 +75,20 @@ impl Reply {
 
 /// Runs a call to its end, and returns its number.
 pub(crate) async fn run(
-    server: Arc<Server>,
+    caller: Caller,
     channel: Channel,
     target: Target,
     (request, input): (Bytes, mpsc::Receiver<Bytes>),
     reply: Reply,
 ) -> u32 {
     let result = if target.method == VERSIONS {
-        versions(&server, &request, &reply).await
+        versions(&caller, &request, &reply).await
     } else if target.method == RUN {
-        command(&server, &request, (target.input_bytes, input), &reply).await
+        command(&caller, &request, (target.input_bytes, input), &reply).await
     } else if let Some((_, words)) = READS.iter().find(|(method, _)| *method == target.method) {
         let value = String::from_utf8_lossy(&request);
         let arguments = Vec::from_iter(words.iter().map(|word| word.replace("{}", &value)));
-        process(&server, &arguments, (target.input_bytes, input), true, &reply).await
+        process(&caller, &arguments, (target.input_bytes, input), true, &reply).await
     } else if CALLS.lines().any(|call| call == target.method) && target.input_bytes == 0 {
         forward(channel, &target, body(request, input), &reply).await
     } else {
@@ -93,17 +99,17 @@ pub(crate) async fn run(
     reply.call
 }
 
-async fn versions(server: &Server, request: &[u8], reply: &Reply) -> Result<(), Status> {
+async fn versions(caller: &Caller, request: &[u8], reply: &Reply) -> Result<(), Status> {
     let versions =
-        server.cluster.versions(&String::from_utf8_lossy(request)).await.map_err(Status::unknown)?;
+        caller.user.cluster.versions(&String::from_utf8_lossy(request)).await.map_err(Status::unknown)?;
     reply.send(&frame::grpc(versions.to_string().as_bytes())).await
 }
 
-async fn command(server: &Server, request: &[u8], input: Input, reply: &Reply) -> Result<(), Status> {
+async fn command(caller: &Caller, request: &[u8], input: Input, reply: &Reply) -> Result<(), Status> {
     let request: action::Request = serde_json::from_slice(request)
         .map_err(|e| Status::invalid_argument(format!("invalid command: {e}")))?;
-    let arguments = request.arguments(&server.settings.rights).map_err(Status::permission_denied)?;
-    process(server, &arguments, input, request.is_dry_run, reply).await
+    let arguments = request.arguments(&caller.user.rights).map_err(Status::permission_denied)?;
+    process(caller, &arguments, input, request.is_dry_run, reply).await
 }
 
 /// The size of a command's standard input, and its parts.
@@ -130,16 +136,20 @@ async fn gather((size, mut parts): Input) -> Result<Vec<u8>, Status> {
 }
 
 async fn process(
-    server: &Server,
+    caller: &Caller,
     arguments: &[String],
     input: Input,
     only_reads: bool,
     reply: &Reply,
 ) -> Result<(), Status> {
+    let Caller { server, user } = caller;
+    // Before the input arrives, so that the limit also bounds its memory.
+    let slot = server.processes.reserve(&user.name, matches!(server.audience, Audience::Team(_)))?;
     let input = gather(input).await?;
-    let mut program = server.cluster.program().map_err(Status::failed_precondition)?;
+    let mut program = user.cluster.program().map_err(Status::failed_precondition)?;
     program.args(arguments);
-    let mut messages = server.processes.start(program, input, only_reads)?;
+    let mut messages =
+        server.processes.start(program, input, only_reads, (slot, Arc::clone(&user.cluster)))?;
     while let Some(message) = messages.recv().await {
         reply.send(&frame::grpc(message.to_string().as_bytes())).await?;
     }

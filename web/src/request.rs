@@ -1,4 +1,4 @@
-//! HTTP: checks where a request comes from, and answers with a static file or a WebSocket. No data of the cluster is sent by HTTP.
+//! HTTP: checks where a request comes from, and answers with a static file, a login or a WebSocket. No data of the cluster is sent by HTTP.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,12 +13,16 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
-use crate::{Server, assets, session};
+use crate::limit::Slot;
+use crate::team::{self, Visitor};
+use crate::{Audience, Server, assets, session};
 
-type Response = http::Response<Full<Bytes>>;
+pub(crate) type Response = http::Response<Full<Bytes>>;
+/// A WebSocket that begins, with its slot among the unverified requests of its address.
+type Upgrade = (OnUpgrade, Visitor, Option<Slot>);
 
 const HEADERS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -38,7 +42,7 @@ const HEADERS: [(&str, &str); 6] = [
 ];
 
 /// Serves one connection.
-pub(crate) async fn serve(server: Arc<Server>, stream: TcpStream) {
+pub(crate) async fn serve(server: Arc<Server>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
     let upgrade = Mutex::new(None);
     let service = service_fn(|request| async {
         let mut response = answer(&server, request, &upgrade).await;
@@ -52,31 +56,48 @@ pub(crate) async fn serve(server: Arc<Server>, stream: TcpStream) {
     // An error only concerns this client, which has gone or does not speak HTTP.
     builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await.ok();
     let upgrade = upgrade.into_inner().unwrap_or_else(PoisonError::into_inner);
-    if let Some(upgrade) = upgrade
+    if let Some((upgrade, visitor, unverified)) = upgrade
         && let Ok(connection) = upgrade.await
     {
-        session::run(server, TokioIo::new(connection)).await;
+        session::run(server, TokioIo::new(connection), visitor, unverified).await;
     }
 }
 
 async fn answer(
     server: &Server,
     mut request: Request<Incoming>,
-    upgrade: &Mutex<Option<OnUpgrade>>,
+    upgrade: &Mutex<Option<Upgrade>>,
 ) -> Response {
     let is_socket = request.uri().path() == "/socket";
-    if let Err(reason) = check_source(request.headers(), is_socket) {
+    let only_reads = [Method::GET, Method::HEAD].contains(request.method());
+    let team = match &server.audience {
+        Audience::Local { .. } => None,
+        Audience::Team(team) => Some(team),
+    };
+    let checked = match team {
+        None => check_source(request.headers(), is_socket),
+        Some(_) => team::check_source(request.headers(), is_socket || !only_reads),
+    };
+    if let Err(reason) = checked {
         return refuse(StatusCode::FORBIDDEN, reason);
     }
-    if ![Method::GET, Method::HEAD].contains(request.method()) {
+    if let Some(team) = team.filter(|_| request.uri().path().starts_with(team::PATHS)) {
+        return team.answer(request).await;
+    }
+    if !only_reads {
         return refuse(StatusCode::METHOD_NOT_ALLOWED, "Only GET and HEAD are allowed.");
     }
     if !is_socket {
-        return match assets::find(request.uri().path(), server.settings.directory.as_deref()).await {
+        return match assets::find(request.uri().path(), server.directory.as_deref()).await {
             Some((kind, content)) => respond(StatusCode::OK, kind, content),
             None => refuse(StatusCode::NOT_FOUND, "No such file."),
         };
     }
+    let visitor = Visitor::of(request.headers());
+    let unverified = match team.map(|team| team.begin(&visitor)) {
+        Some(None) => return team::too_many(),
+        slot => slot.flatten(),
+    };
     let Some(key) = request.headers().get(header::SEC_WEBSOCKET_KEY) else {
         return refuse(StatusCode::BAD_REQUEST, "This is not a WebSocket request.");
     };
@@ -85,7 +106,8 @@ async fn answer(
         .header(header::CONNECTION, "upgrade")
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()));
-    *upgrade.lock().unwrap_or_else(PoisonError::into_inner) = Some(hyper::upgrade::on(&mut request));
+    *upgrade.lock().unwrap_or_else(PoisonError::into_inner) =
+        Some((hyper::upgrade::on(&mut request), visitor, unverified));
     response.body(Full::default()).expect("valid headers")
 }
 
@@ -105,12 +127,12 @@ fn check_source(headers: &HeaderMap, needs_origin: bool) -> Result<(), &'static 
     }
 }
 
-fn respond(status: StatusCode, kind: &'static str, content: Bytes) -> Response {
+pub(crate) fn respond(status: StatusCode, kind: &'static str, content: Bytes) -> Response {
     let response = http::Response::builder().status(status).header(header::CONTENT_TYPE, kind);
     response.body(Full::new(content)).expect("valid headers")
 }
 
-fn refuse(status: StatusCode, reason: &str) -> Response {
+pub(crate) fn refuse(status: StatusCode, reason: &str) -> Response {
     respond(status, "text/plain; charset=utf-8", format!("{reason}\n").into())
 }
 

@@ -15,13 +15,15 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSocketConfig};
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::frame::{self, Frame};
 use crate::keys::Login;
-use crate::relay::{self, Reply, WINDOW};
-use crate::{ACTIONS, Action, Server, Settings};
+use crate::limit::Slot;
+use crate::relay::{self, Caller, Reply, WINDOW};
+use crate::team::Visitor;
+use crate::{ACTIONS, Action, Audience, Cluster, Server, User, assets};
 
 const LOGIN_WITHIN: Duration = Duration::from_secs(10);
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -32,30 +34,58 @@ pub(crate) const MOST_CALLS: usize = 128;
 pub(crate) const MOST_INPUTS: usize = 256;
 /// Close code after a wrong key or token. The page does not connect again.
 pub(crate) const REFUSED: u16 = 4001;
+/// Close code after any other failure. The page shows the reason, and connects again.
+pub(crate) const TRY_LATER: u16 = 1013;
 
-/// Serves a connection whose WebSocket handshake is complete.
-pub(crate) async fn run(server: Arc<Server>, connection: impl AsyncRead + AsyncWrite + Unpin) {
+/// Serves a connection whose WebSocket handshake is complete. `unverified` is held until the login has been checked.
+pub(crate) async fn run(
+    server: Arc<Server>,
+    connection: impl AsyncRead + AsyncWrite + Unpin,
+    visitor: Visitor,
+    unverified: Option<Slot>,
+) {
     let limit = Some(MOST_MESSAGE_BYTES);
     let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
     let mut socket = WebSocketStream::from_raw_socket(connection, Role::Server, Some(config)).await;
     let Ok(Some(Ok(first))) = tokio::time::timeout(LOGIN_WITHIN, socket.next()).await else { return };
-    let login: Login = serde_json::from_slice(&first.into_data()).unwrap_or_default();
-    let Some(token) = server.keys.admit(&login) else {
-        socket.close(Some(CloseFrame { code: REFUSED.into(), reason: "".into() })).await.ok();
-        return;
+    let admitted = match &server.audience {
+        Audience::Local { user, title, keys } => {
+            let login: Login = serde_json::from_slice(&first.into_data()).unwrap_or_default();
+            let token = keys.admit(&login).ok_or_else(|| Status::unauthenticated(""));
+            token.map(|token| (user.clone(), title, token, None))
+        }
+        // This token is no secret. A page reloads when it changes: for another user, and after an upgrade.
+        Audience::Team(team) => team.admit(&visitor).await.map(|(user, tab)| {
+            let token = format!("{} {} {}", user.name, user.rights, *assets::VERSION);
+            (user, &visitor.host, token, Some(tab))
+        }),
     };
-    if socket.send(Message::text(welcome(&server.settings, &token).to_string())).await.is_ok()
-        && !serve_calls(&server, socket).await
+    drop(unverified);
+    let (user, title, token, _tab) = match admitted {
+        Ok(admitted) => admitted,
+        Err(status) => return close(socket, &status).await,
+    };
+    if socket.send(Message::text(welcome(&user, title, &token).to_string())).await.is_ok()
+        && !serve_calls(&server, user, socket).await
+        && let Audience::Local { keys, .. } = &server.audience
     {
         // A tunnel has ended. The page sends its token again, to whichever program listens on the tunnel's port next.
-        server.keys.revoke(&token);
+        keys.revoke(&token);
     }
 }
 
+async fn close(mut socket: WebSocketStream<impl AsyncRead + AsyncWrite + Unpin>, status: &Status) {
+    let (code, reason) = match status.code() {
+        Code::Unauthenticated => (REFUSED, ""),
+        Code::ResourceExhausted => (TRY_LATER, status.message()),
+        _ => (TRY_LATER, "The managers cannot check your login"),
+    };
+    socket.close(Some(CloseFrame { code: code.into(), reason: reason.into() })).await.ok();
+}
+
 /// Returns the answer to a login. It has the names and numbers that the `.proto` files lack, so that the page has no copy of them.
-fn welcome(settings: &Settings, token: &str) -> Value {
-    let is_permitted =
-        |call: &&str| swarm_proto::rights::check(&format!("/{call}"), &settings.rights).is_ok();
+fn welcome(user: &User, title: &str, token: &str) -> Value {
+    let is_permitted = |call: &&str| swarm_proto::rights::check(&format!("/{call}"), &user.rights).is_ok();
     let state = |state: &TaskState| {
         json!({
             "number": state.number(),
@@ -65,7 +95,7 @@ fn welcome(settings: &Settings, token: &str) -> Value {
         })
     };
     let kind = |kind: &AlertKind| json!({ "number": kind.number(), "name": kind.as_str() });
-    let actions = ACTIONS.iter().filter(|action| action.check_rights(&settings.rights).is_ok());
+    let actions = ACTIONS.iter().filter(|action| action.check_rights(&user.rights).is_ok());
     let action = |action: &Action| {
         json!({
             "command": action.command,
@@ -77,9 +107,9 @@ fn welcome(settings: &Settings, token: &str) -> Value {
     };
     json!({
         "token": token,
-        "title": settings.title,
-        "user": settings.user,
-        "stacks": settings.rights.stacks(),
+        "title": title,
+        "user": user.name,
+        "stacks": user.rights.stacks(),
         "calls": relay::CALLS.lines().filter(is_permitted).collect::<Vec<_>>(),
         "actions": actions.map(action).collect::<Vec<_>>(),
         "hasAuditLog": is_permitted(&"swarm.v1.Control/ListAuditRecords"),
@@ -93,10 +123,14 @@ fn welcome(settings: &Settings, token: &str) -> Value {
 /// ends without a close frame.
 async fn serve_calls(
     server: &Arc<Server>,
+    user: User,
     mut socket: WebSocketStream<impl AsyncRead + AsyncWrite + Unpin>,
 ) -> bool {
     let (frames, mut outgoing) = mpsc::channel(16);
-    let mut calls = Calls { server, channel: None, frames, open: HashMap::new(), tasks: JoinSet::new() };
+    let renewal = |cluster: Arc<dyn Cluster>| async move { cluster.renewed().await };
+    let mut renewed = Box::pin(renewal(Arc::clone(&user.cluster)));
+    let mut calls =
+        Calls { server, user, channel: None, frames, open: HashMap::new(), tasks: JoinSet::new() };
     loop {
         let frame = tokio::select! {
             message = socket.next() => match message {
@@ -113,6 +147,18 @@ async fn serve_calls(
                 ended.ok().and_then(|call| calls.open.remove(&call));
                 continue;
             }
+            next = &mut renewed => match next {
+                // Open calls keep their connection.
+                Ok(cluster) => {
+                    renewed.set(renewal(Arc::clone(&cluster)));
+                    (calls.user.cluster, calls.channel) = (cluster, None);
+                    continue;
+                }
+                Err(status) => {
+                    close(socket, &status).await;
+                    return true;
+                }
+            },
             Some(frame) = outgoing.recv() => frame,
             () = tokio::time::sleep(HEARTBEAT) => frame::heartbeat(),
         };
@@ -127,6 +173,7 @@ async fn serve_calls(
 /// The calls of a tab.
 struct Calls<'a> {
     server: &'a Arc<Server>,
+    user: User,
     /// Created for the first call, which reports an error.
     channel: Option<Channel>,
     frames: mpsc::Sender<bytes::Bytes>,
@@ -154,14 +201,14 @@ impl Calls<'_> {
             Frame::Open(target, request) => {
                 let channel = match &self.channel {
                     Some(channel) => channel,
-                    None => self.channel.insert(self.server.cluster.connect().map_err(Status::unavailable)?),
+                    None => self.channel.insert(self.user.cluster.connect().map_err(Status::unavailable)?),
                 };
                 let credit = Arc::new(Semaphore::new(WINDOW));
                 let reply = Reply { call, credit: Arc::clone(&credit), frames: self.frames.clone() };
                 let (input, inputs) = mpsc::channel(MOST_INPUTS);
                 let input = (target.method == relay::EXEC || target.input_bytes > 0).then_some(input);
-                let task =
-                    relay::run(Arc::clone(self.server), channel.clone(), target, (request, inputs), reply);
+                let caller = Caller { server: Arc::clone(self.server), user: self.user.clone() };
+                let task = relay::run(caller, channel.clone(), target, (request, inputs), reply);
                 self.open.insert(call, OpenCall { credit, input, task: self.tasks.spawn(task) });
             }
             Frame::Cancel => self.cancel(call),

@@ -1,5 +1,7 @@
 //! A session between a page and a daemon that are both played here. The browser tests in `web/page/tests` have the real ones.
 
+mod team;
+
 use std::sync::Mutex;
 
 use bytes::{Buf, Bytes};
@@ -94,12 +96,20 @@ impl Tab {
     async fn connect(rights: Rights, login: impl FnOnce(String) -> Message) -> (Tab, Message) {
         let (responses, _) = mpsc::channel(1);
         let daemon = Daemon { tasks: Arc::default(), responses: responses.downgrade() };
-        let settings = Settings { title: "prod".into(), user: "alice".into(), rights, directory: None };
-        let server = Server::new(daemon, settings);
-        let key = server.keys.issue().unwrap();
+        let server = Server::local(
+            User { name: "alice".into(), rights, cluster: Arc::new(daemon) },
+            "prod".into(),
+            None,
+        );
+        let key = keys_of(&server).issue().unwrap();
         let (ours, theirs) = tokio::io::duplex(1 << 20);
         let mut session = JoinSet::new();
-        session.spawn(session::run(Arc::clone(&server), theirs));
+        session.spawn(session::run(
+            Arc::clone(&server),
+            theirs,
+            crate::team::Visitor::of(&http::HeaderMap::new()),
+            None,
+        ));
         let mut socket = WebSocketStream::from_raw_socket(ours, Role::Client, None).await;
         socket.send(login(key)).await.unwrap();
         let answer = socket.next().await.unwrap().unwrap();
@@ -138,6 +148,11 @@ impl Tab {
     }
 }
 
+fn keys_of(server: &Server) -> &Keys {
+    let Audience::Local { keys, .. } = &server.audience else { panic!("the server is for a team") };
+    keys
+}
+
 fn with_key(key: String) -> Message {
     Message::text(json!({ "key": key }).to_string())
 }
@@ -165,7 +180,7 @@ async fn a_token_outlives_its_tab_but_not_a_broken_connection() {
         }
         drop(socket);
         session.join_all().await;
-        assert_eq!(server.keys.admit(&login).is_some(), is_closed);
+        assert_eq!(keys_of(&server).admit(&login).is_some(), is_closed);
     }
 }
 

@@ -19,6 +19,9 @@ use crate::text_file;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
+/// Scheme of the socket through which the service of the web interface reaches its manager.
+pub(crate) const RELAY: &str = "unix+tls://";
+
 /// Protocol of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
@@ -31,6 +34,8 @@ pub(crate) enum Protocol {
 enum Address {
     Unix(PathBuf),
     Tcp(String, Arc<TlsIdentity>),
+    /// A socket that leads to the port of a manager.
+    Relay(PathBuf, Arc<TlsIdentity>),
 }
 
 /// The addresses of a target.
@@ -45,6 +50,8 @@ impl Dialer {
         for url in target.url.split(',').map(str::trim) {
             if let Some(path) = url.strip_prefix("unix://") {
                 addresses.push(Address::Unix(path.into()));
+            } else if let Some(path) = url.strip_prefix(RELAY) {
+                addresses.push(Address::Relay(path.into(), load(&target.credentials, url)?));
             } else if let Some(host) = url.strip_prefix("tcp://") {
                 let identity = match &identity {
                     Some(known) => Arc::clone(known),
@@ -86,7 +93,7 @@ impl Dialer {
     async fn local_manager(&self) -> Option<usize> {
         let socket = |(number, address): (usize, &Address)| match address {
             Address::Unix(socket) => Some((number, socket.clone())),
-            Address::Tcp(..) => None,
+            Address::Tcp(..) | Address::Relay(..) => None,
         };
         let sockets: Vec<_> = self.addresses.iter().enumerate().filter_map(socket).collect();
         if sockets.len() < 2 {
@@ -103,15 +110,26 @@ impl Address {
             Address::Tcp(host, identity) => {
                 let stream = TcpStream::connect(host).await?;
                 stream.set_nodelay(true)?;
-                let connected = match protocol {
-                    Protocol::Grpc => handshake::connect(stream, identity, CONNECT_LIMIT).await,
-                    Protocol::Docker => handshake::connect_for_docker(stream, identity, CONNECT_LIMIT).await,
-                };
-                let (stream, _) = connected.map_err(|e| io::Error::other(chain(&e)))?;
-                Ok(Box::new(stream))
+                secure(stream, identity, protocol).await
+            }
+            Address::Relay(path, identity) => {
+                secure(UnixStream::connect(path).await?, identity, protocol).await
             }
         }
     }
+}
+
+async fn secure(
+    stream: impl Stream + 'static,
+    identity: &TlsIdentity,
+    protocol: Protocol,
+) -> io::Result<Box<dyn Stream>> {
+    let connected = match protocol {
+        Protocol::Grpc => handshake::connect(stream, identity, CONNECT_LIMIT).await,
+        Protocol::Docker => handshake::connect_for_docker(stream, identity, CONNECT_LIMIT).await,
+    };
+    let (stream, _) = connected.map_err(|e| io::Error::other(chain(&e)))?;
+    Ok(Box::new(stream))
 }
 
 /// Reads the certificate for an address from the files that contain its parts.

@@ -86,7 +86,7 @@ enum Command {
     Check(check::Args),
     /// Explain why tasks are pending, were placed or were replaced, and suggest a fix
     Why(why::Args),
-    /// Serve the web interface on this machine, until Ctrl-C
+    /// Serve the web interface on this machine, or at a domain for a team
     Ui(ui::Args),
     /// Show alerts, and configure where notifications are sent
     #[command(subcommand)]

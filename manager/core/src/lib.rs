@@ -23,6 +23,7 @@ pub mod scheduler;
 pub mod address;
 pub mod backup;
 pub mod domain;
+pub mod web;
 
 pub mod cluster_clock;
 pub mod monitoring;

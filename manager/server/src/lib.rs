@@ -21,6 +21,7 @@ pub mod node;
 pub mod raft;
 mod shared;
 mod volume;
+mod web;
 
 use swarm_manager_codec as codec;
 

@@ -49,6 +49,8 @@ use crate::raft::state::ClusterState;
 use crate::raft::transport::{GrpcTransport, Peers};
 use crate::shared::Shared;
 use crate::volume::standby::lease::TermLeases;
+use crate::web::admin::WebAdminApi;
+use crate::web::login::WebLoginApi;
 use crate::{backup, monitoring};
 
 /// Settings of a manager.
@@ -253,6 +255,10 @@ impl Manager {
         let raft = v1::raft_server::RaftServer::new(RaftApi::new(shared.clone()))
             .max_decoding_message_size(64 << 20);
         let routes = Routes::new(control).add_service(dispatcher).add_service(ca).add_service(raft);
+        let web_login = v1::web_login_server::WebLoginServer::new(WebLoginApi(shared.clone()))
+            .max_decoding_message_size(MAX_CA_MESSAGE_BYTES);
+        let web_admin = v1::web_admin_server::WebAdminServer::new(WebAdminApi(shared.clone()));
+        let routes = routes.add_service(web_login).add_service(web_admin);
         let routes = routes.add_service(NodeProxy(shared.clone())).add_service(own).prepare();
         let membership: Arc<dyn Membership> = shared.clone();
         let leadership: Arc<dyn Leadership> = shared.clone();

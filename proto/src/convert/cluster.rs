@@ -11,6 +11,7 @@ use swarm_types::id::NodeId;
 use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::backup::BackupTarget;
+use swarm_types::web::WebAccess;
 
 use super::network::{net, short, texts};
 use super::{Malformed, id, ms, nested, required};
@@ -126,6 +127,7 @@ impl From<&Cluster> for v1::Cluster {
             backup_target: (c.backup_target != BackupTarget::default()).then(|| (&c.backup_target).into()),
             rebalancing: (c.rebalancing != Rebalancing::default()).then(|| (&c.rebalancing).into()),
             addresses: super::floating::write(&c.addresses),
+            web: (c.web != WebAccess::default()).then(|| (&c.web).into()),
             unlock_key: c.unlock_key.text.clone(),
             unlock_key_version: c.unlock_key.version,
         }
@@ -233,6 +235,7 @@ impl v1::Cluster {
             backup_target: None,
             rebalancing: None,
             addresses: BTreeMap::new(),
+            web: None,
             unlock_key: String::new(),
             ..cluster.into()
         }
@@ -274,6 +277,7 @@ impl TryFrom<v1::Cluster> for Cluster {
             backup_target: c.backup_target.unwrap_or_default().into(),
             rebalancing: c.rebalancing.unwrap_or_default().try_into()?,
             addresses: super::floating::read(c.addresses, "addresses")?,
+            web: c.web.unwrap_or_default().try_into()?,
             unlock_key: UnlockKey { text: c.unlock_key, version: c.unlock_key_version },
         })
     }

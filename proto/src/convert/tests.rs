@@ -96,6 +96,7 @@ fn objects_come_back_the_same() {
     cluster.removed_nodes.insert("n".into(), Timestamp(5));
     cluster.revoked_admins.insert("alice".into(), Timestamp(6));
     cluster.admin_certificates.insert("5a".into(), samples::admin_certificate());
+    cluster.web = samples::web_access();
     (cluster.key_epoch, cluster.key_epoch_at) = (3, Timestamp(9));
     cluster.acme = Some(samples::full_account());
     cluster.certificates.insert("a.example".into(), samples::full_order());

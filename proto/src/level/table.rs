@@ -218,6 +218,7 @@ pub static TABLE: &[Row] = &[
     harmless(5, "ServiceSpec.knows_level_5"),
     harmless(5, "Task.attempt_failures"),
     setting(6, "Cluster.addresses"),
+    setting(6, "Cluster.web"),
     harmless(6, "ContainerStatus.image_volumes"),
     harmless(6, "NodeDescription.disk_pressure"),
     harmless(6, "NetworkDescription.floating"),

@@ -4,7 +4,7 @@
 #[test]
 fn generated_code_is_up_to_date() {
     let root = std::env::current_dir().expect("the directory of the package");
-    let files = ["control", "node", "dispatcher", "ca", "raft", "reach", "standalone", "store"]
+    let files = ["control", "node", "dispatcher", "ca", "raft", "reach", "standalone", "store", "web"]
         .map(|f| format!("{f}.proto"));
     let descriptors = protox::compile(&files, [root.join("proto")]).expect("the .proto files compile");
     let out = tempfile::tempdir().expect("a temporary directory");

@@ -23,4 +23,5 @@ mod stacks;
 mod stored;
 mod user_namespaces;
 mod volume_backup;
+mod web;
 mod writes;

@@ -23,8 +23,8 @@ use crate::network_update::{SERVER, address, head, vip};
 
 /// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
 const RELEASES: &str = "SWARM_OLD_RELEASE";
-const NAMES: [&str; 3] = ["swarmd", "swarmd-shim", "swarmctl"];
-const COPY: &str = r#"cat "$1""#;
+pub(crate) const NAMES: [&str; 3] = ["swarmd", "swarmd-shim", "swarmctl"];
+pub(crate) const COPY: &str = r#"cat "$1""#;
 const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 
 /// Starts the daemon that belongs to the host on which it runs.
@@ -203,7 +203,7 @@ fn unpack(release: &Path, to: &Path) {
 
 /// Writes the output of a script to an executable file. A child process does it: one that another thread starts meanwhile
 /// would inherit the open file, and running it would fail with "Text file busy".
-fn write_program(script: &str, argument: &OsStr, to: &Path) {
+pub(crate) fn write_program(script: &str, argument: &OsStr, to: &Path) {
     let script = format!(r#"{script} > "$2" && chmod 755 "$2""#);
     let status = Command::new("sh").args(["-c", &script, "sh"]).arg(argument).arg(to).status().unwrap();
     assert!(status.success(), "write {}", to.display());
@@ -226,7 +226,7 @@ fn stop(h: &Hosts, host: &str) {
 }
 
 /// Restarts the daemon like `systemctl restart`.
-fn restart(h: &Hosts, host: &str) {
+pub(crate) fn restart(h: &Hosts, host: &str) {
     stop(h, host);
     h.cluster.start(host).unwrap();
     let via = if host == "m1" { "m2" } else { "m1" };

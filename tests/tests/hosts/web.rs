@@ -1,8 +1,13 @@
 //! The web interface in Chromium. The tests themselves are in `web/page/tests`.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swarm_tests::hosts::{Hosts, run};
+use swarm_tests::hosts::{Hosts, run, until};
+
+use crate::upgrade::{COPY, NAMES, restart, write_program};
 
 #[test]
 fn the_browser_tests_pass() {
@@ -14,6 +19,61 @@ fn the_browser_tests_pass() {
 #[test]
 fn the_browser_tests_of_editing_pass() {
     run_in_browser(Hosts::patient(1, 1), "editing");
+}
+
+#[test]
+fn the_browser_tests_of_a_team_pass() {
+    let mut hosts = Hosts::patient(3, 1);
+    hosts.expect_log(&["node is down"]);
+    run_in_browser(hosts, "team.spec");
+}
+
+#[test]
+fn the_interface_at_a_domain_follows_an_upgrade_and_its_sources() {
+    let folder = tempfile::tempdir().unwrap();
+    let built = PathBuf::from(std::env::var_os("SWARM_BIN_DIR").unwrap());
+    let install = || {
+        for name in NAMES {
+            write_program(COPY, built.join(name).as_os_str(), &folder.path().join("next"));
+            fs::rename(folder.path().join("next"), folder.path().join(name)).unwrap();
+        }
+    };
+    install();
+    let h = Hosts::up_with(1, 0, |settings| settings.programs.swarmd = folder.path().join("swarmd"));
+    h.refused("m1", "ui invite alice --role viewer", "not enabled");
+    h.ok("m1", "ui enable -d --domain ops.localhost,from=192.0.2.0/24");
+    let link = h.ok("m1", "ui invite alice --role viewer");
+    let (_, token) = link.trim().split_once('=').unwrap();
+    let post = |token: &str| {
+        let to = format!(
+            "--connect-to ::{}: https://ops.localhost/login/invitation",
+            h.address("m1").replace(":2377", "")
+        );
+        h.sh(
+            "client",
+            &format!("curl -sk -m 9 -w %{{http_code}} -H 'Origin: https://ops.localhost' -d {token} {to}"),
+        )
+        .out
+    };
+    until("the proxy refuses the client", || post(token).contains("address is not allowed"));
+    h.ok("m1", "ui enable -d --domain ops.localhost");
+    let answers = || post("short").contains("the link is incomplete");
+    until("the managers answer the client", answers);
+
+    let first = h.until_running("m1", "swarmd-ui", 1).remove(0).id;
+    restart(&h, "m1");
+    until("the same task serves again", answers);
+    assert_eq!(h.until_running("m1", "swarmd-ui", 1)[0].id, first);
+
+    install();
+    restart(&h, "m1");
+    until("another task runs", || h.running("m1", "swarmd-ui").iter().any(|task| task.id != first));
+    let pid = h.pid_of("m1", &h.until_running("m1", "swarmd-ui", 1)[0].id);
+    let file = |path: &Path| fs::metadata(path).unwrap().ino();
+    assert_eq!(file(format!("/proc/{pid}/exe").as_ref()), file(&folder.path().join("swarmctl")));
+    until("the new task serves", answers);
+    assert_eq!(post(token), "204");
+    h.end();
 }
 
 /// Runs the tests in these files.

@@ -1,15 +1,15 @@
 // The frame of every screen: the bar, the state of the connection, and the choice of the screen.
 
 import { useEffect } from "preact/hooks";
-import { Command } from "./components/command";
 import { Empty } from "./components/empty";
 import { isPaletteOpen, Palette } from "./components/palette";
 import { Sheet } from "./components/sheet";
-import { session, socketState } from "./connection/socket";
+import { closeReason, invitation, isTeam, session, socketState } from "./connection/socket";
 import { sentence, time } from "./format";
 import { SCREENS, url } from "./router";
 import { Activity } from "./screens/activity";
 import { Data } from "./screens/data";
+import { Login, LogOut } from "./screens/login";
 import { Node } from "./screens/node";
 import { Nodes } from "./screens/nodes";
 import { Now } from "./screens/now";
@@ -46,7 +46,7 @@ export function App() {
   useEffect(() => {
     document.title = `${count > 0 ? `(${count}) ` : ""}${label} · ${title}`;
   }, [count, label, title]);
-  if (socketState.value === "refused") return <Login />;
+  if (socketState.value === "refused" || invitation.value) return <Login />;
   const isOutdated = freshness.value.state === "outdated" || socketState.value === "closed";
   // The only screen that is of use without tasks.
   const isList = screen === "services" && name === undefined && !url.value.searchParams.has("show");
@@ -86,6 +86,7 @@ export function App() {
             </span>
           ))}
         </span>
+        {isTeam && <LogOut />}
         <a href="/assets/licenses.txt" target="_blank">
           Licenses
         </a>
@@ -109,9 +110,10 @@ function Screen({ screen, name, tab = "" }: { screen: string; name?: string; tab
 function Banner() {
   const known = freshness.value.state === "outdated" ? freshness.value : undefined;
   const isClosed = socketState.value !== "open";
-  const reason = isClosed
-    ? "Cannot reach swarmctl ui. Check that it still runs, and any SSH tunnel"
-    : sentence(known?.reason ?? "");
+  const lost = isTeam
+    ? "Cannot reach the server"
+    : "Cannot reach swarmctl ui. Check that it still runs, and any SSH tunnel";
+  const reason = isClosed ? closeReason.value || lost : sentence(known?.reason ?? "");
   return (
     <div class="banner" role="alert">
       <strong>
@@ -123,18 +125,5 @@ function Banner() {
       </strong>
       <span>{reason.replace(/\.$/, "")}. Retrying…</span>
     </div>
-  );
-}
-
-function Login() {
-  return (
-    <main class="login">
-      <h1>You need a new link</h1>
-      <p>
-        A link works once, for a few minutes, and its login ends when the command or its tunnel stops. Press
-        Enter in the terminal where this command runs, or start it again:
-      </p>
-      <Command text="swarmctl ui" />
-    </main>
   );
 }

@@ -62,6 +62,7 @@ mod start;
 mod user_namespace;
 mod volumes;
 mod wait;
+mod web;
 mod work;
 
 use std::sync::{Arc, PoisonError, RwLock};
@@ -102,6 +103,7 @@ pub use open::{ExecutorError, Settings};
 pub use sockets::viewer_socket;
 pub use swarm_worker_core::image_collection::Rules;
 use volumes::NodeVolumes;
+pub use web::web_sockets;
 
 use crate::limits::container_limits;
 use crate::path_check::PathChecks;

@@ -16,6 +16,7 @@ mod config;
 mod details;
 mod digest;
 mod download;
+mod empty;
 mod error;
 mod event;
 mod export;

@@ -100,7 +100,7 @@ pub(crate) async fn list(client: &Client) -> Outcome<Vec<Service>> {
 }
 
 /// A change of a service: an edited spec, or a return to the previous one.
-enum Change<'a> {
+pub(super) enum Change<'a> {
     Edit(&'a dyn Fn(&mut ServiceSpec) -> Result<(), String>),
     Rollback,
 }
@@ -122,7 +122,7 @@ async fn dry_command(client: &Client, reference: &str, change: Change<'_>) -> Ou
 }
 
 /// Changes a service. Retries if another client has changed it at the same time. Returns the service before the change.
-async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome<Service> {
+pub(super) async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome<Service> {
     let mut tries = 0;
     let mut first = None;
     loop {

@@ -3,9 +3,9 @@
 use std::io::{self, BufRead};
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use swarm_proto::v1::GetClusterRequest;
-use swarm_web::{Cluster, KEY_LIFETIME, Server, Settings};
+use swarm_web::{Cluster, KEY_LIFETIME, Server, User};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -26,13 +26,7 @@ use crate::error::{Failure, Outcome};
 use crate::{output, own_certificate};
 
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Prints a link that logs in one browser. The page has your permissions, and shows each command before it runs.\n\
-                        \n\
-                        Examples:\n\
-                        \x20 swarmctl ui\n\
-                        \x20 ssh -L 7000:127.0.0.1:7000 m1 swarmctl ui --port 7000"
-)]
+#[group(id = "local")]
 pub(crate) struct Args {
     /// Port on 127.0.0.1 [default: a free one]
     #[arg(long, short)]
@@ -84,10 +78,8 @@ impl Cluster for Selected {
         if self.globals.target().map_err(|e| e.to_string())?.url != self.target.url {
             return Err("the context has changed: start `swarmctl ui` again".into());
         }
-        // This link stays valid when an upgrade replaces the file.
-        let mut program = Command::new("/proc/self/exe");
-        let variables = VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
-        program.arg0("swarmctl").env_clear().envs(variables).env(output::message::VARIABLE, "1");
+        let mut program = super::program();
+        program.envs(VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         program.args(self.globals.context.iter().map(|name| format!("--context={name}")));
         program.args(self.globals.host.iter().map(|url| format!("-H{url}")));
         Ok(program)
@@ -103,10 +95,11 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     // Fails on a worker, or with a revoked certificate. Needs no quorum, because the page does not.
     client.stale().control().get_cluster(GetClusterRequest {}).await?;
-    let (user, rights) = own_certificate::user(&globals.target()?).unwrap_or_default();
-    let settings = Settings { title: title(globals, &client).await, user, rights, directory: args.directory };
+    let (name, rights) = own_certificate::user(&globals.target()?).unwrap_or_default();
+    let title = title(globals, &client).await;
     let failed = |e: io::Error| Failure::Refused(format!("serve the web interface: {e}"));
-    let server = Server::new(Selected::new(globals, client)?, settings);
+    let user = User { name, rights, cluster: Arc::new(Selected::new(globals, client)?) };
+    let server = Server::local(user, title, args.directory);
     let port = args.port.unwrap_or(0);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|e| {
         Failure::Refused(format!("listen on 127.0.0.1:{port}: {e}. Choose another port with --port"))

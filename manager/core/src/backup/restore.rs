@@ -65,6 +65,8 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
     cluster.restored_at = draft.now();
     // The user has just opened the backup with it.
     cluster.backup_key_shown = true;
+    // Any of them may have been used or revoked since the backup.
+    cluster.web.logins.clear();
     draft.put_cluster(cluster);
     node::promotion::keep_only(draft, &restoring.node);
     crate::volume::standby::restored::mark(draft);

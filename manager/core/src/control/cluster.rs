@@ -247,7 +247,7 @@ pub(super) fn complete_rotation(draft: &mut Draft) {
     }
 }
 
-/// Revokes the current certificates of the admin of this name; certificates issued later are accepted.
+/// Revokes the current certificates and web logins of the user of this name; certificates issued later are accepted.
 ///
 /// # Errors
 /// Fails if there is no cluster.
@@ -255,6 +255,7 @@ pub fn revoke_admin(draft: &mut Draft, name: NodeId) -> Result<(), Denied> {
     let mut cluster = get(draft)?;
     cluster.revoked_admins.insert(name, draft.now());
     cluster.admin_certificates.retain(|_, certificate| certificate.name != name);
+    cluster.web.logins.retain(|_, login| login.user != name.as_str());
     draft.put_cluster(cluster);
     Ok(())
 }

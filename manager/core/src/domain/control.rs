@@ -23,6 +23,13 @@ const DOMAINS_LEVEL: u32 = 2;
 /// Fails if another service has one of them, if it is the name of the managers, if redirects lead in a circle, or if a service
 /// publishes a port on which nodes serve domains.
 pub(crate) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Denied> {
+    if let Some((name, other)) = crate::web::shared_name(view, id, spec) {
+        let other = &other.spec.annotations.name;
+        return denied(format!(
+            "domain {name} is routed to service {other}, and the web interface shares its name with no other service: \
+             choose another name"
+        ));
+    }
     let before = view.service(id).map(|service| &service.spec.domains[..]).unwrap_or_default();
     let is_new = |domain: &&Domain| !before.iter().any(|old| old.clashes(domain));
     let own = || spec.domains.iter().filter(|domain| !domain.is_from_label);

@@ -68,7 +68,7 @@ pub fn surplus(
 
 /// True if a task of a global service may start on the node. An existing one may stay longer: see the enforcer.
 pub fn belongs_on(service: &Service, node: &Node) -> bool {
-    node.takes_tasks() && filter::fits_forever(&service.spec.task, node)
+    node.takes(&service.spec.task.container) && filter::fits_forever(&service.spec.task, node)
 }
 
 #[cfg(test)]

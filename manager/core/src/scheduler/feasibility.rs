@@ -29,7 +29,7 @@ pub fn no_room_for(view: &View, service: &Service) -> Option<String> {
         let forever = filter::placement(spec, node)
             .or_else(|| needs.missing(node))
             .or_else(|| filter::host_addrs(spec, node));
-        let reason = filter::ready_for(node, &needs).or(forever).or_else(|| {
+        let reason = filter::ready_for(node, spec, &needs).or(forever).or_else(|| {
             // Tasks that are stopping release their resources soon.
             let others = info(view, node, |t| t.service != service.id && t.is_wanted());
             filter::check_totals(spec, &service.id, &others)

@@ -123,7 +123,7 @@ const KINDS: [Kind; 17] = [
 /// its networks and volumes.
 pub fn check(spec: &TaskSpec, needs: &Needs, service: &ServiceId, info: &NodeInfo) -> Option<FilterReason> {
     let Some(node) = info.node() else { return Some(FilterReason::NotReady(NodeState::Unknown)) };
-    ready_for(node, needs)
+    ready_for(node, spec, needs)
         .or_else(|| is_outdated(node, &spec.container.image).then_some(FilterReason::OutdatedTag))
         .or_else(|| resources(spec, info.free()))
         .or_else(|| placement(spec, node))
@@ -142,9 +142,11 @@ pub fn check_totals(spec: &TaskSpec, service: &ServiceId, info: &NodeInfo) -> Op
         .or_else(|| max_replicas(spec, info.tasks_of(service)))
 }
 
-/// Same as [`ready`], but a drained node takes the tasks of a volume that cannot switch over from it.
-pub fn ready_for(node: &Node, needs: &Needs) -> Option<FilterReason> {
-    ready(node).filter(|why| *why != FilterReason::Drained || needs.held_on(&node.id).is_none())
+/// Same as [`ready`], but a drained node takes the tasks of a volume that cannot switch over from it, and the web
+/// interface.
+pub fn ready_for(node: &Node, spec: &TaskSpec, needs: &Needs) -> Option<FilterReason> {
+    let why = ready(node).filter(|_| !node.takes(&spec.container));
+    why.filter(|why| *why != FilterReason::Drained || needs.held_on(&node.id).is_none())
 }
 
 /// Checks that the node takes tasks at all.

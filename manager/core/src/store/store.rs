@@ -233,6 +233,9 @@ fn open_once(view: &View, service: &Service) -> Result<(), Refused> {
     if let Some(domain) = domains.find(|domain| view.other_with_domain(&service.id, domain).is_some()) {
         return Err(Refused::DomainTaken(domain.name.clone()));
     }
+    if let Some((name, _)) = crate::web::shared_name(view, &service.id, &service.spec) {
+        return Err(Refused::DomainTaken(name.to_owned()));
+    }
     let before = view.service(&service.id);
     let known = before.map_or(&[][..], |before| &before.spec.endpoint.ports);
     let ports = service.spec.endpoint.ports.iter();

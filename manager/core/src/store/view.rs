@@ -145,9 +145,12 @@ impl View {
     pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
         self.service(self.names.get(&name.to_lowercase())?)
     }
-    /// Another service than this one that has the domain.
+    /// Another service than this one that has the domain. The web interface has all paths of its name.
     pub fn other_with_domain(&self, id: &ServiceId, domain: &Domain) -> Option<&Arc<Service>> {
-        let has = |other: &&Arc<Service>| other.spec.domains.iter().any(|theirs| theirs.clashes(domain));
+        let has = |other: &&Arc<Service>| {
+            let mut of_name = other.spec.domains.iter().filter(|theirs| theirs.name == domain.name);
+            of_name.any(|theirs| theirs.clashes(domain) || other.spec.task.container.is_web_interface())
+        };
         self.services().filter(|other| other.id != *id).find(has)
     }
     /// Annotations of a service as shared by all its tasks: use this `Arc` for new tasks.

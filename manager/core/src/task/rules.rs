@@ -92,7 +92,7 @@ pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
         Some(if has_left(node) { Unfit::Left } else { Unfit::Down })
     } else if node.description.is_shutting_down {
         Some(Unfit::ShuttingDown)
-    } else if node.spec.availability == Availability::Drain {
+    } else if node.spec.availability == Availability::Drain && !task.spec.container.is_web_interface() {
         Some(Unfit::Drained)
     } else if !task.spec.placement.constraints.iter().all(|c| c.matches(node)) {
         Some(Unfit::Constraints)

@@ -7,10 +7,12 @@ use http::HeaderValue;
 use prost::Message;
 use swarm_manager_core::control::history;
 use swarm_manager_core::store::{Draft, View};
+use swarm_manager_core::web::login;
 use swarm_proto::callers::Caller;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::service::version::Author;
+use swarm_types::time::Timestamp;
 use tower::{Service, ServiceExt};
 
 use crate::call::gate::{Keeper, Request, Response};
@@ -23,7 +25,10 @@ use crate::shared::Shared;
 /// Header of a forwarded call: its author as a message, in hexadecimal, because names of accounts may have any letter.
 const HEADER: &str = "swarm-author";
 /// Calls that have an author.
-const PATHS: [&str; 3] = ["/swarm.v1.Control/", "/swarm.v1.NodeApi/", "/swarm.v1.Ca/JoinCluster"];
+const PATHS: [&str; 4] =
+    ["/swarm.v1.Control/", "/swarm.v1.NodeApi/", "/swarm.v1.Ca/JoinCluster", "/swarm.v1.WebAdmin/"];
+/// Machine of the users of the web interface. The record of a login has the address of its browser.
+const WEB: &str = "web";
 
 tokio::task_local! {
     /// Author of the call that the task answers.
@@ -33,6 +38,10 @@ tokio::task_local! {
 /// Name of the account of a client on a local socket.
 #[derive(Clone)]
 struct LocalUser(String);
+
+/// Name of the user whose login has made a call. Its certificate only has the ID of the login.
+#[derive(Clone)]
+pub(crate) struct WebUser(pub(crate) String);
 
 /// Returns services whose calls count as those of this account of the machine.
 pub fn calls_of_local_user(name: String, calls: Calls) -> Calls {
@@ -51,6 +60,14 @@ fn current() -> Author {
 /// Returns `work` with the author of the present call, for another task.
 pub(crate) fn inherit<F: Future>(work: F) -> tokio::task::futures::TaskLocalFuture<Author, F> {
     AUTHOR.scope(current(), work)
+}
+
+/// Returns `work` as that of a user of the web interface.
+pub(crate) fn as_web_user<F: Future>(
+    user: &str,
+    work: F,
+) -> tokio::task::futures::TaskLocalFuture<Author, F> {
+    AUTHOR.scope(Author { user: user.to_owned(), machine: WEB.into() }, work)
 }
 
 /// Encodes the result of a command as an entry of the log, with its author and the new versions of services.
@@ -94,7 +111,15 @@ fn identify(request: &mut Request, view: &View, own: &NodeId) -> Author {
     let address = peer.remote.map(|addr| addr.ip().to_canonical().to_string());
     let author = match (peer.caller, &peer.identity, address) {
         (Caller::Manager, Some(manager), _) => forwarded(request, view, &manager.node),
-        (Caller::Admin, Some(admin), Some(machine)) => Author { user: admin.node.to_string(), machine },
+        (Caller::Admin, Some(admin), Some(machine)) => {
+            match login::of_certificate(view, &admin.node, Timestamp::ZERO) {
+                Some(login) => {
+                    request.extensions_mut().insert(WebUser(login.user.clone()));
+                    Author { user: login.user.clone(), machine: WEB.into() }
+                }
+                None => Author { user: admin.node.to_string(), machine },
+            }
+        }
         (_, _, Some(machine)) => Author { user: String::new(), machine },
         (_, _, None) => {
             let user = request.extensions().get::<LocalUser>().map(|user| user.0.clone());
@@ -128,7 +153,6 @@ mod tests {
     use swarm_identity::peer::PeerIdentity;
     use swarm_identity::role::Role;
     use swarm_types::testing;
-    use swarm_types::time::Timestamp;
     use tonic::body::Body;
 
     use super::*;

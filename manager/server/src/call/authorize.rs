@@ -7,11 +7,13 @@ use futures::future::BoxFuture;
 use swarm_identity::ca::BACKDATE;
 use swarm_identity::peer::PeerIdentity;
 use swarm_manager_core::store::View;
+use swarm_manager_core::web::login;
 use swarm_proto::REMOVED_METADATA;
 use swarm_proto::callers::{self, Caller};
 use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::node::Role;
 use swarm_types::time::Timestamp;
+use swarm_types::web::login_id;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 use tower::Service;
@@ -19,6 +21,16 @@ use tower::Service;
 use crate::call::gate::{Keeper, Request, Response};
 use crate::call::peer::Peer;
 use crate::call::{admin_certificate, user_rights};
+
+/// Calls whose result would outlive the login of the caller.
+const NOT_FOR_LOGINS: [&str; 6] = [
+    "/swarm.v1.Control/GetBackupKeys",
+    "/swarm.v1.Control/GetJoinTokens",
+    "/swarm.v1.Control/GetUnlockKey",
+    "/swarm.v1.Control/IssueAdminCertificate",
+    "/swarm.v1.Control/RenewAdminCertificate",
+    "/swarm.v1.WebAdmin/",
+];
 
 /// Facts about the cluster that authorization depends on.
 pub trait Membership: Send + Sync + 'static {
@@ -59,7 +71,13 @@ pub fn admit(request: &Request, members: &dyn Membership) -> Result<(), Status> 
         let admin = Peer { caller: Caller::Admin, identity: Some(certificate.clone()), ..peer.clone() };
         check_certificate(&admin, members)?;
     }
-    members.used(&certificate);
+    if login_id(&certificate.node).is_none() {
+        members.used(&certificate);
+    } else if NOT_FOR_LOGINS.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
+        return Err(Status::permission_denied(
+            "a login of the web interface cannot create or manage credentials",
+        ));
+    }
     Ok(())
 }
 
@@ -103,6 +121,13 @@ pub fn check_certificate(peer: &Peer, members: &dyn Membership) -> Result<(), St
         return Err(Status::permission_denied(format!("node {} belongs to another cluster", identity.node)));
     }
     let (is_admin, name) = (peer.caller == Caller::Admin, identity.node);
+    if is_admin && login_id(&name).is_some() {
+        let (view, now) = (members.view(), members.wall());
+        return match login::of_certificate(&view, &name, now).filter(|_| now <= identity.expires) {
+            Some(_) => Ok(()),
+            None => Err(Status::unauthenticated("the login has expired or was revoked")),
+        };
+    }
     if peer.caller != Caller::Expired && members.wall() > identity.expires {
         if is_admin {
             return Err(Status::unauthenticated(format!(
@@ -143,6 +168,7 @@ fn refusal(peer: &Peer, path: &str) -> Status {
         Caller::Worker => Status::permission_denied(format!("role worker is not allowed to call {path}")),
         Caller::Manager => Status::permission_denied(format!("role manager is not allowed to call {path}")),
         Caller::Admin => Status::permission_denied(format!("{path} is not for users")),
+        Caller::WebServer => Status::permission_denied(format!("{path} needs the certificate of a login")),
     }
 }
 

@@ -31,8 +31,15 @@ const PAUSE: Duration = Duration::from_millis(200);
 const CA_BYTES: usize = 64 << 10;
 
 /// Calls that only the leader can answer; any manager answers the others itself.
-const LEADERS: [&str; 4] =
-    ["/swarm.v1.Control/", "/swarm.v1.NodeApi/", "/swarm.v1.Ca/JoinCluster", "/swarm.v1.Raft/JoinGroup"];
+const LEADERS: &[&str] = &[
+    "/swarm.v1.Control/",
+    "/swarm.v1.NodeApi/",
+    "/swarm.v1.Ca/JoinCluster",
+    "/swarm.v1.Raft/JoinGroup",
+    "/swarm.v1.WebAdmin/",
+    "/swarm.v1.WebLogin/AcceptInvitation",
+    "/swarm.v1.WebLogin/LogOut",
+];
 
 /// Calls of these that any manager may answer from its own state, if the caller requests it ([`STALE_METADATA`]):
 /// without a quorum there is no leader.
@@ -164,8 +171,10 @@ impl Attempts {
             return Ok(Attempts { reads, whole: Some(request), kept: None, until });
         }
         let (parts, body) = request.into_parts();
-        // Clients without a certificate may only call the authority, with short requests.
-        let limit = if parts.uri.path().starts_with("/swarm.v1.Ca/") { CA_BYTES } else { MAX_MESSAGE_BYTES };
+        // Clients without a certificate may only send short requests.
+        let is_open =
+            ["/swarm.v1.Ca/", "/swarm.v1.WebLogin/"].iter().any(|open| parts.uri.path().starts_with(open));
+        let limit = if is_open { CA_BYTES } else { MAX_MESSAGE_BYTES };
         let bytes = Limited::new(body, limit).collect().await;
         let bytes = bytes.map_err(|e| Status::out_of_range(format!("read the request: {e}")))?.to_bytes();
         Ok(Attempts { reads, whole: None, kept: Some((parts, bytes)), until })

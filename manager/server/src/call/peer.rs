@@ -29,6 +29,11 @@ impl Peer {
         Peer { caller: Caller::Admin, identity: None, remote: None, access: None }
     }
 
+    /// Returns the identity of the web interface's server on its socket for logins.
+    pub fn web_server() -> Self {
+        Peer { caller: Caller::WebServer, ..Peer::local() }
+    }
+
     /// Returns the identity of a client that connects over the network at `now`, with the certificate that the
     /// handshake verified, if any.
     pub fn remote(addr: SocketAddr, identity: Option<PeerIdentity>, now: Timestamp) -> Self {

@@ -39,7 +39,7 @@ where
 {
     let streams = match peer.caller {
         Caller::Anyone | Caller::Expired => MAX_STREAMS_OF_STRANGERS,
-        Caller::Worker | Caller::Manager | Caller::Admin => MAX_STREAMS,
+        Caller::Worker | Caller::Manager | Caller::Admin | Caller::WebServer => MAX_STREAMS,
     };
     let with_peer = ServiceBuilder::new()
         .map_request(|request: http::Request<Incoming>| request.map(Body::new))

@@ -119,8 +119,11 @@ pub(super) fn unlock_key(view: &View) -> Result<v1::GetUnlockKeyResponse, Status
     Ok(v1::GetUnlockKeyResponse { unlock_key: current(view)?.unlock_key.text.clone() })
 }
 
-pub(super) fn admin_name(name: &str) -> Result<NodeId, Status> {
+pub(crate) fn admin_name(name: &str) -> Result<NodeId, Status> {
     match swarm_identity::peer::is_id(name) {
+        true if swarm_types::web::login_id(&NodeId::new(name)).is_some() => {
+            Err(Status::invalid_argument("name: it is reserved for a login of the web interface"))
+        }
         true => Ok(NodeId::new(name)),
         false => Err(Status::invalid_argument("name: use at most 25 characters a-z, 0-9 and `-`")),
     }

@@ -17,6 +17,7 @@ use swarm_types::id::{NodeId, TaskId};
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::call::author::WebUser;
 use crate::call::gate::Request;
 use crate::call::peer::Peer;
 use crate::codec;
@@ -92,7 +93,8 @@ pub(crate) fn user(request: &Request) -> Option<String> {
         // The header of another manager is trusted: that manager has authenticated the caller.
         return request.headers().get(USER)?.to_str().ok().map(str::to_owned);
     }
-    identity(request).map(|identity| identity.node.to_string())
+    let of_login = request.extensions().get::<WebUser>().map(|user| user.0.clone());
+    of_login.or_else(|| identity(request).map(|identity| identity.node.to_string()))
 }
 
 fn identity(request: &Request) -> Option<&PeerIdentity> {

@@ -552,3 +552,19 @@ pub(super) fn full_rebalancing() -> swarm_types::cluster::rebalancing::Rebalanci
         failures: [("b".into(), failure)].into(),
     }
 }
+
+pub(super) fn web_access() -> swarm_types::web::WebAccess {
+    use swarm_types::web::{Login, LoginKind, WebAccess};
+    let login = |kind| Login {
+        user: "alice".into(),
+        rights: "operator,no-exec,stack=shop".parse().unwrap(),
+        kind,
+        digest: "d".into(),
+        created: Timestamp(3),
+        expires: Timestamp(4),
+        address: "192.0.2.9".into(),
+    };
+    WebAccess {
+        logins: [("1".into(), login(LoginKind::Invitation)), ("2".into(), login(LoginKind::Invited))].into(),
+    }
+}

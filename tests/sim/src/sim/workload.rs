@@ -186,6 +186,10 @@ impl Sim {
         let mut spec = service(name, self.dice.below(7), image);
         if self.dice.below(6) == 0 {
             spec.mode = Mode::Global;
+            if image == IMAGES[0] {
+                // Its tasks also run on drained and paused nodes.
+                Arc::make_mut(&mut spec.task).container.image = swarm_types::web::IMAGE.into();
+            }
         }
         if name == "web" && self.dice.below(2) == 0 {
             spec.depends_on = vec![Dependency { service: "db".into(), ..Dependency::default() }];

@@ -1,4 +1,4 @@
-// The WebSocket to `swarmctl ui`: login, and calls as bytes. web/src/frame.rs describes the messages.
+// The WebSocket to the server: login, and calls as bytes. web/src/frame.rs describes the messages.
 
 import { signal } from "@preact/signals";
 
@@ -44,6 +44,13 @@ export interface Target {
 export const session = signal<Session>();
 export const socketState = signal<"connecting" | "open" | "closed" | "refused">("connecting");
 
+/** The server's reason for the last failed connection, if it gave one. */
+export const closeReason = signal("");
+/** True at the domain of `swarmctl ui enable`, where the login is a cookie. */
+export const isTeam = location.protocol === "https:";
+/** The token of an invitation that was opened in this tab. */
+export const invitation = signal("");
+
 const [OPEN, DATA, END, CANCEL, CREDIT, INPUT] = [0, 1, 2, 3, 4, 6];
 /** Well below the limit for a message of the socket. */
 export const INPUT_BYTES = 32 << 10;
@@ -88,26 +95,32 @@ export function connect(): void {
 }
 
 function takeKey(): void {
-  if (!location.hash.startsWith("#key=")) return;
-  key = location.hash.slice("#key=".length);
+  const prefix = isTeam ? "#invite=" : "#key=";
+  if (!location.hash.startsWith(prefix)) return;
+  const value = location.hash.slice(prefix.length);
+  if (isTeam) invitation.value = value;
+  else key = value;
   history.replaceState(null, "", location.pathname + location.search);
 }
 
 function open(): void {
   if (socketState.value === "refused") socketState.value = "connecting";
-  const own = (socket = new WebSocket(`ws://${location.host}/socket`));
+  const own = (socket = new WebSocket(`${isTeam ? "wss" : "ws"}://${location.host}/socket`));
   own.binaryType = "arraybuffer";
-  const close = (code?: number) => {
+  const close = (code?: number, reason = "") => {
     clearTimeout(watchdog);
     own.onclose = own.onmessage = null;
     own.close();
+    closeReason.value = reason;
+    // So the next login changes the value, which wakes the tabs that wait for one.
+    if (isTeam && code === REFUSED) localStorage.removeItem(TOKEN);
     socketState.value = code === REFUSED ? "refused" : "closed";
-    for (const call of calls.values()) call.end(new Error("the connection to swarmctl ui was lost"));
+    for (const call of calls.values()) call.end(new Error("the connection to the server was lost"));
     if (code !== REFUSED) setTimeout(open, RETRY_MS);
   };
   let watchdog = setTimeout(close, SILENCE_MS);
   own.onopen = () => own.send(JSON.stringify({ key, token: localStorage.getItem(TOKEN) ?? "" }));
-  own.onclose = (event) => close(event.code);
+  own.onclose = (event) => close(event.code, event.reason);
   own.onmessage = ({ data }: MessageEvent<string | ArrayBuffer>) => {
     clearTimeout(watchdog);
     watchdog = setTimeout(close, SILENCE_MS);
@@ -119,7 +132,7 @@ function open(): void {
 function begin(next: Session): void {
   key = "";
   localStorage.setItem(TOKEN, next.token);
-  // Another process has the port now, possibly for another cluster or user.
+  // Another process has the port now, possibly for another cluster or user. At a domain: another user or version.
   if (session.value && session.value.token !== next.token) {
     location.reload();
     return;

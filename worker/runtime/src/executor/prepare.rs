@@ -24,11 +24,16 @@ impl RuntimeExecutor {
             Some(State::Created) if containers.has_only_files(&id) => true,
             Some(_) => return Ok(()),
         };
-        let image = self.images.get(&task.spec.container.image, task.spec.container.no_pull).await?;
+        let container = &task.spec.container;
+        let (image, own_mounts) = match container.is_web_interface() && !task.is_standalone() {
+            true => self.web_interface().await?,
+            false => (self.images.get(&container.image, container.no_pull).await?, Vec::new()),
+        };
         if !task.is_standalone() {
             self.images.repair_if_suspect(&image).await;
         }
         let mut plan = plan(task, &self.facts()).map_err(fatal)?;
+        plan.mounts.extend(own_mounts);
         self.find_docker_socket(&mut plan);
         self.check_sources(&plan).await?;
         let shared = networks::share(&self.containers, &mut plan)?;

@@ -185,6 +185,7 @@ pub fn forbidden(view: &View, rights: &Rights, service: &str, task: &TaskSpec) -
 
 fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) -> Option<String> {
     let ContainerSpec {
+        // Any but that of the web interface.
         image: _,
         entrypoint: _,
         args: _,
@@ -224,6 +225,7 @@ fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) 
     let settings = [
         (is_shared, "the network of the host or of another container"),
         (*oom_score_adj < 0, "a negative oom-score-adj"),
+        (spec.is_web_interface(), "the image of the web interface"),
     ];
     let log_option = log_options.keys().find(|key| !LOG_OPTIONS.contains(&key.as_str()));
     let mut files = data.iter().filter_map(|reference| view.data_object(&reference.id));

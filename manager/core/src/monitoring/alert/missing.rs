@@ -102,7 +102,7 @@ fn has_left_node(view: &View, slot: &Slot) -> bool {
     let Some(node) = view.node(&last.node) else { return false };
     match (node.status.state, last.status.state) {
         (NodeState::Down, TaskState::Running | TaskState::Orphaned) => !has_left(node),
-        (NodeState::Ready, TaskState::Shutdown) => !node.takes_tasks(),
+        (NodeState::Ready, TaskState::Shutdown) => !node.takes(&last.spec.container),
         _ => false,
     }
 }

@@ -170,6 +170,11 @@ fn expiring(fields: &mut Fields, cluster: &Cluster, view: &View) {
             format!("until {} {}", one.validity.expires, one.rights).trim_end(),
         );
     }
+    for (id, login) in cluster.web.logins.iter().filter(|(_, login)| login.expires > now) {
+        let text =
+            format!("{} until {} {} {}", login.kind.as_str(), login.expires, login.rights, login.address);
+        fields.show(format!("ui.login.{}.{id}", login.user), text.trim_end());
+    }
     for (name, at) in &cluster.revoked_admins {
         if view.cluster().is_some_and(|newest| newest.revoked_admins.contains_key(name)) {
             fields.show(format!("admin-cert.{name}.revoked"), at);

@@ -77,11 +77,13 @@ pub(super) fn states(view: &View, service: &Service, since: Since, is_updating: 
             tasks.iter().copied().partition(|task| is_current(task));
         let old = old.into_iter().find(|task| is_active(task));
         match old.filter(|old| old.slot == 0 && !is_updating && !current.iter().any(|task| is_active(task))) {
-            Some(old) if view.node(&old.node).is_some_and(|node| !node.takes_tasks()) => Some(State::Waits {
-                failure: failure(Cause::NoNode, old, 0, " keeps its old task: its node is paused"),
-                since: Timestamp::ZERO,
-                is_beside: false,
-            }),
+            Some(old) if view.node(&old.node).is_some_and(|node| !node.takes(&old.spec.container)) => {
+                Some(State::Waits {
+                    failure: failure(Cause::NoNode, old, 0, " keeps its old task: its node is paused"),
+                    since: Timestamp::ZERO,
+                    is_beside: false,
+                })
+            }
             // The update does not pause for the successor of a task whose node is down.
             Some(_) | None => match state(&current, old.is_some(), since) {
                 Some(State::Waits { failure, since, .. }) if old.is_some_and(|old| is_away(view, old)) => {

@@ -382,5 +382,5 @@ fn is_over(view: &View, service: &Service, task: &Task) -> bool {
 
 /// True if a global task stays as it is, because its node takes no tasks, such as a paused one.
 fn is_held(view: &View, task: &Task) -> bool {
-    task.slot == 0 && !is_lost(task) && view.node(&task.node).is_some_and(|n| !n.takes_tasks())
+    task.slot == 0 && !is_lost(task) && view.node(&task.node).is_some_and(|n| !n.takes(&task.spec.container))
 }

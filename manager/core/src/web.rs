@@ -1,0 +1,48 @@
+//! Web: the service of the web interface, and the logins of its users.
+//!
+//! Reads:   services, the cluster.
+//! Writes:  the logins of the cluster.
+//! Never:   sees the secret of a token; gives a login other rights than an admin has chosen.
+//! Start:   [`login::invite`], [`login::authenticate`].
+//!
+//! In other crates: `types/src/web.rs`, `manager/server/src/web.rs`.
+
+pub mod login;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use swarm_types::id::ServiceId;
+use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::web::SERVICE;
+
+use crate::store::View;
+
+/// Returns the service of the web interface; none while that is disabled.
+pub fn service(view: &View) -> Option<&Arc<Service>> {
+    view.service_by_name(SERVICE).filter(|service| service.spec.task.container.is_web_interface())
+}
+
+/// Returns the name at which the web interface is served.
+pub fn domain(view: &View) -> Option<&str> {
+    service(view)?.spec.domains.first().map(|domain| domain.name.as_str())
+}
+
+/// Returns a name that a service would share with another one, with that service, if either is the web interface. A script
+/// under any path of the name could act as the users.
+pub(crate) fn shared_name<'a>(
+    view: &'a View,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+) -> Option<(&'a str, &'a Arc<Service>)> {
+    let shared = |other: &'a Arc<Service>| {
+        let mut names = other.spec.domains.iter().map(|domain| domain.name.as_str());
+        let name = names.find(|name| spec.domains.iter().any(|own| own.name == *name))?;
+        (other.id != *id).then_some((name, other))
+    };
+    match spec.task.container.is_web_interface() {
+        true => view.services().find_map(shared),
+        false => service(view).and_then(shared),
+    }
+}

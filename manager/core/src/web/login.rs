@@ -1,0 +1,177 @@
+//! Logins: invitations, and the browsers that have logged in.
+//!
+//! Reads:   the cluster, the service of the web interface.
+//! Writes:  the logins of the cluster.
+//! Never:   accepts an invitation twice, or any token while the web interface is disabled.
+//! Start:   [`invite`], [`accept`], [`authenticate`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use swarm_types::id::NodeId;
+use swarm_types::rights::Rights;
+use swarm_types::time::Timestamp;
+use swarm_types::web::{INVITED_LIFETIME, Login, LoginKind, Proof, WebAccess, login_id};
+
+use crate::control::{Denied, cluster};
+use crate::store::{Draft, View};
+
+/// Most logins and invitations. Each change rewrites all of them.
+pub(super) const MOST: usize = 1000;
+/// Most logins of one user. A further one replaces the oldest.
+pub(super) const MOST_OF_USER: usize = 10;
+
+/// Returns the logins and invitations that have not expired, with their IDs.
+pub fn all(view: &View, now: Timestamp) -> impl Iterator<Item = (&String, &Login)> {
+    let logins = view.cluster().into_iter().flat_map(|cluster| &cluster.web.logins);
+    logins.filter(move |(_, login)| login.expires > now)
+}
+
+fn valid<'a>(view: &'a View, id: &str, now: Timestamp) -> Option<&'a Login> {
+    super::service(view)?;
+    view.cluster()?.web.logins.get(id).filter(|login| login.expires > now)
+}
+
+/// Returns the login to which a certificate with this name belongs, as long as that counts.
+pub fn of_certificate<'a>(view: &'a View, name: &NodeId, now: Timestamp) -> Option<&'a Login> {
+    valid(view, login_id(name)?, now).filter(|login| login.kind != LoginKind::Invitation)
+}
+
+/// Returns the login of a cookie.
+pub fn authenticate<'a>(view: &'a View, proof: &Proof, now: Timestamp) -> Option<&'a Login> {
+    valid(view, &proof.id, now)
+        .filter(|login| login.digest == proof.digest && login.kind != LoginKind::Invitation)
+}
+
+/// Returns the invitation of a link.
+pub fn invitation<'a>(view: &'a View, proof: &Proof, now: Timestamp) -> Option<&'a Login> {
+    valid(view, &proof.id, now)
+        .filter(|login| login.digest == proof.digest && login.kind == LoginKind::Invitation)
+}
+
+/// Stores an invitation. Returns its end, and warnings.
+///
+/// # Errors
+/// Fails if the web interface is disabled, the name or the time is not allowed, or there are too many logins.
+pub fn invite(
+    draft: &mut Draft,
+    proof: &Proof,
+    user: NodeId,
+    rights: &Rights,
+    ttl: Duration,
+) -> Result<(Timestamp, Vec<String>), Denied> {
+    if super::domain(draft).is_none() {
+        let why = "the web interface is not enabled: run `swarmctl ui enable --domain NAME` first";
+        return Err(Denied::Precondition(why.into()));
+    }
+    if user.as_str() == "root" {
+        return Err(Denied::Unsupported("the audit log uses the name root for the managers' own account"));
+    }
+    if ttl > INVITED_LIFETIME {
+        return Err(Denied::Unsupported("an invitation can be valid for at most 30 days"));
+    }
+    let now = draft.now();
+    let others = all(draft, now).filter(|(_, login)| login.user == user.as_str() && login.rights != *rights);
+    let warnings = Vec::from_iter(others.map(|(id, login)| {
+        format!(
+            "{user} also keeps the permissions `{}`: end them with `swarmctl ui revoke {id}`",
+            login.rights
+        )
+    }));
+    let login = Login {
+        user: user.to_string(),
+        rights: rights.clone(),
+        kind: LoginKind::Invitation,
+        digest: proof.digest.clone(),
+        created: now,
+        expires: now.plus(ttl),
+        address: String::new(),
+    };
+    change(draft, |web| insert(web, &proof.id, login))?;
+    Ok((now.plus(ttl), warnings))
+}
+
+/// Turns an invitation into a login, whose cookie has the secret with this `digest`.
+///
+/// # Errors
+/// Fails if the invitation was used, was revoked or has expired.
+pub fn accept(draft: &mut Draft, proof: &Proof, digest: &str, address: &str) -> Result<(), Denied> {
+    let now = draft.now();
+    let invitation =
+        invitation(draft, proof, now).ok_or_else(|| Denied::not_found("invitation", &proof.id))?;
+    let login = Login {
+        kind: LoginKind::Invited,
+        digest: digest.to_owned(),
+        created: now,
+        expires: now.plus(INVITED_LIFETIME),
+        address: address.to_owned(),
+        ..invitation.clone()
+    };
+    change(draft, |web| insert(web, &proof.id, login))
+}
+
+/// Ends the login of a cookie, if it still exists.
+///
+/// # Errors
+/// Fails if there is no cluster.
+pub fn log_out(draft: &mut Draft, proof: &Proof) -> Result<(), Denied> {
+    change(draft, |web| {
+        web.logins.retain(|id, login| (id, &login.digest) != (&proof.id, &proof.digest));
+        Ok(())
+    })
+}
+
+/// Ends the login with this ID, or all logins and invitations of the user with this name. Returns their IDs, and warnings.
+///
+/// # Errors
+/// Fails if there is none.
+pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<String>), Denied> {
+    let is_meant = |id: &String, login: &Login| id == reference || login.user.eq_ignore_ascii_case(reference);
+    let ended: Vec<(String, Login)> =
+        change(draft, |web| Ok(web.logins.extract_if(.., |id, login| is_meant(id, login)).collect()))?;
+    if ended.is_empty() {
+        return Err(Denied::not_found("login or user", reference));
+    }
+    let certificates = draft.cluster().into_iter().flat_map(|cluster| cluster.admin_certificates.values());
+    let holders: BTreeSet<&NodeId> = certificates
+        .filter(|one| one.name.as_str().eq_ignore_ascii_case(reference) && one.validity.expires > draft.now())
+        .map(|one| &one.name)
+        .collect();
+    let warnings = holders.into_iter().map(|name| {
+        format!("{name} still has a certificate for swarmctl: revoke it with `swarmctl admin-cert --revoke {name}`")
+    });
+    Ok((ended.into_iter().map(|(id, _)| id).collect(), warnings.collect()))
+}
+
+/// Changes the logins, after dropping those that have expired.
+pub(super) fn change<T>(
+    draft: &mut Draft,
+    edit: impl FnOnce(&mut WebAccess) -> Result<T, Denied>,
+) -> Result<T, Denied> {
+    let mut cluster = cluster::get(draft)?;
+    cluster.web.logins.retain(|_, login| login.expires > draft.now());
+    let before = cluster.web.clone();
+    let result = edit(&mut cluster.web)?;
+    if cluster.web != before {
+        draft.put_cluster(cluster);
+    }
+    Ok(result)
+}
+
+pub(super) fn insert(web: &mut WebAccess, id: &str, login: Login) -> Result<(), Denied> {
+    let is_active = |login: &Login| login.kind != LoginKind::Invitation;
+    let own = || web.logins.iter().filter(|(_, other)| other.user == login.user && is_active(other));
+    if is_active(&login)
+        && own().count() >= MOST_OF_USER
+        && let Some(oldest) = own().min_by_key(|(_, other)| other.created).map(|(id, _)| id.clone())
+    {
+        web.logins.remove(&oldest);
+    }
+    web.logins.insert(id.to_owned(), login);
+    if web.logins.len() > MOST {
+        return Err(Denied::Precondition(format!(
+            "the web interface already has {MOST} logins and invitations: an admin can end some with `swarmctl ui revoke`"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,201 @@
+//! Tests of logins, and of the service's name and placement.
+
+use std::time::Duration;
+
+use swarm_types::cluster::Cluster;
+use swarm_types::id::ServiceId;
+use swarm_types::node::Availability;
+use swarm_types::rights::Rights;
+use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::placement::Constraint;
+use swarm_types::testing;
+use swarm_types::time::Timestamp;
+use swarm_types::web::{IMAGE, INVITATION_LIFETIME, INVITED_LIFETIME, Proof, SERVICE, certificate_name};
+
+use super::login::{self, MOST, MOST_OF_USER};
+use crate::control::{Denied, cluster};
+use crate::store::Draft;
+use crate::testbed::Testbed;
+
+fn interface() -> ServiceSpec {
+    let spec = testing::service(SERVICE).with(|spec, task| {
+        (spec.mode, spec.domains) = (Mode::Global, vec!["ops.example".parse().unwrap()]);
+        task.container.image = IMAGE.into();
+        task.placement.constraints = vec![Constraint::parse("node.role==manager").unwrap()];
+    });
+    spec.build()
+}
+
+pub(super) fn enabled() -> Draft {
+    let mut world = Testbed::new(&[]);
+    world.change(|draft| drop(draft.put_cluster(Cluster { id: "c".into(), ..Cluster::default() })));
+    world.service(interface());
+    Draft::new(world.view(), world.now)
+}
+
+pub(super) fn later(draft: &Draft, by: Duration) -> Draft {
+    Draft::new(crate::store::View::clone(draft), draft.now().plus(by))
+}
+
+pub(super) fn proof(id: usize, digest: &str) -> Proof {
+    Proof { id: format!("{id:016x}"), digest: digest.into() }
+}
+
+fn invite(draft: &mut Draft, id: usize, user: &str) -> Result<(Timestamp, Vec<String>), Denied> {
+    login::invite(draft, &proof(id, "link"), user.into(), &Rights::viewer(), INVITATION_LIFETIME)
+}
+
+fn accept(draft: &mut Draft, id: usize) -> Result<(), Denied> {
+    login::accept(draft, &proof(id, "link"), "cookie", "192.0.2.9")
+}
+
+fn disable(draft: &mut Draft) {
+    let id = super::service(draft).unwrap().id;
+    draft.delete_service(&id);
+}
+
+/// True if the cookie of a login counts. Its certificates must agree.
+pub(super) fn is_logged_in(draft: &Draft, id: usize) -> bool {
+    let cookie = proof(id, "cookie");
+    let login = login::authenticate(draft, &cookie, draft.now());
+    assert_eq!(login, login::of_certificate(draft, &certificate_name(&cookie.id), draft.now()));
+    login.is_some()
+}
+
+#[test]
+fn an_invitation_works_once_and_only_while_it_is_valid() {
+    type Case = (&'static str, fn(&mut Draft), bool);
+    let cases: [Case; 8] = [
+        ("new", |_| {}, true),
+        ("last moment", |d| *d = later(d, INVITATION_LIFETIME - Duration::from_millis(1)), true),
+        ("expired", |d| *d = later(d, INVITATION_LIFETIME), false),
+        ("used", |d| accept(d, 1).unwrap(), false),
+        ("revoked by name", |d| drop(login::revoke(d, "Alice").unwrap()), false),
+        ("revoked by ID", |d| drop(login::revoke(d, "0000000000000001").unwrap()), false),
+        ("revoked with the certificates", |d| cluster::revoke_admin(d, "alice".into()).unwrap(), false),
+        ("disabled", disable, false),
+    ];
+    for (case, before, is_accepted) in cases {
+        let mut draft = enabled();
+        invite(&mut draft, 1, "alice").unwrap();
+        before(&mut draft);
+        assert!(login::accept(&mut draft, &proof(1, "guess"), "cookie", "").is_err(), "{case}");
+        assert_eq!(accept(&mut draft, 1).is_ok(), is_accepted, "{case}");
+    }
+}
+
+#[test]
+fn a_link_is_no_cookie_and_a_cookie_is_no_link() {
+    let mut draft = enabled();
+    invite(&mut draft, 1, "alice").unwrap();
+    assert!(!is_logged_in(&draft, 1));
+    assert_eq!(login::authenticate(&draft, &proof(1, "link"), draft.now()), None);
+    accept(&mut draft, 1).unwrap();
+    assert_eq!(login::authenticate(&draft, &proof(1, "link"), draft.now()), None);
+    assert!(login::accept(&mut draft, &proof(1, "cookie"), "longer", "").is_err());
+    assert_eq!(
+        login::authenticate(&draft, &proof(1, "cookie"), draft.now()).unwrap().rights,
+        Rights::viewer()
+    );
+}
+
+#[test]
+fn a_login_ends_with_its_time_its_logout_or_the_interface() {
+    let mut draft = enabled();
+    for id in [1, 2] {
+        invite(&mut draft, id, "alice").and_then(|_| accept(&mut draft, id)).unwrap();
+    }
+    assert!(is_logged_in(&later(&draft, INVITED_LIFETIME - Duration::from_millis(1)), 1));
+    assert!(!is_logged_in(&later(&draft, INVITED_LIFETIME), 1));
+    login::log_out(&mut draft, &proof(1, "cookie")).unwrap();
+    login::log_out(&mut draft, &proof(2, "guess")).unwrap();
+    assert_eq!([1, 2].map(|id| is_logged_in(&draft, id)), [false, true]);
+    disable(&mut draft);
+    assert!(!is_logged_in(&draft, 2));
+    assert!(invite(&mut draft, 3, "bob").unwrap_err().to_string().contains("ui enable"));
+}
+
+#[test]
+fn an_invitation_with_other_rights_names_those_that_stay() {
+    let mut draft = enabled();
+    login::invite(&mut draft, &proof(1, "link"), "alice".into(), &Rights::default(), INVITATION_LIFETIME)
+        .unwrap();
+    assert_eq!(
+        invite(&mut draft, 2, "alice").unwrap().1,
+        ["alice also keeps the permissions `admin`: end them with `swarmctl ui revoke 0000000000000001`"]
+    );
+    assert!(invite(&mut draft, 3, "root").is_err());
+}
+
+#[test]
+fn logins_are_limited_for_a_user_and_for_the_cluster() {
+    let mut draft = enabled();
+    for id in 0..=MOST_OF_USER {
+        draft = later(&draft, Duration::from_secs(1));
+        invite(&mut draft, id, "alice").and_then(|_| accept(&mut draft, id)).unwrap();
+    }
+    assert_eq!([0, 1, MOST_OF_USER].map(|id| is_logged_in(&draft, id)), [false, true, true]);
+    for id in MOST_OF_USER..MOST {
+        invite(&mut draft, 100 + id, "bob").unwrap();
+    }
+    assert!(invite(&mut draft, 50, "carol").unwrap_err().to_string().contains("already has 1000"));
+    invite(&mut later(&draft, INVITATION_LIFETIME), 50, "carol").unwrap();
+}
+
+#[test]
+fn no_other_service_gets_a_path_of_the_name() {
+    let site = |domain: &str| {
+        testing::service("site").with(|spec, _| spec.domains = vec![domain.parse().unwrap()]).build()
+    };
+    let admit = |draft: &Draft, spec: &ServiceSpec| {
+        crate::domain::control::admit(draft, &ServiceId::new("new"), spec)
+    };
+    let draft = enabled();
+    assert!(
+        admit(&draft, &site("ops.example/x")).unwrap_err().to_string().contains("shares its name with no")
+    );
+    admit(&draft, &site("shop.ops.example")).unwrap();
+
+    let mut world = Testbed::new(&[]);
+    world.service(site("ops.example/x"));
+    assert!(admit(&Draft::new(world.view(), world.now), &interface()).is_err(), "the other one was first");
+
+    let mut world = Testbed::new(&[]);
+    world.service(interface());
+    for (rule, count) in [("Host(`ops.example`) && PathPrefix(`/x`)", 0), ("Host(`shop.example`)", 1)] {
+        let labelled = testing::service("site").with(|spec, _| {
+            let labels = [
+                ("traefik.enable", "true"),
+                ("traefik.http.routers.a.rule", rule),
+                ("traefik.http.services.a.loadbalancer.server.port", "80"),
+            ];
+            spec.annotations.labels.extend(labels.map(|(key, value)| (key.into(), value.into())));
+        });
+        let mut spec = labelled.build();
+        crate::domain::label_domain::read(
+            &Draft::new(world.view(), world.now),
+            &ServiceId::new("new"),
+            &mut spec,
+        );
+        assert_eq!(spec.domains.len(), count, "{rule}");
+    }
+}
+
+#[test]
+fn the_interface_runs_on_drained_and_paused_managers() {
+    let mut world = Testbed::new(&["w1"]);
+    for (name, availability) in
+        [("m1", Availability::Active), ("m2", Availability::Pause), ("m3", Availability::Drain)]
+    {
+        world.node(testing::manager(name));
+        world.edit_node(name, |node| node.spec.availability = availability);
+    }
+    world.service(interface());
+    world.settle_now();
+    world.edit_node("m1", |node| node.spec.availability = Availability::Drain);
+    world.settle_now();
+    let view = world.view();
+    let mut nodes = Vec::from_iter(view.tasks().map(|task| (task.node.as_str(), task.is_wanted())));
+    nodes.sort_unstable();
+    assert_eq!(nodes, [("m1", true), ("m2", true), ("m3", true)]);
+}

@@ -1,0 +1,108 @@
+//! The web interface as a service of the cluster, and the logins of its users.
+//!
+//! In other crates: `manager/core/src/web.rs`, `manager/server/src/web.rs`, `worker/runtime/src/executor/web.rs`,
+//! `node/src/web_sockets.rs`, `ctl/src/command/ui.rs`, `web`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::id::NodeId;
+use crate::rights::Rights;
+use crate::time::Timestamp;
+
+/// [Level](crate::container::CONTAINER_LEVEL) of the nodes that run the service.
+pub const LEVEL: u32 = 6;
+/// Name of the service.
+pub const SERVICE: &str = "swarmd-ui";
+/// Image of the service. It is never pulled: each node mounts its own `swarmctl` into an empty file system.
+pub const IMAGE: &str = "swarmd.internal/ui:builtin";
+/// Path of `swarmctl` in the container.
+pub const PROGRAM: &str = "/swarmctl";
+/// Directory of the daemon's sockets in the container.
+pub const SOCKETS: &str = "/run/swarmd";
+/// Name of the socket that only serves logins.
+pub const LOGIN_SOCKET: &str = "login";
+/// Name of the socket that leads to the manager's port, and so needs a certificate.
+pub const API_SOCKET: &str = "api";
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// Default time within which an invitation must be accepted.
+pub const INVITATION_LIFETIME: Duration = DAY.saturating_mul(7);
+/// Lifetime of the login of an invited user, and the longest one of an invitation.
+pub const INVITED_LIFETIME: Duration = DAY.saturating_mul(30);
+/// Lifetime of the certificates of a login.
+pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(8 * 3600);
+
+/// Number of hexadecimal digits in the ID of a login.
+pub const ID_DIGITS: usize = 16;
+/// Beginning of the name in the certificates of a login, which its ID follows.
+const NAME_PREFIX: &str = "login-";
+
+/// Who may use the web interface.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct WebAccess {
+    /// Invitations and logins by ID. Expired ones are dropped with the next change.
+    pub logins: BTreeMap<String, Login>,
+}
+
+/// An invitation, or the login of one browser. It has no default, because the default rights are those of an admin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Login {
+    /// Name of the user in the audit log.
+    pub user: String,
+    /// Rights in its certificates.
+    pub rights: Rights,
+    /// State and origin.
+    pub kind: LoginKind,
+    /// SHA-256 of the secret in the link or the cookie, in hexadecimal.
+    pub digest: String,
+    /// Time of the invitation or the login.
+    pub created: Timestamp,
+    /// End of its validity.
+    pub expires: Timestamp,
+    /// IP address of the browser when it logged in.
+    pub address: String,
+}
+
+/// State and origin of a [`Login`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LoginKind {
+    /// A link that has not been used.
+    Invitation,
+    /// A browser that has accepted an invitation.
+    Invited,
+}
+
+impl LoginKind {
+    /// Returns its name for users.
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            LoginKind::Invitation => "invitation",
+            LoginKind::Invited => "invited",
+        }
+    }
+}
+
+/// A token as the managers compare it: without its secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Proof {
+    /// ID of the login.
+    pub id: String,
+    /// See [`Login::digest`].
+    pub digest: String,
+}
+
+/// Returns the name in the certificates of the login with this ID. They count only while that login does.
+pub fn certificate_name(id: &str) -> NodeId {
+    NodeId::new(&format!("{NAME_PREFIX}{id}"))
+}
+
+/// Reverses [`certificate_name`].
+pub fn login_id(name: &NodeId) -> Option<&str> {
+    name.as_str().strip_prefix(NAME_PREFIX).filter(|id| is_login_id(id))
+}
+
+/// True if a text has the form of a login's ID.
+pub fn is_login_id(text: &str) -> bool {
+    text.len() == ID_DIGITS && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
+}

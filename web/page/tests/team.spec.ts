@@ -1,0 +1,96 @@
+// The interface at a domain, with invited users. The last test takes a manager away.
+
+import { expect } from "@playwright/test";
+import { apply, button, create, dev, heading, row, screenshots, swarmctl } from "./fixtures";
+import { accept, audited, invite, isLive, send, SITE, test } from "./team-fixtures";
+
+test.beforeAll(() => {
+  const flags = "--name shop_web --label com.docker.stack.namespace=shop --domain shop.example.com";
+  create(`${flags} --stop-signal KILL demo:1`);
+  create("--name blog --stop-signal KILL demo:1");
+  swarmctl("node update --availability drain m3");
+  swarmctl("ui enable -q --domain ops.example.com");
+});
+
+test("an invited viewer only reads, and reaches the link that was shared", async ({ visitor }) => {
+  const page = await visitor();
+  await page.goto(`${SITE}/services/blog/versions`);
+  await expect(heading(page)).toHaveText("Log in to ops.example.com");
+  await screenshots(page, "login");
+  expect(await send(page, "service restart blog")).toBe("closed 4001");
+
+  const link = invite("vera --role viewer");
+  const other = await page.context().newPage();
+  await other.goto(link);
+  await screenshots(other, "invitation");
+  expect(swarmctl("ui logins --format {{.User}}:{{.Kind}}")).toBe("vera:invitation\n");
+  await button(other, "Accept invitation").click();
+  await isLive(page);
+  await expect(heading(page)).toHaveText("blog");
+  await expect(page.locator(".bar .user")).toHaveText("vera");
+  await expect(button(page, "Restart")).toHaveCount(0);
+  expect(await send(page, "service restart blog")).toContain("needs the operator role");
+  expect(await page.evaluate(() => document.cookie + JSON.stringify(localStorage))).not.toMatch(/\w{48}/);
+  expect(audited("vera", "ui.login.vera")).toHaveLength(1);
+  await screenshots(page, "team");
+
+  const thief = await visitor();
+  await thief.goto(link);
+  await button(thief, "Accept invitation").click();
+  await expect(thief.getByRole("alert")).toContainText("already used");
+
+  other.once("dialog", (dialog) => void dialog.accept());
+  await button(other, "Log out").click();
+  await expect(heading(page)).toHaveText("Log in to ops.example.com");
+  expect(swarmctl("ui logins -q")).toBe("");
+});
+
+test("an operator of a stack acts under their name until the login is revoked", async ({ visitor }) => {
+  const page = await accept(await visitor(), invite("otto --role operator --stack shop"));
+  await page.goto(`${SITE}/services`);
+  await expect(row(page, "shop_web")).toBeVisible();
+  await expect(page.locator("a.row")).toHaveCount(1);
+  await row(page, "shop_web").click();
+  await button(page, "Restart").click();
+  await apply(page);
+  await page.keyboard.press("Escape");
+  expect(audited("otto", "shop_web")).toHaveLength(1);
+  expect(await send(page, "service restart blog")).toContain("not found");
+  expect(await send(page, "service update --domain-add ops.example.com/x shop_web")).toContain(
+    "shares its name",
+  );
+
+  const sibling = await page.context().newPage();
+  await sibling.goto("https://shop.example.com");
+  expect(await send(sibling, "service scale shop_web=0")).toBe("closed 1006");
+
+  const sleepers = () => swarmctl("top shop_web").match(/sleep 4711/g)?.length ?? 0;
+  await page.getByRole("link", { name: "Shell" }).click();
+  await expect(page.locator(".xterm-rows")).toContainText("#");
+  await page.keyboard.type("exec sleep 4711\n");
+  await expect.poll(sleepers).toBe(1);
+  expect(audited("otto", "exec")).toHaveLength(1);
+  swarmctl("ui revoke otto");
+  await expect(heading(page)).toHaveText("Log in to ops.example.com");
+  await expect.poll(sleepers).toBe(0);
+});
+
+test("logins survive the loss of a manager, and end with the interface", async ({ visitor }) => {
+  const page = await accept(await visitor(), invite("ada --role admin"));
+  await page.goto(`${SITE}/services/blog`);
+  await isLive(page);
+  const requests = swarmctl("service logs --http swarmd-ui").trim().split("\n");
+  const { task } = JSON.parse(requests.at(-1) ?? "") as { task: string };
+  const tasks = swarmctl("service ps swarmd-ui --format {{.ID}}:{{.Node}}").trim().split("\n");
+  const serves = ([id = ""]: string[]) =>
+    swarmctl("task inspect", id).includes(`"${task.split(":")[0] ?? ""}/`);
+  const [, lost = ""] = tasks.map((line) => line.split(":")).find(serves) ?? [];
+  process.env.SWARM_HOST = process.env.SWARM_HOST?.replace("m1.sock", lost === "m1" ? "m2.sock" : "m1.sock");
+  dev("kill", lost);
+  await expect(page.locator(".bar .status")).toHaveText("not live");
+  await isLive(page);
+  expect(await send(page, "service update --detach --limit-memory 64m blog")).toContain('{"code":0}');
+  swarmctl("ui disable");
+  await expect(page.locator(".bar .status", { hasText: /^live/ })).toHaveCount(0);
+  expect(swarmctl("secret ls -q") + swarmctl("domain ls")).not.toMatch(/swarmd-ui|\w{25}/);
+});

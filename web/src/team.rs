@@ -1,0 +1,172 @@
+//! Login at a domain: a cookie whose token the managers check. The server stores nothing, so any of its tasks serves any browser.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use http::header::{self, HeaderMap, HeaderValue};
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use tonic::{Code, Status};
+
+use crate::User;
+use crate::limit::{self, Attempts, Slot, Slots};
+use crate::request::{Response, refuse, respond};
+
+/// Beginning of the paths that [`Team::answer`] serves.
+pub(crate) const PATHS: &str = "/login/";
+/// With this prefix, a browser lets no sibling domain set the cookie.
+const COOKIE: &str = "__Host-swarmd";
+const MOST_BODY_BYTES: usize = 1024;
+/// Time limit for the body of a request, and for the managers' answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Most requests of one address and of all addresses whose login is not verified yet.
+const MOST_UNVERIFIED: (usize, usize) = (64, 1024);
+/// Most tabs of one user and of all users.
+pub(crate) const MOST_TABS: (usize, usize) = (32, 1024);
+
+/// A login that the managers have created.
+pub struct NewLogin {
+    /// Secret of the cookie.
+    pub token: String,
+    /// Time until it expires.
+    pub lifetime: Duration,
+}
+
+/// The managers, as the server reaches them without a login. `Unauthenticated` means that they refuse the token.
+pub trait Logins: Send + Sync + 'static {
+    /// Uses up an invitation.
+    fn accept<'a>(&'a self, invitation: &'a str, address: IpAddr) -> BoxFuture<'a, Result<NewLogin, Status>>;
+
+    /// Returns the user of a cookie, with a new certificate.
+    fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<User, Status>>;
+
+    /// Ends the login of a cookie.
+    fn log_out<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), Status>>;
+}
+
+/// What a request says about its browser.
+#[derive(Debug, Clone)]
+pub(crate) struct Visitor {
+    /// The domain, with a port if the browser uses one.
+    pub(crate) host: String,
+    pub(crate) token: String,
+    pub(crate) address: IpAddr,
+}
+
+impl Visitor {
+    pub(crate) fn of(headers: &HeaderMap) -> Visitor {
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        Visitor {
+            host: text("host").to_owned(),
+            token: cookie(headers, COOKIE).unwrap_or_default().to_owned(),
+            // The node's proxy overwrites this header.
+            address: text("x-real-ip").parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+        }
+    }
+}
+
+/// Returns the value of a cookie. Those of sibling domains arrive in the same header, and may have any bytes.
+fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let pairs = headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|b| *b == b';'));
+    pairs
+        .filter_map(|pair| str::from_utf8(pair.trim_ascii()).ok())
+        .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
+fn with_cookie(mut response: Response, name: &str, value: &str, lifetime: Duration) -> Response {
+    let text =
+        format!("{name}={value}; Max-Age={}; Path=/; Secure; HttpOnly; SameSite=Lax", lifetime.as_secs());
+    response.headers_mut().extend(HeaderValue::try_from(text).map(|value| (header::SET_COOKIE, value)));
+    response
+}
+
+/// Refuses requests of other sites. Browsers send the cookie with those of sibling domains, whatever `SameSite` is.
+pub(crate) fn check_source(headers: &HeaderMap, needs_origin: bool) -> Result<(), &'static str> {
+    match headers.get(header::ORIGIN) {
+        Some(origin) if *origin == format!("https://{}", Visitor::of(headers).host) => Ok(()),
+        None if !needs_origin => Ok(()),
+        _ => Err("Requests from other origins are not allowed."),
+    }
+}
+
+/// The logins of a server, with their limits.
+pub(crate) struct Team {
+    logins: Box<dyn Logins>,
+    attempts: Attempts,
+    unverified: Slots,
+    tabs: Slots,
+}
+
+impl Team {
+    pub(crate) fn new(logins: impl Logins) -> Team {
+        let (attempts, unverified, tabs) = Default::default();
+        Team { logins: Box::new(logins), attempts, unverified, tabs }
+    }
+
+    /// Returns the permission for a request whose login is not verified yet.
+    pub(crate) fn begin(&self, visitor: &Visitor) -> Option<Slot> {
+        self.unverified.take(
+            &limit::client(visitor.address).to_string(),
+            MOST_UNVERIFIED.0,
+            MOST_UNVERIFIED.1,
+        )
+    }
+
+    /// Returns the user of a new tab, and the tab's slot.
+    pub(crate) async fn admit(&self, visitor: &Visitor) -> Result<(User, Slot), Status> {
+        if visitor.token.is_empty() {
+            return Err(Status::unauthenticated(""));
+        }
+        let user = within(self.logins.user(&visitor.token)).await?;
+        let tab = self.tabs.take(&user.name, MOST_TABS.0, MOST_TABS.1);
+        Ok((user, tab.ok_or_else(|| Status::resource_exhausted("Too many tabs are open: close some"))?))
+    }
+
+    /// Answers a request under [`PATHS`], whose origin has been checked.
+    pub(crate) async fn answer(&self, request: Request<Incoming>) -> Response {
+        let visitor = Visitor::of(request.headers());
+        let Some(_slot) = self.begin(&visitor).filter(|_| self.attempts.admit(visitor.address)) else {
+            return too_many();
+        };
+        let done = || respond(StatusCode::NO_CONTENT, "text/plain", Default::default());
+        let result = match (request.method().clone(), request.uri().path()) {
+            (Method::POST, "/login/invitation") => within(self.accept(request, visitor.address))
+                .await
+                .map(|login| with_cookie(done(), COOKIE, &login.token, login.lifetime)),
+            (Method::POST, "/login/end") => match within(self.logins.log_out(&visitor.token)).await {
+                Err(status) if status.code() != Code::Unauthenticated => Err(status),
+                _ => Ok(with_cookie(done(), COOKIE, "", Duration::ZERO)),
+            },
+            _ => Ok(refuse(StatusCode::NOT_FOUND, "No such file.")),
+        };
+        result.unwrap_or_else(|status| failure(&status))
+    }
+
+    async fn accept(&self, request: Request<Incoming>, address: IpAddr) -> Result<NewLogin, Status> {
+        let body = Limited::new(request.into_body(), MOST_BODY_BYTES).collect().await;
+        let body = body.map_err(|_| Status::unauthenticated("the link is too long"))?.to_bytes();
+        self.logins.accept(&String::from_utf8_lossy(&body), address).await
+    }
+}
+
+pub(crate) fn too_many() -> Response {
+    refuse(StatusCode::TOO_MANY_REQUESTS, "Too many attempts from your address. Try again in a minute.")
+}
+
+/// Returns the answer to a failed login. Other errors than refusals may describe the cluster, so only the managers' log has them.
+fn failure(status: &Status) -> Response {
+    match status.code() {
+        Code::Unauthenticated | Code::FailedPrecondition => {
+            refuse(StatusCode::FORBIDDEN, &format!("Cannot log in: {}.", status.message()))
+        }
+        _ => refuse(StatusCode::SERVICE_UNAVAILABLE, "The managers are not responding. Try again later."),
+    }
+}
+
+async fn within<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    tokio::time::timeout(PATIENCE, call)
+        .await
+        .unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")))
+}

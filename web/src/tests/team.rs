@@ -1,0 +1,205 @@
+//! The server at a domain, with managers that are played here.
+
+use std::net::IpAddr;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
+
+use super::*;
+use crate::limit::MOST_ATTEMPTS;
+use crate::team::{MOST_TABS, Visitor};
+
+/// Managers for whom the token of each user is the name. `Cluster::renewed` fails when `ended` changes.
+struct Managers {
+    ended: watch::Receiver<()>,
+}
+
+impl Logins for Managers {
+    fn accept<'a>(&'a self, invitation: &'a str, address: IpAddr) -> BoxFuture<'a, Result<NewLogin, Status>> {
+        Box::pin(std::future::ready(match invitation {
+            "valid" => Ok(NewLogin { token: format!("from-{address}"), lifetime: Duration::from_secs(9) }),
+            "early" => Err(Status::unavailable("no leader at 192.0.2.1")),
+            _ => Err(Status::unauthenticated("used")),
+        }))
+    }
+
+    fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<User, Status>> {
+        let cluster = Arc::new(Managers { ended: self.ended.clone() });
+        Box::pin(std::future::ready(match token {
+            "alice" | "bob" => Ok(User { name: token.into(), rights: Rights::viewer(), cluster }),
+            "early" => Err(Status::unavailable("no leader at 192.0.2.1")),
+            _ => Err(Status::unauthenticated("revoked")),
+        }))
+    }
+
+    fn log_out<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+impl Cluster for Managers {
+    fn connect(&self) -> Result<Channel, String> {
+        Err("no daemon".into())
+    }
+
+    fn versions<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Value, String>> {
+        Box::pin(std::future::pending())
+    }
+
+    fn program(&self) -> Result<std::process::Command, String> {
+        Err("no program".into())
+    }
+
+    fn renewed(&self) -> BoxFuture<'_, Result<Arc<dyn Cluster>, Status>> {
+        Box::pin(async {
+            self.ended.clone().changed().await.unwrap();
+            Err(Status::unauthenticated("revoked"))
+        })
+    }
+}
+
+struct Site {
+    server: Arc<Server>,
+    end: watch::Sender<()>,
+    tasks: JoinSet<()>,
+}
+
+impl Site {
+    fn new() -> Site {
+        let (end, ended) = watch::channel(());
+        let audience = Audience::Team(Team::new(Managers { ended }));
+        let server =
+            Arc::new(Server { audience, directory: None, tls: None, processes: Processes::default() });
+        Site { server, end, tasks: JoinSet::new() }
+    }
+
+    /// Returns the whole response to a request with these further lines in its head.
+    async fn request(&mut self, line: &str, headers: &str, body: &str) -> String {
+        let (mut ours, theirs) = tokio::io::duplex(1 << 20);
+        self.tasks.spawn(request::serve(Arc::clone(&self.server), theirs));
+        let length = body.len();
+        let head = format!(
+            "{line} HTTP/1.1\nHost: ops.example\nConnection: close\nContent-Length: {length}\n{headers}\n"
+        );
+        ours.write_all((head.replace('\n', "\r\n") + body).as_bytes()).await.unwrap();
+        let mut response = Vec::new();
+        ours.read_to_end(&mut response).await.unwrap();
+        String::from_utf8_lossy(&response).into_owned()
+    }
+
+    /// Opens a socket with this `Cookie` header, and returns it with the server's first message.
+    async fn tab(&mut self, cookies: &[u8]) -> (WebSocketStream<DuplexStream>, Message) {
+        let headers =
+            [(http::header::COOKIE, http::HeaderValue::from_bytes(cookies).unwrap())].into_iter().collect();
+        let (ours, theirs) = tokio::io::duplex(1 << 20);
+        self.tasks.spawn(session::run(Arc::clone(&self.server), theirs, Visitor::of(&headers), None));
+        let mut socket = WebSocketStream::from_raw_socket(ours, Role::Client, None).await;
+        socket.send(Message::text(r#"{"token": "alice"}"#)).await.unwrap();
+        let answer = socket.next().await.unwrap().unwrap();
+        (socket, answer)
+    }
+}
+
+const OWN: &str = "Origin: https://ops.example\n";
+
+/// Returns the user of a welcome, or the code and the reason of a refusal.
+fn outcome(message: &Message) -> String {
+    match message {
+        Message::Close(Some(close)) => format!("{} {}", u16::from(close.code), close.reason),
+        welcome => serde_json::from_str::<Value>(welcome.to_text().unwrap()).unwrap()["user"].to_string(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_own_origin_logs_in_or_opens_a_socket() {
+    let mut site = Site::new();
+    for line in ["POST /login/invitation", "POST /login/end", "GET /socket"] {
+        for origin in [
+            "https://shop.example",
+            "https://x.ops.example",
+            "https://ops.example:8443",
+            "http://ops.example",
+            "null",
+            "",
+        ] {
+            let origin = if origin.is_empty() { String::new() } else { format!("Origin: {origin}\n") };
+            let headers = format!("{origin}Cookie: __Host-swarmd=alice\nSec-WebSocket-Key: a\n");
+            let response = site.request(line, &headers, "valid").await;
+            assert!(
+                response.starts_with("HTTP/1.1 403") && response.contains("other origins"),
+                "{line} {origin}"
+            );
+        }
+    }
+    assert!(
+        site.request("GET /login/end", "", "").await.starts_with("HTTP/1.1 404"),
+        "a link cannot log out"
+    );
+    let response =
+        site.request("POST /login/invitation", &format!("{OWN}X-Real-IP: 192.0.2.9\n"), "valid").await;
+    let cookie =
+        "set-cookie: __Host-swarmd=from-192.0.2.9; Max-Age=9; Path=/; Secure; HttpOnly; SameSite=Lax\r\n";
+    assert!(response.starts_with("HTTP/1.1 204") && response.contains(cookie), "{response}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_login_sets_no_cookie_and_attempts_are_limited() {
+    let mut site = Site::new();
+    let cases = [("used", "403"), ("early", "503"), (&"valid".repeat(1000), "403")];
+    for (invitation, status) in cases {
+        let response = site.request("POST /login/invitation", OWN, invitation).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+        assert!(!response.contains("set-cookie") && !response.contains("192.0.2.1"), "{response}");
+    }
+    for _ in cases.len()..MOST_ATTEMPTS {
+        assert!(site.request("POST /login/invitation", OWN, "used").await.starts_with("HTTP/1.1 403"));
+    }
+    assert!(site.request("POST /login/invitation", OWN, "valid").await.starts_with("HTTP/1.1 429"));
+    let other = format!("{OWN}X-Real-IP: 192.0.2.9\n");
+    assert!(site.request("POST /login/invitation", &other, "valid").await.starts_with("HTTP/1.1 204"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_cookie_of_this_host_counts() {
+    let mut site = Site::new();
+    for (cookies, expected) in [
+        (&b"__Host-swarmd=alice"[..], r#""alice""#),
+        (b"a=\xff; swarmd=alice; x__Host-swarmd=alice; __Host-swarmd=bob", r#""bob""#),
+        (b"", "4001 "),
+        (b"__host-swarmd=alice; __Host-swarmd2=alice; \xc2\xa0__Host-swarmd=alice", "4001 "),
+        (b"__Host-swarmd=mallory", "4001 "),
+        (b"__Host-swarmd=early", "1013 The managers cannot check your login"),
+    ] {
+        assert_eq!(outcome(&site.tab(cookies).await.1), expected, "{}", cookies.escape_ascii());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tabs_are_limited_for_each_user_and_end_with_their_login() {
+    let (mut site, mut tabs) = (Site::new(), Vec::new());
+    for _ in 0..MOST_TABS.0 {
+        let (socket, welcome) = site.tab(b"__Host-swarmd=alice").await;
+        assert_eq!(outcome(&welcome), r#""alice""#);
+        tabs.push(socket);
+    }
+    assert_eq!(outcome(&site.tab(b"__Host-swarmd=alice").await.1), "1013 Too many tabs are open: close some");
+    assert_eq!(outcome(&site.tab(b"__Host-swarmd=bob").await.1), r#""bob""#);
+    site.end.send(()).unwrap();
+    for mut tab in tabs {
+        assert_eq!(outcome(&tab.next().await.unwrap().unwrap()), "4001 ");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn commands_are_limited_for_each_user_before_their_input_arrives() {
+    let mut site = Site::new();
+    let (mut tab, _) = site.tab(b"__Host-swarmd=alice").await;
+    let (target, most) =
+        (json!({ "method": "swarmctl/CheckStack", "inputBytes": 9 }), crate::process::MOST_OF_TEAM.0);
+    for call in (1..).take(most + 1) {
+        tab.send(Message::Binary(page::open(call, &target, b""))).await.unwrap();
+    }
+    let end = tab.next().await.unwrap().unwrap().into_data();
+    assert!(String::from_utf8_lossy(&end).contains("too many commands"), "{end:?}");
+    assert!(site.server.processes.reserve("bob", true).is_ok());
+}
