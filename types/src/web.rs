@@ -3,6 +3,8 @@
 //! In other crates: `manager/core/src/web.rs`, `manager/server/src/web.rs`, `worker/runtime/src/executor/web.rs`,
 //! `node/src/web_sockets.rs`, `ctl/src/command/ui.rs`, `web`.
 
+pub mod sso;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
