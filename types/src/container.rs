@@ -135,9 +135,9 @@ impl ContainerSpec {
         u32::from(has_volume || old != *self)
     }
 
-    /// True if it serves the [web interface](crate::web).
+    /// True if it serves the [web interface](crate::web). Docker's client adds a digest if some registry answers for the name.
     pub fn is_web_interface(&self) -> bool {
-        self.image == crate::web::IMAGE
+        self.image.split('@').next() == Some(crate::web::IMAGE)
     }
     /// True if nodes of released versions cannot expand the templates in the settings.
     fn has_new_templates(&self) -> bool {

@@ -75,8 +75,11 @@ fn export(name: Option<&str>, cluster: &Cluster, is_viewer: bool) -> Outcome<Exp
         return Ok(export);
     }
     let stack_of = |service: &Service| service.spec.annotations.labels.get(NAMESPACE_LABEL).cloned();
-    let named =
-        cluster.services.iter().filter(|one| name.is_none_or(|name| one.spec.annotations.name == name));
+    // The web interface works only under its own name.
+    let named = cluster.services.iter().filter(|one| match name {
+        Some(name) => one.spec.annotations.name == name,
+        None => !one.spec.task.container.is_web_interface(),
+    });
     let (others, members): (Vec<_>, Vec<_>) = named.partition(|service| stack_of(service).is_none());
     export::services(&others, cluster, is_viewer).ok_or_else(|| {
         match (name, members.first().and_then(|service| stack_of(service))) {

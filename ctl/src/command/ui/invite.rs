@@ -32,7 +32,7 @@ pub(crate) struct Args {
     #[arg(long)]
     no_exec: bool,
     /// Time within which the link must be used [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = crate::flags::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::flags::duration::parse_long)]
     ttl: Option<Duration>,
     /// Print the link with its ID and expiry as JSON
     #[arg(long, value_parser = ["json"])]
@@ -43,8 +43,7 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
     let stacks = args.stack.into_iter().collect();
     let rights = args.role.to_lowercase().parse().and_then(|role| Rights::new(role, args.no_exec, stacks));
     let rights = rights.map_err(|e| Failure::Usage(e.to_string()))?;
-    // Zero would select the default.
-    let ttl_ms = args.ttl.map_or(0, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1));
+    let ttl_ms = args.ttl.map_or(0, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
     let user = args.name.to_lowercase();
     let request = InviteRequest { user: user.clone(), rights: rights.to_string(), ttl_ms };
     let answer = client.web_admin().invite(request).await?.into_inner();
