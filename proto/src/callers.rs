@@ -25,8 +25,7 @@ const NODES: &[Caller] = &[Worker, Manager];
 const USERS: &[Caller] = &[Admin, Manager];
 const MANAGERS: &[Caller] = &[Manager];
 const WEB_SERVER: &[Caller] = &[WebServer];
-// Forwarded to the leader.
-const WEB_WRITES: &[Caller] = &[WebServer, Manager];
+const WEB_FORWARDED: &[Caller] = &[WebServer, Manager];
 const ALL: &[Caller] = &[Anyone, Expired, Worker, Manager, Admin];
 
 /// Path of each RPC, with the roles that may call it.
@@ -224,13 +223,18 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Raft/LeaveGroup", MANAGERS),
     ("/swarm.v1.Raft/Snapshot", MANAGERS),
     ("/swarm.v1.Raft/Step", MANAGERS),
+    ("/swarm.v1.WebAdmin/GetSso", USERS),
     ("/swarm.v1.WebAdmin/Invite", USERS),
     ("/swarm.v1.WebAdmin/ListLogins", USERS),
     ("/swarm.v1.WebAdmin/RevokeLogins", USERS),
-    ("/swarm.v1.WebLogin/AcceptInvitation", WEB_WRITES),
+    ("/swarm.v1.WebAdmin/SetSso", USERS),
+    ("/swarm.v1.WebAdmin/UnblockUser", USERS),
+    ("/swarm.v1.WebLogin/AcceptInvitation", WEB_FORWARDED),
     ("/swarm.v1.WebLogin/Authenticate", WEB_SERVER),
+    ("/swarm.v1.WebLogin/BeginSso", WEB_FORWARDED),
+    ("/swarm.v1.WebLogin/FinishSso", WEB_FORWARDED),
     ("/swarm.v1.WebLogin/GetWebServer", WEB_SERVER),
-    ("/swarm.v1.WebLogin/LogOut", WEB_WRITES),
+    ("/swarm.v1.WebLogin/LogOut", WEB_FORWARDED),
 ];
 
 /// True if `caller` may call the RPC with this path. An RPC that is not in the list is always refused.

@@ -184,6 +184,9 @@ pub const RIGHTS: &[(&str, Right, InStacks)] = &[
     ("/swarm.v1.WebAdmin/Invite", Admin, Refused),
     ("/swarm.v1.WebAdmin/ListLogins", Admin, Refused),
     ("/swarm.v1.WebAdmin/RevokeLogins", Admin, Refused),
+    ("/swarm.v1.WebAdmin/SetSso", Admin, Refused),
+    ("/swarm.v1.WebAdmin/GetSso", Admin, Refused),
+    ("/swarm.v1.WebAdmin/UnblockUser", Admin, Refused),
 ];
 
 /// Checks that a user with limited `rights` may call the RPC with this path, and returns its treatment: [`InStacks::Open`]

@@ -1,6 +1,6 @@
 //! The web interface as a service of the cluster, and the logins of its users.
 //!
-//! In other crates: `manager/core/src/web.rs`, `manager/server/src/web.rs`, `worker/runtime/src/executor/web.rs`,
+//! Submodule: `sso.rs`. In other crates: `manager/core/src/web.rs`, `manager/server/src/web.rs`, `worker/runtime/src/executor/web.rs`,
 //! `node/src/web_sockets.rs`, `ctl/src/command/ui.rs`, `web`.
 
 pub mod sso;
@@ -45,6 +45,10 @@ const NAME_PREFIX: &str = "login-";
 pub struct WebAccess {
     /// Invitations and logins by ID. Expired ones are dropped with the next change.
     pub logins: BTreeMap<String, Login>,
+    /// Provider for single sign-on.
+    pub provider: Option<sso::Provider>,
+    /// Users who may not use single sign-on, each with their subject if that was known.
+    pub blocked: BTreeMap<String, String>,
 }
 
 /// An invitation, or the login of one browser. It has no default, because the default rights are those of an admin.
@@ -73,6 +77,11 @@ pub enum LoginKind {
     Invitation,
     /// A browser that has accepted an invitation.
     Invited,
+    /// A browser whose user the provider has identified.
+    Sso {
+        /// ID of the user at the provider.
+        subject: String,
+    },
 }
 
 impl LoginKind {
@@ -81,6 +90,15 @@ impl LoginKind {
         match self {
             LoginKind::Invitation => "invitation",
             LoginKind::Invited => "invited",
+            LoginKind::Sso { .. } => "sso",
+        }
+    }
+
+    /// Returns the ID of the user at the provider, for a login by single sign-on.
+    pub fn subject(&self) -> Option<&str> {
+        match self {
+            LoginKind::Invitation | LoginKind::Invited => None,
+            LoginKind::Sso { subject } => Some(subject),
         }
     }
 }

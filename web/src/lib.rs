@@ -40,7 +40,7 @@ pub use keys::KEY_LIFETIME;
 use keys::Keys;
 use process::Processes;
 use team::Team;
-pub use team::{Logins, NewLogin};
+pub use team::{Callback, Logins, NewLogin};
 
 /// Most connections at a time. Further ones wait in the listener's queue.
 const MOST_CONNECTIONS: usize = 4096;

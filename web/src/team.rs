@@ -1,5 +1,7 @@
 //! Login at a domain: a cookie whose token the managers check. The server stores nothing, so any of its tasks serves any browser.
 
+mod sso;
+
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -8,11 +10,14 @@ use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
+use serde_json::json;
+use swarm_types::web::sso::CALLBACK;
 use tonic::{Code, Status};
 
 use crate::User;
 use crate::limit::{self, Attempts, Slot, Slots};
 use crate::request::{Response, refuse, respond};
+pub use sso::Callback;
 
 /// Beginning of the paths that [`Team::answer`] serves.
 pub(crate) const PATHS: &str = "/login/";
@@ -38,6 +43,15 @@ pub struct NewLogin {
 pub trait Logins: Send + Sync + 'static {
     /// Uses up an invitation.
     fn accept<'a>(&'a self, invitation: &'a str, address: IpAddr) -> BoxFuture<'a, Result<NewLogin, Status>>;
+
+    /// True if there is an identity provider.
+    fn has_sso(&self) -> BoxFuture<'_, Result<bool, Status>>;
+
+    /// Returns the provider's URL for the browser that keeps this secret.
+    fn begin_sso<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<String, Status>>;
+
+    /// Logs in a browser that returns from the provider.
+    fn finish_sso(&self, callback: Callback, address: IpAddr) -> BoxFuture<'_, Result<NewLogin, Status>>;
 
     /// Returns the user of a cookie, with a new certificate.
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<User, Status>>;
@@ -78,7 +92,9 @@ fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 fn with_cookie(mut response: Response, name: &str, value: &str, lifetime: Duration) -> Response {
     let text =
         format!("{name}={value}; Max-Age={}; Path=/; Secure; HttpOnly; SameSite=Lax", lifetime.as_secs());
-    response.headers_mut().extend(HeaderValue::try_from(text).map(|value| (header::SET_COOKIE, value)));
+    if let Ok(value) = HeaderValue::try_from(text) {
+        response.headers_mut().append(header::SET_COOKIE, value);
+    }
     response
 }
 
@@ -127,8 +143,16 @@ impl Team {
     /// Answers a request under [`PATHS`], whose origin has been checked.
     pub(crate) async fn answer(&self, request: Request<Incoming>) -> Response {
         let visitor = Visitor::of(request.headers());
-        let Some(_slot) = self.begin(&visitor).filter(|_| self.attempts.admit(visitor.address)) else {
+        // Each login screen asks this.
+        let is_free = request.uri().path() == "/login/methods";
+        let Some(_slot) = self.begin(&visitor).filter(|_| is_free || self.attempts.admit(visitor.address))
+        else {
             return too_many();
+        };
+        // After single sign-on, the browser shows this answer instead of the page.
+        let advice = match *request.method() {
+            Method::GET => format!("\n\nTo try again, open https://{}", visitor.host),
+            _ => String::new(),
         };
         let done = || respond(StatusCode::NO_CONTENT, "text/plain", Default::default());
         let result = match (request.method().clone(), request.uri().path()) {
@@ -139,9 +163,16 @@ impl Team {
                 Err(status) if status.code() != Code::Unauthenticated => Err(status),
                 _ => Ok(with_cookie(done(), COOKIE, "", Duration::ZERO)),
             },
+            (Method::GET, "/login/methods") => within(self.logins.has_sso()).await.map(|has_sso| {
+                respond(StatusCode::OK, "application/json", json!({ "hasSso": has_sso }).to_string().into())
+            }),
+            (Method::GET, "/login/sso") => within(sso::begin(&*self.logins, request.uri())).await,
+            (Method::GET, CALLBACK) => {
+                within(sso::finish(&*self.logins, request.uri(), request.headers())).await
+            }
             _ => Ok(refuse(StatusCode::NOT_FOUND, "No such file.")),
         };
-        result.unwrap_or_else(|status| failure(&status))
+        result.unwrap_or_else(|status| failure(&status, &advice))
     }
 
     async fn accept(&self, request: Request<Incoming>, address: IpAddr) -> Result<NewLogin, Status> {
@@ -156,12 +187,12 @@ pub(crate) fn too_many() -> Response {
 }
 
 /// Returns the answer to a failed login. Other errors than refusals may describe the cluster, so only the managers' log has them.
-fn failure(status: &Status) -> Response {
+fn failure(status: &Status, advice: &str) -> Response {
     match status.code() {
         Code::Unauthenticated | Code::FailedPrecondition => {
-            refuse(StatusCode::FORBIDDEN, &format!("Cannot log in: {}.", status.message()))
+            refuse(StatusCode::FORBIDDEN, &format!("Cannot log in: {}.{advice}", status.message()))
         }
-        _ => refuse(StatusCode::SERVICE_UNAVAILABLE, "The managers are not responding. Try again later."),
+        _ => refuse(StatusCode::SERVICE_UNAVAILABLE, &format!("The managers are not responding.{advice}")),
     }
 }
 

@@ -5,6 +5,7 @@ mod invite;
 mod local;
 mod logins;
 mod serve;
+mod sso;
 
 use std::os::unix::process::CommandExt;
 
@@ -44,6 +45,9 @@ enum UiCommand {
     Logins(logins::ListArgs),
     /// End logins and invitations, with their open tabs and shells
     Revoke(logins::RevokeArgs),
+    /// Manage single sign-on with OpenID Connect
+    #[command(subcommand)]
+    Sso(sso::SsoCommand),
     /// The program of the service that `ui enable` creates
     #[command(hide = true)]
     Serve,
@@ -58,6 +62,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         Some(UiCommand::Invite(args)) => invite::run(args, &connect().await?).await,
         Some(UiCommand::Logins(args)) => logins::list(args, &connect().await?).await,
         Some(UiCommand::Revoke(args)) => logins::revoke(args, &connect().await?).await,
+        Some(UiCommand::Sso(command)) => sso::run(command, &connect().await?).await,
         Some(UiCommand::Serve) => serve::run().await,
     }
 }

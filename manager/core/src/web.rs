@@ -3,11 +3,12 @@
 //! Reads:   services, the cluster.
 //! Writes:  the logins of the cluster.
 //! Never:   sees the secret of a token; gives a login other rights than an admin has chosen.
-//! Start:   [`login::invite`], [`login::authenticate`].
+//! Start:   [`login::invite`], [`login::authenticate`], [`sso::log_in`].
 //!
 //! In other crates: `types/src/web.rs`, `manager/server/src/web.rs`.
 
 pub mod login;
+pub mod sso;
 #[cfg(test)]
 mod tests;
 

@@ -255,7 +255,7 @@ impl Manager {
         let raft = v1::raft_server::RaftServer::new(RaftApi::new(shared.clone()))
             .max_decoding_message_size(64 << 20);
         let routes = Routes::new(control).add_service(dispatcher).add_service(ca).add_service(raft);
-        let web_login = v1::web_login_server::WebLoginServer::new(WebLoginApi(shared.clone()))
+        let web_login = v1::web_login_server::WebLoginServer::new(WebLoginApi::new(shared.clone()))
             .max_decoding_message_size(MAX_CA_MESSAGE_BYTES);
         let web_admin = v1::web_admin_server::WebAdminServer::new(WebAdminApi(shared.clone()));
         let routes = routes.add_service(web_login).add_service(web_admin);

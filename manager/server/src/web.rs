@@ -1,9 +1,10 @@
 //! Web: the calls for logins to the web interface.
 //!
-//! Files in reading order: `admin.rs`, `login.rs`. In other crates: `types/src/web.rs`, `manager/core/src/web.rs`.
+//! Files in reading order: `admin.rs`, `login.rs`, `sso.rs`. In other crates: `types/src/web.rs`, `manager/core/src/web.rs`.
 
 pub(crate) mod admin;
 pub(crate) mod login;
+mod sso;
 
 use swarm_identity::login_token;
 use swarm_types::web::Proof;

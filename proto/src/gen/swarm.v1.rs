@@ -2589,6 +2589,39 @@ pub struct WebAccess {
         ::prost::alloc::string::String,
         BrowserLogin,
     >,
+    /// Absent: there is no single sign-on.
+    #[prost(message, optional, tag = "2")]
+    pub provider: ::core::option::Option<SsoProvider>,
+    /// Users who may not use single sign-on, each with their subject if that was known.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub blocked: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// An OpenID Connect provider.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SsoProvider {
+    /// Begins with <https://.>
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Never in responses. Empty for a public client.
+    #[prost(string, tag = "3")]
+    pub client_secret: ::prost::alloc::string::String,
+    /// Authorities that are trusted beside those of the system.
+    #[prost(string, tag = "4")]
+    pub roots_pem: ::prost::alloc::string::String,
+    /// Requested beside openid, email and profile.
+    #[prost(string, repeated, tag = "5")]
+    pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Default: groups.
+    #[prost(string, tag = "6")]
+    pub groups_claim: ::prost::alloc::string::String,
+    /// Such as `group=ops,role=operator,stack=shop`. The first one that matches a user decides.
+    #[prost(string, repeated, tag = "7")]
+    pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An invitation to the web interface, or the login of one browser.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2611,6 +2644,9 @@ pub struct BrowserLogin {
     /// IP address of the browser when it logged in.
     #[prost(string, tag = "7")]
     pub address: ::prost::alloc::string::String,
+    /// For SSO: the ID of the user at the provider.
+    #[prost(string, tag = "8")]
+    pub subject: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `BrowserLogin`.
 pub mod browser_login {
@@ -2631,6 +2667,8 @@ pub mod browser_login {
         Invitation = 0,
         /// A browser that has accepted an invitation.
         Invited = 1,
+        /// A browser whose user the provider has identified.
+        Sso = 2,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -2641,6 +2679,7 @@ pub mod browser_login {
             match self {
                 Self::Invitation => "INVITATION",
                 Self::Invited => "INVITED",
+                Self::Sso => "SSO",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2648,6 +2687,7 @@ pub mod browser_login {
             match value {
                 "INVITATION" => Some(Self::Invitation),
                 "INVITED" => Some(Self::Invited),
+                "SSO" => Some(Self::Sso),
                 _ => None,
             }
         }
@@ -26000,6 +26040,63 @@ pub struct RevokeLoginsResponse {
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSsoRequest {
+    /// Absent: removes it. Empty fields keep their values, unless the issuer changes.
+    #[prost(message, optional, tag = "1")]
+    pub provider: ::core::option::Option<SsoProvider>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSsoResponse {
+    #[prost(uint64, tag = "1")]
+    pub ended_logins: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSsoRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSsoResponse {
+    #[prost(message, optional, tag = "1")]
+    pub provider: ::core::option::Option<SsoProvider>,
+    /// Empty while the web interface is disabled.
+    #[prost(string, tag = "2")]
+    pub redirect_uri: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub blocked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnblockUserRequest {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnblockUserResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginSsoRequest {
+    /// Random, at least 32 bytes, and known only to the browser.
+    #[prost(string, tag = "1")]
+    pub secret: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginSsoResponse {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishSsoRequest {
+    /// As in BeginSsoRequest.
+    #[prost(string, tag = "1")]
+    pub secret: ::prost::alloc::string::String,
+    /// The parameters of the provider's redirect.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub error: ::prost::alloc::string::String,
+    /// IP address of the browser.
+    #[prost(string, tag = "5")]
+    pub address: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetWebServerRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -26007,6 +26104,8 @@ pub struct GetWebServerResponse {
     /// Changes when the daemon's program is replaced.
     #[prost(string, tag = "1")]
     pub program: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub has_sso: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcceptInvitationRequest {
@@ -26185,7 +26284,8 @@ pub mod web_admin_client {
                 .insert(GrpcMethod::new("swarm.v1.WebAdmin", "ListLogins"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends a login, or all logins and invitations of a user. Their open calls end within seconds.
+        /// Ends a login, or all logins and invitations of a user. Their open calls end within seconds. A user of single sign-on is
+        /// also blocked.
         pub async fn revoke_logins(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeLoginsRequest>,
@@ -26208,6 +26308,70 @@ pub mod web_admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("swarm.v1.WebAdmin", "RevokeLogins"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets or removes the provider for single sign-on, after fetching its configuration. Its logins end, unless only the secret or
+        /// the authorities change.
+        pub async fn set_sso(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetSsoRequest>,
+        ) -> std::result::Result<tonic::Response<super::SetSsoResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.WebAdmin/SetSso");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.WebAdmin", "SetSso"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the provider, without its secret.
+        pub async fn get_sso(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSsoRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetSsoResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.WebAdmin/GetSso");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.WebAdmin", "GetSso"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets a revoked user of single sign-on log in again.
+        pub async fn unblock_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnblockUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnblockUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.WebAdmin/UnblockUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.WebAdmin", "UnblockUser"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -26238,12 +26402,32 @@ pub mod web_admin_server {
             tonic::Response<super::ListLoginsResponse>,
             tonic::Status,
         >;
-        /// Ends a login, or all logins and invitations of a user. Their open calls end within seconds.
+        /// Ends a login, or all logins and invitations of a user. Their open calls end within seconds. A user of single sign-on is
+        /// also blocked.
         async fn revoke_logins(
             &self,
             request: tonic::Request<super::RevokeLoginsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RevokeLoginsResponse>,
+            tonic::Status,
+        >;
+        /// Sets or removes the provider for single sign-on, after fetching its configuration. Its logins end, unless only the secret or
+        /// the authorities change.
+        async fn set_sso(
+            &self,
+            request: tonic::Request<super::SetSsoRequest>,
+        ) -> std::result::Result<tonic::Response<super::SetSsoResponse>, tonic::Status>;
+        /// Returns the provider, without its secret.
+        async fn get_sso(
+            &self,
+            request: tonic::Request<super::GetSsoRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetSsoResponse>, tonic::Status>;
+        /// Lets a revoked user of single sign-on log in again.
+        async fn unblock_user(
+            &self,
+            request: tonic::Request<super::UnblockUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnblockUserResponse>,
             tonic::Status,
         >;
     }
@@ -26457,6 +26641,137 @@ pub mod web_admin_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.WebAdmin/SetSso" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetSsoSvc<T: WebAdmin>(pub Arc<T>);
+                    impl<T: WebAdmin> tonic::server::UnaryService<super::SetSsoRequest>
+                    for SetSsoSvc<T> {
+                        type Response = super::SetSsoResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetSsoRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WebAdmin>::set_sso(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetSsoSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.WebAdmin/GetSso" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSsoSvc<T: WebAdmin>(pub Arc<T>);
+                    impl<T: WebAdmin> tonic::server::UnaryService<super::GetSsoRequest>
+                    for GetSsoSvc<T> {
+                        type Response = super::GetSsoResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSsoRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WebAdmin>::get_sso(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSsoSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.WebAdmin/UnblockUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct UnblockUserSvc<T: WebAdmin>(pub Arc<T>);
+                    impl<
+                        T: WebAdmin,
+                    > tonic::server::UnaryService<super::UnblockUserRequest>
+                    for UnblockUserSvc<T> {
+                        type Response = super::UnblockUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnblockUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WebAdmin>::unblock_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnblockUserSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -26637,6 +26952,53 @@ pub mod web_login_client {
                 .insert(GrpcMethod::new("swarm.v1.WebLogin", "AcceptInvitation"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the URL at which a browser logs in to the provider.
+        pub async fn begin_sso(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BeginSsoRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginSsoResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.WebLogin/BeginSso",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.WebLogin", "BeginSso"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Exchanges the provider's code, and creates a login if a rule matches its user.
+        pub async fn finish_sso(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinishSsoRequest>,
+        ) -> std::result::Result<tonic::Response<super::NewLogin>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.WebLogin/FinishSso",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.WebLogin", "FinishSso"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Checks the token of a login, and issues a certificate with its rights. Needs no leader for a valid token.
         pub async fn authenticate(
             &mut self,
@@ -26708,6 +27070,19 @@ pub mod web_login_server {
         async fn accept_invitation(
             &self,
             request: tonic::Request<super::AcceptInvitationRequest>,
+        ) -> std::result::Result<tonic::Response<super::NewLogin>, tonic::Status>;
+        /// Returns the URL at which a browser logs in to the provider.
+        async fn begin_sso(
+            &self,
+            request: tonic::Request<super::BeginSsoRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginSsoResponse>,
+            tonic::Status,
+        >;
+        /// Exchanges the provider's code, and creates a login if a rule matches its user.
+        async fn finish_sso(
+            &self,
+            request: tonic::Request<super::FinishSsoRequest>,
         ) -> std::result::Result<tonic::Response<super::NewLogin>, tonic::Status>;
         /// Checks the token of a login, and issues a certificate with its rights. Needs no leader for a valid token.
         async fn authenticate(
@@ -26876,6 +27251,94 @@ pub mod web_login_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AcceptInvitationSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.WebLogin/BeginSso" => {
+                    #[allow(non_camel_case_types)]
+                    struct BeginSsoSvc<T: WebLogin>(pub Arc<T>);
+                    impl<T: WebLogin> tonic::server::UnaryService<super::BeginSsoRequest>
+                    for BeginSsoSvc<T> {
+                        type Response = super::BeginSsoResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BeginSsoRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WebLogin>::begin_sso(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BeginSsoSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.WebLogin/FinishSso" => {
+                    #[allow(non_camel_case_types)]
+                    struct FinishSsoSvc<T: WebLogin>(pub Arc<T>);
+                    impl<
+                        T: WebLogin,
+                    > tonic::server::UnaryService<super::FinishSsoRequest>
+                    for FinishSsoSvc<T> {
+                        type Response = super::NewLogin;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinishSsoRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WebLogin>::finish_sso(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FinishSsoSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -27,7 +27,7 @@ fn three_managers_die_and_come_back() {
 }
 
 /// Warnings of managers while others are away, or after a suspended leader was replaced.
-const TROUBLE: &[&str] =
+pub(crate) const TROUBLE: &[&str] =
     &["node maintenance failed, will retry", "node is down", "outcome of a write is unknown"];
 
 fn leader_is_replaced(h: &Hosts) {

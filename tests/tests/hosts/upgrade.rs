@@ -219,14 +219,14 @@ fn install(from: &Path, to: &Path) {
     }
 }
 
-fn stop(h: &Hosts, host: &str) {
+pub(crate) fn stop(h: &Hosts, host: &str) {
     let pid = h.cluster.daemon_pid(host).unwrap();
     kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
     until("the daemon has stopped", || h.cluster.daemon_pid(host).is_none());
 }
 
 /// Restarts the daemon like `systemctl restart`.
-pub(crate) fn restart(h: &Hosts, host: &str) {
+fn restart(h: &Hosts, host: &str) {
     stop(h, host);
     h.cluster.start(host).unwrap();
     let via = if host == "m1" { "m2" } else { "m1" };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use swarm_tests::hosts::{Hosts, run, until};
 
-use crate::upgrade::{COPY, NAMES, restart, write_program};
+use crate::upgrade::{COPY, NAMES, stop, write_program};
 
 #[test]
 fn the_browser_tests_pass() {
@@ -24,7 +24,9 @@ fn the_browser_tests_of_editing_pass() {
 #[test]
 fn the_browser_tests_of_a_team_pass() {
     let mut hosts = Hosts::patient(3, 1);
-    hosts.expect_log(&["node is down"]);
+    // The manager that is killed may be the leader.
+    hosts.expect_log(crate::leader::TROUBLE);
+    hosts.expect_log(&["is not responding"]);
     run_in_browser(hosts, "team.spec");
 }
 
@@ -42,6 +44,7 @@ fn the_interface_at_a_domain_follows_an_upgrade_and_its_sources() {
     let h = Hosts::up_with(1, 0, |settings| settings.programs.swarmd = folder.path().join("swarmd"));
     h.refused("m1", "ui invite alice --role viewer", "not enabled");
     h.ok("m1", "ui enable -d --domain ops.localhost,from=192.0.2.0/24");
+    h.refused("m1", "stack export --no-stack", "no service outside");
     let link = h.ok("m1", "ui invite alice --role viewer");
     let (_, token) = link.trim().split_once('=').unwrap();
     let post = |token: &str| {
@@ -61,12 +64,17 @@ fn the_interface_at_a_domain_follows_an_upgrade_and_its_sources() {
     until("the managers answer the client", answers);
 
     let first = h.until_running("m1", "swarmd-ui", 1).remove(0).id;
-    restart(&h, "m1");
+    let restart = || {
+        stop(&h, "m1");
+        h.cluster.start("m1").unwrap();
+        h.until_node("m1", "m1", "Status", "Ready");
+    };
+    restart();
     until("the same task serves again", answers);
     assert_eq!(h.until_running("m1", "swarmd-ui", 1)[0].id, first);
 
     install();
-    restart(&h, "m1");
+    restart();
     until("another task runs", || h.running("m1", "swarmd-ui").iter().any(|task| task.id != first));
     let pid = h.pid_of("m1", &h.until_running("m1", "swarmd-ui", 1)[0].id);
     let file = |path: &Path| fs::metadata(path).unwrap().ino();

@@ -1,8 +1,12 @@
 // For the tests of the interface at a domain.
 
+import { execFileSync, fork, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { networkInterfaces } from "node:os";
 import { expect, test as base, type Page } from "@playwright/test";
 import { launchOptions } from "../playwright.config";
-import { button, swarmctl } from "./fixtures";
+import { button, swarmctl, variable } from "./fixtures";
 
 export const SITE = "https://ops.example.com";
 export const address = (node: string) => swarmctl(`node inspect ${node} --format {{.Status.Addr}}`).trim();
@@ -78,3 +82,25 @@ export const audited = (user: string, text: string) =>
   swarmctl("events --audit --since 1h")
     .split(/\n(?=\S)/)
     .filter((record) => ["machine=web", `user=${user}`, text].every((part) => record.includes(part)));
+
+/** Starts an identity provider on this test host. Returns it with the flags of `ui sso set` that lead to it. */
+export async function startProvider(): Promise<[ChildProcess, string]> {
+  const own = Object.values(networkInterfaces())
+    .flat()
+    .find((one) => one?.family === "IPv4" && !one.internal);
+  const [host, file] = [own?.address ?? "", `${variable("SWARM_CONFIG_DIR")}/provider`];
+  const request = `req -x509 -newkey rsa:2048 -nodes -subj /CN=provider -keyout ${file}.key -out ${file}.pem`;
+  const extensions = `-addext subjectAltName=IP:${host} -addext basicConstraints=critical,CA:FALSE`;
+  execFileSync("openssl", `${request} ${extensions}`.split(" "), { stdio: "pipe" });
+  writeFileSync(`${file}.secret`, "\ufeffs3cret/+\r\n");
+  const issuer = `https://${host}:9443`;
+  const provider = fork("tests/provider.js", [issuer, `${file}.key`, `${file}.pem`], {
+    execArgv: [],
+    stdio: ["ignore", "ignore", "inherit", "ipc"],
+  });
+  expect((await Promise.race([once(provider, "message"), once(provider, "exit")]))[0]).toBe("listening");
+  return [
+    provider,
+    `--issuer ${issuer} --client-id swarmd --client-secret-file ${file}.secret --ca ${file}.pem`,
+  ];
+}

@@ -1,8 +1,8 @@
-// The interface at a domain, with invited users. The last test takes a manager away.
+// The interface at a domain, with invited users and single sign-on. The last test takes a manager away.
 
 import { expect } from "@playwright/test";
-import { apply, button, create, dev, heading, row, screenshots, swarmctl } from "./fixtures";
-import { accept, audited, invite, isLive, send, SITE, test } from "./team-fixtures";
+import { apply, button, create, dev, heading, row, screenshots, sheet, swarmctl } from "./fixtures";
+import { accept, audited, invite, isLive, send, SITE, startProvider, test } from "./team-fixtures";
 
 test.beforeAll(() => {
   const flags = "--name shop_web --label com.docker.stack.namespace=shop --domain shop.example.com";
@@ -75,9 +75,63 @@ test("an operator of a stack acts under their name until the login is revoked", 
   await expect.poll(sleepers).toBe(0);
 });
 
-test("logins survive the loss of a manager, and end with the interface", async ({ visitor }) => {
+test("a user of single sign-on gets the rights of the first matching rule", async ({ visitor }) => {
+  const [provider, flags] = await startProvider();
+  try {
+    const rules = "--rule group=shop,role=operator,stack=shop --rule email=*@example.com,role=admin";
+    expect(swarmctl(`ui sso set ${flags} ${rules}`)).toContain(`${SITE}/login/callback`);
+    const [page, stranger, link] = [await visitor(), await visitor(), `${SITE}/services?q=shop`];
+    for (const [one, account] of [
+      [stranger, "una"],
+      [page, "sam"],
+    ] as const) {
+      await one.goto(link);
+      await screenshots(one, "sso");
+      await button(one, "Log in with single sign-on").click();
+      await one.getByRole("link", { name: account }).click();
+    }
+    await expect(stranger.locator("body")).toContainText("no rule gives sso:una access");
+    await screenshots(stranger, "refused");
+    await isLive(page);
+    expect(page.url()).toBe(link);
+    await expect(page.locator(".bar .user")).toHaveText("sam@example.com · shop");
+    expect(await send(page, "service scale shop_web=2")).toContain('{"code":0}');
+    expect(await send(page, "service restart blog")).toContain("not found");
+    expect(audited("sam@example.com", "replicas: 1 → 2")).toHaveLength(1);
+    expect(swarmctl("ui logins --format {{.User}}:{{.Kind}}")).toBe("sam@example.com:sso\n");
+    expect(swarmctl("events --audit --since 1h") + swarmctl("ui sso show --format json")).not.toContain(
+      "s3cret",
+    );
+
+    swarmctl("ui revoke sam@example.com");
+    await button(page, "Log in with single sign-on").click();
+    await expect(page.locator("body")).toContainText("an admin has blocked sam@example.com");
+    swarmctl("ui sso unblock sam@example.com");
+    swarmctl("ui sso set --rule group=staff,role=viewer");
+    await page.goto(`${SITE}/login/sso`);
+    await isLive(page);
+    expect(await send(page, "service restart blog")).toContain("needs the operator role");
+    swarmctl("ui sso rm");
+    await expect(page.getByText("Ask an admin for an invitation")).toBeVisible();
+  } finally {
+    provider.kill();
+  }
+});
+
+test("logins survive another CA and the loss of a manager, and end with the interface", async ({
+  visitor,
+}) => {
   const page = await accept(await visitor(), invite("ada --role admin"));
   await page.goto(`${SITE}/services/blog`);
+  await isLive(page);
+  swarmctl("ca --rotate -q");
+  // The open tab gets another certificate.
+  await expect(async () => {
+    await page.keyboard.press("Escape");
+    await button(page, "Restart").click();
+    await expect(sheet(page).locator(".steps")).toContainText("start blog.1", { timeout: 3000 });
+  }).toPass();
+  await page.reload();
   await isLive(page);
   const requests = swarmctl("service logs --http swarmd-ui").trim().split("\n");
   const { task } = JSON.parse(requests.at(-1) ?? "") as { task: string };

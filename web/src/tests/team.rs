@@ -23,6 +23,18 @@ impl Logins for Managers {
         }))
     }
 
+    fn has_sso(&self) -> BoxFuture<'_, Result<bool, Status>> {
+        Box::pin(std::future::ready(Ok(true)))
+    }
+
+    fn begin_sso<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<String, Status>> {
+        Box::pin(std::future::ready(Ok(format!("https://id.example/?state={secret}"))))
+    }
+
+    fn finish_sso(&self, callback: Callback, address: IpAddr) -> BoxFuture<'_, Result<NewLogin, Status>> {
+        self.accept(if callback.state == callback.secret { "valid" } else { "" }, address)
+    }
+
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<User, Status>> {
         let cluster = Arc::new(Managers { ended: self.ended.clone() });
         Box::pin(std::future::ready(match token {
@@ -39,7 +51,7 @@ impl Logins for Managers {
 
 impl Cluster for Managers {
     fn connect(&self) -> Result<Channel, String> {
-        Err("no daemon".into())
+        Ok(Endpoint::from_static("http://127.0.0.1:1").connect_lazy())
     }
 
     fn versions<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Value, String>> {
@@ -202,4 +214,30 @@ async fn commands_are_limited_for_each_user_before_their_input_arrives() {
     let end = tab.next().await.unwrap().unwrap().into_data();
     assert!(String::from_utf8_lossy(&end).contains("too many commands"), "{end:?}");
     assert!(site.server.processes.reserve("bob", true).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_sign_on_returns_to_a_screen_of_this_site() {
+    let mut site = Site::new();
+    let header = |response: &str, start: &str| {
+        let line = response.lines().find_map(|line| line.strip_prefix(start));
+        line.and_then(|line| line.split(';').next()).unwrap_or_default().to_owned()
+    };
+    for (next, expected) in [
+        ("%2Fservices%2Fweb%2Flogs%3Fq%3Da%2520b", "/services/web/logs?q=a%20b"),
+        ("//other.example", "//other.example"),
+        ("https://other.example", "/"),
+        (".other.example", "/"),
+        ("@other.example", "/"),
+        ("/%0d%0aset-cookie:a", "/"),
+        ("/login/sso", "/"),
+    ] {
+        let begun = site.request(&format!("GET /login/sso?next={next}"), "", "").await;
+        let line = format!("GET /login/callback?{}", header(&begun, "location: https://id.example/?"));
+        assert!(site.request(&line, "", "").await.starts_with("HTTP/1.1 403"), "another browser");
+        let finished =
+            site.request(&line, &format!("Cookie: {}\n", header(&begun, "set-cookie: ")), "").await;
+        assert_eq!(header(&finished, "location: "), format!("https://ops.example{expected}"));
+        assert_eq!(header(&finished, "set-cookie: __Host-swarmd="), "from-0.0.0.0");
+    }
 }

@@ -20,7 +20,7 @@ use managers::Managers;
 pub(super) const PORT: u16 = 8443;
 /// Name of the secret with the certificate and key that the proxies expect.
 pub(super) const SECRET: &str = "swarmd-ui-key";
-/// Time between two checks of the manager, and of each tab's login. Neither leaves the node.
+/// Time between two checks of the manager.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Time for which the manager may be silent before its browsers are sent to another one.
 const SILENCE: Duration = Duration::from_secs(5);

@@ -5,13 +5,13 @@
 //! Never:   accepts an invitation twice, or any token while the web interface is disabled.
 //! Start:   [`invite`], [`accept`], [`authenticate`].
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarm_types::id::NodeId;
+use swarm_types::meta::STACK_LABEL;
 use swarm_types::rights::Rights;
 use swarm_types::time::Timestamp;
-use swarm_types::web::{INVITED_LIFETIME, Login, LoginKind, Proof, WebAccess, login_id};
+use swarm_types::web::{INVITED_LIFETIME, Login, LoginKind, Proof, WebAccess, login_id, sso};
 
 use crate::control::{Denied, cluster};
 use crate::store::{Draft, View};
@@ -72,12 +72,17 @@ pub fn invite(
     }
     let now = draft.now();
     let others = all(draft, now).filter(|(_, login)| login.user == user.as_str() && login.rights != *rights);
-    let warnings = Vec::from_iter(others.map(|(id, login)| {
+    let mut warnings = Vec::from_iter(others.map(|(id, login)| {
         format!(
             "{user} also keeps the permissions `{}`: end them with `swarmctl ui revoke {id}`",
             login.rights
         )
     }));
+    let exists = |stack: &String| {
+        draft.services().any(|one| one.spec.annotations.labels.get(STACK_LABEL) == Some(stack))
+    };
+    let unknown = rights.stacks().iter().filter(|stack| !exists(stack));
+    warnings.extend(unknown.map(|stack| format!("stack {stack} has no services yet")));
     let login = Login {
         user: user.to_string(),
         rights: rights.clone(),
@@ -121,26 +126,43 @@ pub fn log_out(draft: &mut Draft, proof: &Proof) -> Result<(), Denied> {
     })
 }
 
-/// Ends the login with this ID, or all logins and invitations of the user with this name. Returns their IDs, and warnings.
+/// Ends the login with this ID, or all logins and invitations of the user with this name. A user of single sign-on is blocked,
+/// because they could log in again. Returns the IDs, and warnings.
 ///
 /// # Errors
-/// Fails if there is none.
+/// Fails if that changes nothing, or too many users are blocked.
 pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<String>), Denied> {
-    let is_meant = |id: &String, login: &Login| id == reference || login.user.eq_ignore_ascii_case(reference);
-    let ended: Vec<(String, Login)> =
-        change(draft, |web| Ok(web.logins.extract_if(.., |id, login| is_meant(id, login)).collect()))?;
-    if ended.is_empty() {
-        return Err(Denied::not_found("login or user", reference));
-    }
-    let certificates = draft.cluster().into_iter().flat_map(|cluster| cluster.admin_certificates.values());
-    let holders: BTreeSet<&NodeId> = certificates
-        .filter(|one| one.name.as_str().eq_ignore_ascii_case(reference) && one.validity.expires > draft.now())
-        .map(|one| &one.name)
-        .collect();
-    let warnings = holders.into_iter().map(|name| {
-        format!("{name} still has a certificate for swarmctl: revoke it with `swarmctl admin-cert --revoke {name}`")
-    });
-    Ok((ended.into_iter().map(|(id, _)| id).collect(), warnings.collect()))
+    let name = reference.to_ascii_lowercase();
+    let ids = change(draft, |web| {
+        let ended: Vec<_> =
+            web.logins.extract_if(.., |id, login| *id == name || login.user == name).collect();
+        if sso::is_name(&name) && web.provider.is_some() {
+            let subject = web.blocked.entry(name.clone()).or_default();
+            ended
+                .iter()
+                .filter_map(|(_, login)| login.kind.subject())
+                .for_each(|own| own.clone_into(subject));
+        } else if ended.is_empty() {
+            return Err(Denied::not_found("login or user", reference));
+        }
+        if web.blocked.len() > MOST {
+            let why =
+                format!("{MOST} users are already blocked: remove some at the provider, and unblock them");
+            return Err(Denied::Precondition(why));
+        }
+        Ok(Vec::from_iter(ended.into_iter().map(|(id, _)| id)))
+    })?;
+    let mut certificates =
+        draft.cluster().into_iter().flat_map(|cluster| cluster.admin_certificates.values());
+    let warning = if sso::is_name(&name) {
+        let known = if ids.is_empty() { "had no login, and " } else { "" };
+        Some(format!("{name} {known}is blocked until `swarmctl ui sso unblock {name}`"))
+    } else {
+        certificates.any(|one| one.name.as_str() == name && one.validity.expires > draft.now()).then(|| {
+            format!("{name} still has a certificate for swarmctl: revoke it with `swarmctl admin-cert --revoke {name}`")
+        })
+    };
+    Ok((ids, warning.into_iter().collect()))
 }
 
 /// Changes the logins, after dropping those that have expired.

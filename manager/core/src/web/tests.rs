@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::id::ServiceId;
+use swarm_types::network::Network;
 use swarm_types::node::Availability;
 use swarm_types::rights::Rights;
 use swarm_types::service::{Mode, ServiceSpec};
@@ -20,7 +21,7 @@ use crate::testbed::Testbed;
 fn interface() -> ServiceSpec {
     let spec = testing::service(SERVICE).with(|spec, task| {
         (spec.mode, spec.domains) = (Mode::Global, vec!["ops.example".parse().unwrap()]);
-        task.container.image = IMAGE.into();
+        task.container.image = format!("{IMAGE}@sha256:{}", "0".repeat(64));
         task.placement.constraints = vec![Constraint::parse("node.role==manager").unwrap()];
     });
     spec.build()
@@ -28,7 +29,9 @@ fn interface() -> ServiceSpec {
 
 pub(super) fn enabled() -> Draft {
     let mut world = Testbed::new(&[]);
-    world.change(|draft| drop(draft.put_cluster(Cluster { id: "c".into(), ..Cluster::default() })));
+    world.change(|draft| {
+        draft.put_cluster(Cluster { id: "c".into(), ..Cluster::default() });
+    });
     world.service(interface());
     Draft::new(world.view(), world.now)
 }
@@ -116,7 +119,7 @@ fn a_login_ends_with_its_time_its_logout_or_the_interface() {
 }
 
 #[test]
-fn an_invitation_with_other_rights_names_those_that_stay() {
+fn an_invitation_warns_of_other_rights_and_unknown_stacks() {
     let mut draft = enabled();
     login::invite(&mut draft, &proof(1, "link"), "alice".into(), &Rights::default(), INVITATION_LIFETIME)
         .unwrap();
@@ -125,6 +128,10 @@ fn an_invitation_with_other_rights_names_those_that_stay() {
         ["alice also keeps the permissions `admin`: end them with `swarmctl ui revoke 0000000000000001`"]
     );
     assert!(invite(&mut draft, 3, "root").is_err());
+    let typo = "viewer,stack=shpo".parse().unwrap();
+    let (_, warnings) =
+        login::invite(&mut draft, &proof(4, "link"), "bob".into(), &typo, INVITATION_LIFETIME).unwrap();
+    assert_eq!(warnings, ["stack shpo has no services yet"]);
 }
 
 #[test]
@@ -161,6 +168,11 @@ fn no_other_service_gets_a_path_of_the_name() {
     assert!(admit(&Draft::new(world.view(), world.now), &interface()).is_err(), "the other one was first");
 
     let mut world = Testbed::new(&[]);
+    let mut ingress = Network { id: "ingress".into(), ..Network::default() };
+    ingress.spec.ingress = true;
+    world.change(|draft| {
+        draft.put_network(ingress);
+    });
     world.service(interface());
     for (rule, count) in [("Host(`ops.example`) && PathPrefix(`/x`)", 0), ("Host(`shop.example`)", 1)] {
         let labelled = testing::service("site").with(|spec, _| {

@@ -38,6 +38,8 @@ const LEADERS: &[&str] = &[
     "/swarm.v1.Raft/JoinGroup",
     "/swarm.v1.WebAdmin/",
     "/swarm.v1.WebLogin/AcceptInvitation",
+    "/swarm.v1.WebLogin/BeginSso",
+    "/swarm.v1.WebLogin/FinishSso",
     "/swarm.v1.WebLogin/LogOut",
 ];
 

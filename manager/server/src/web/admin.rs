@@ -1,14 +1,17 @@
-//! The service `WebAdmin`: invites users, and lists and revokes their logins.
+//! The service `WebAdmin`: invites users, lists and revokes their logins, and sets up single sign-on.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_manager_core::web::{self, login};
+use swarm_manager_core::web::{self, login, sso};
+use swarm_manager_sso::Discovered;
 use swarm_proto::v1;
 use swarm_types::rights::Rights;
 use swarm_types::web::INVITATION_LIFETIME;
+use swarm_types::web::sso::Provider;
 use tonic::{Request, Response, Status};
 
+use crate::call::status::{denied, malformed};
 use crate::control_api::admin_name;
 use crate::shared::Shared;
 
@@ -56,5 +59,47 @@ impl v1::web_admin_server::WebAdmin for WebAdminApi {
         let reference = request.get_ref().reference.trim();
         let (ids, warnings) = self.0.write(|draft, _| login::revoke(draft, reference)).await?;
         Ok(Response::new(v1::RevokeLoginsResponse { ids, warnings }))
+    }
+
+    async fn set_sso(
+        &self,
+        request: Request<v1::SetSsoRequest>,
+    ) -> Result<Response<v1::SetSsoResponse>, Status> {
+        let given = request.into_inner().provider.map(Provider::try_from).transpose().map_err(malformed)?;
+        if let Some(given) = &given {
+            self.0.barrier().await?;
+            let merged = sso::merge(&self.0.state.view(), given).map_err(|e| denied(&e))?;
+            Discovered::fetch(&merged).await.map_err(|e| {
+                Status::failed_precondition(format!("{e}. Check --issuer, and for a private CA, use --ca"))
+            })?;
+        }
+        let ended = self.0.write(|draft, _| {
+            let merged = given.as_ref().map(|given| sso::merge(draft, given)).transpose()?;
+            sso::set(draft, merged.as_ref())
+        });
+        Ok(Response::new(v1::SetSsoResponse { ended_logins: ended.await? as u64 }))
+    }
+
+    async fn get_sso(&self, _: Request<v1::GetSsoRequest>) -> Result<Response<v1::GetSsoResponse>, Status> {
+        self.0.barrier().await?;
+        let view = self.0.state.view();
+        let public = |one: &Provider| v1::SsoProvider {
+            client_secret: String::new(),
+            groups_claim: one.groups_claim().to_owned(),
+            ..one.into()
+        };
+        Ok(Response::new(v1::GetSsoResponse {
+            provider: sso::provider(&view).map(public),
+            redirect_uri: sso::redirect_uri(&view).unwrap_or_default(),
+            blocked: view.cluster().iter().flat_map(|cluster| cluster.web.blocked.keys().cloned()).collect(),
+        }))
+    }
+
+    async fn unblock_user(
+        &self,
+        request: Request<v1::UnblockUserRequest>,
+    ) -> Result<Response<v1::UnblockUserResponse>, Status> {
+        self.0.write(|draft, _| sso::unblock(draft, request.get_ref().user.trim())).await?;
+        Ok(Response::new(v1::UnblockUserResponse {}))
     }
 }

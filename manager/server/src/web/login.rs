@@ -8,16 +8,26 @@ use swarm_identity::ca::Grant;
 use swarm_identity::login_token;
 use swarm_identity::role::Role;
 use swarm_manager_core::store::View;
-use swarm_manager_core::web::login;
+use swarm_manager_core::web::{login, sso};
 use swarm_proto::v1;
 use swarm_types::web::{CERTIFICATE_LIFETIME, INVITED_LIFETIME, Proof, certificate_name};
 use tonic::{Code, Request, Response, Status};
 
+use super::sso::SingleSignOn;
 use crate::call::author;
 use crate::certificate::rotation;
 use crate::shared::Shared;
 
-pub(crate) struct WebLoginApi(pub(crate) Arc<Shared>);
+pub(crate) struct WebLoginApi {
+    shared: Arc<Shared>,
+    sso: SingleSignOn,
+}
+
+impl WebLoginApi {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        WebLoginApi { shared, sso: SingleSignOn::default() }
+    }
+}
 
 #[tonic::async_trait]
 impl v1::web_login_server::WebLogin for WebLoginApi {
@@ -25,7 +35,8 @@ impl v1::web_login_server::WebLogin for WebLoginApi {
         &self,
         _: Request<v1::GetWebServerRequest>,
     ) -> Result<Response<v1::GetWebServerResponse>, Status> {
-        Ok(Response::new(v1::GetWebServerResponse { program: swarm_sys::build::own_file() }))
+        let has_sso = sso::provider(&self.shared.state.view()).is_some();
+        Ok(Response::new(v1::GetWebServerResponse { program: swarm_sys::build::own_file(), has_sso }))
     }
 
     async fn accept_invitation(
@@ -33,14 +44,34 @@ impl v1::web_login_server::WebLogin for WebLoginApi {
         request: Request<v1::AcceptInvitationRequest>,
     ) -> Result<Response<v1::NewLogin>, Status> {
         let address = address(&request.get_ref().address);
-        logged(accept(&self.0, &request.get_ref().token, &address).await, &address)
+        logged(accept(&self.shared, &request.get_ref().token, &address).await, &address)
+    }
+
+    async fn begin_sso(
+        &self,
+        request: Request<v1::BeginSsoRequest>,
+    ) -> Result<Response<v1::BeginSsoResponse>, Status> {
+        let url = self.sso.begin(&self.shared, &request.get_ref().secret).await?;
+        Ok(Response::new(v1::BeginSsoResponse { url }))
+    }
+
+    async fn finish_sso(
+        &self,
+        request: Request<v1::FinishSsoRequest>,
+    ) -> Result<Response<v1::NewLogin>, Status> {
+        let address = address(&request.get_ref().address);
+        let finished = self.sso.finish(&self.shared, request.get_ref(), &address).await;
+        logged(
+            finished.map(|(user, token)| (user, new_login(token, swarm_types::web::sso::LIFETIME))),
+            &address,
+        )
     }
 
     async fn authenticate(
         &self,
         request: Request<v1::AuthenticateRequest>,
     ) -> Result<Response<v1::AuthenticateResponse>, Status> {
-        let (shared, request) = (&self.0, request.into_inner());
+        let (shared, request) = (&self.shared, request.into_inner());
         let proof = login_token::parse(&request.token).ok_or_else(ended)?;
         if login::authenticate(&shared.state.view(), &proof, shared.now()).is_none() {
             // The login may have been committed a moment ago.
@@ -53,7 +84,7 @@ impl v1::web_login_server::WebLogin for WebLoginApi {
         &self,
         request: Request<v1::LogOutRequest>,
     ) -> Result<Response<v1::LogOutResponse>, Status> {
-        let shared = &self.0;
+        let shared = &self.shared;
         let proof = login_token::parse(&request.get_ref().token).ok_or_else(ended)?;
         shared.barrier().await?;
         let view = shared.state.view();

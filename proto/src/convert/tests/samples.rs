@@ -564,7 +564,18 @@ pub(super) fn web_access() -> swarm_types::web::WebAccess {
         expires: Timestamp(4),
         address: "192.0.2.9".into(),
     };
+    let kinds = [LoginKind::Invitation, LoginKind::Invited, LoginKind::Sso { subject: "17".into() }];
     WebAccess {
-        logins: [("1".into(), login(LoginKind::Invitation)), ("2".into(), login(LoginKind::Invited))].into(),
+        logins: kinds.map(|kind| (kind.as_str().to_owned(), login(kind))).into(),
+        provider: Some(swarm_types::web::sso::Provider {
+            issuer: "https://id.example".into(),
+            client_id: "i".into(),
+            client_secret: "s".into(),
+            roots_pem: "r".into(),
+            scopes: vec!["o".into()],
+            groups_claim: "g".into(),
+            rules: vec!["group=ops,role=viewer".parse().unwrap()],
+        }),
+        blocked: [("mal@example.com".into(), "18".into())].into(),
     }
 }

@@ -1,6 +1,7 @@
 // What a browser without a login sees, and the acceptance of an invitation.
 
 import { useSignal } from "@preact/signals";
+import { useEffect } from "preact/hooks";
 import { Command } from "../components/command";
 import { invitation, isTeam } from "../connection/socket";
 
@@ -23,11 +24,34 @@ function LocalLogin() {
 }
 
 function TeamLogin() {
+  const hasSso = useSignal<boolean | undefined>(undefined);
+  useEffect(() => {
+    void fetch("/login/methods")
+      .then((response) => response.json() as Promise<{ hasSso: boolean }>)
+      .catch(() => ({ hasSso: false }))
+      .then((methods) => (hasSso.value = methods.hasSso));
+  }, [hasSso]);
+  const begin = () =>
+    location.assign(`/login/sso?next=${encodeURIComponent(location.pathname + location.search)}`);
   return (
     <main class="login">
       <h1>Log in to {location.hostname}</h1>
-      <p>Ask an admin for an invitation, and open its link in this browser. This command creates one:</p>
-      <Command text="swarmctl ui invite NAME --role viewer" />
+      {hasSso.value === true && (
+        <>
+          <p>
+            <button class="primary" onClick={begin}>
+              Log in with single sign-on
+            </button>
+          </p>
+          <p>If you have an invitation, open its link in this browser.</p>
+        </>
+      )}
+      {hasSso.value === false && (
+        <>
+          <p>Ask an admin for an invitation, and open its link in this browser. This command creates one:</p>
+          <Command text="swarmctl ui invite NAME --role viewer" />
+        </>
+      )}
     </main>
   );
 }
@@ -73,7 +97,7 @@ function Invitation({ token }: { token: string }) {
 
 export function LogOut() {
   const logOut = async () => {
-    if (!confirm("Log out? You may need a new invitation to log in again.")) return;
+    if (!confirm("Log out? If you were invited, you will need a new invitation.")) return;
     const error = await post("/login/end");
     if (error) alert(error);
   };

@@ -10,13 +10,12 @@ use swarm_identity::csr::NodeKey;
 use swarm_proto::v1::web_login_client::WebLoginClient;
 use swarm_proto::v1::{self, AuthenticateRequest};
 use swarm_types::web::{API_SOCKET, LOGIN_SOCKET, SOCKETS};
-use swarm_web::{Cluster, Logins, NewLogin, User};
+use swarm_web::{Callback, Cluster, Logins, NewLogin, User};
 use tempfile::TempDir;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::PERIOD;
 use crate::client::{Client, RELAY};
 use crate::command::service::history;
 use crate::endpoint::{Context, Contexts, Target};
@@ -25,6 +24,8 @@ use crate::own_certificate;
 
 /// Age at which a tab gets another certificate for new calls, so that each shell or command has most of a lifetime.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);
+/// Time between two checks of a tab's login. They only close the tab: the manager ends its calls by itself.
+const PERIOD: Duration = Duration::from_secs(3);
 const CONTEXT: &str = "login";
 
 /// The socket for logins.
@@ -66,6 +67,23 @@ impl Logins for Managers {
         let request =
             v1::AcceptInvitationRequest { token: invitation.to_owned(), address: address.to_string() };
         Box::pin(async { self.api().accept_invitation(request).await.map(new_login) })
+    }
+
+    fn has_sso(&self) -> BoxFuture<'_, Result<bool, Status>> {
+        Box::pin(async {
+            Ok(self.api().get_web_server(v1::GetWebServerRequest {}).await?.into_inner().has_sso)
+        })
+    }
+
+    fn begin_sso<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<String, Status>> {
+        let request = v1::BeginSsoRequest { secret: secret.to_owned() };
+        Box::pin(async { Ok(self.api().begin_sso(request).await?.into_inner().url) })
+    }
+
+    fn finish_sso(&self, callback: Callback, address: IpAddr) -> BoxFuture<'_, Result<NewLogin, Status>> {
+        let Callback { secret, state, code, error } = callback;
+        let request = v1::FinishSsoRequest { secret, state, code, error, address: address.to_string() };
+        Box::pin(async { self.api().finish_sso(request).await.map(new_login) })
     }
 
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<User, Status>> {

@@ -100,6 +100,18 @@ pub(super) fn cluster(cluster: &Cluster, view: &View, is_by_user: bool) -> Field
         fields.show("authority.mail", &account.mail);
         fields.hide("authority.dns-hook", &account.dns_hook);
     }
+    if let Some(provider) = &cluster.web.provider {
+        fields.show("ui.sso.issuer", &provider.issuer);
+        fields.show("ui.sso.client-id", &provider.client_id);
+        fields.hide("ui.sso.client-secret", &provider.client_secret);
+        fields.hide("ui.sso.ca", &provider.roots_pem);
+        fields.list("ui.sso.scopes", provider.scopes.iter());
+        fields.show("ui.sso.groups-claim", &provider.groups_claim);
+        for (number, rule) in (1..).zip(&provider.rules) {
+            fields.show(format!("ui.sso.rule.{number}"), rule);
+        }
+    }
+    fields.list("ui.sso.blocked", cluster.web.blocked.keys());
     fields.list("addresses", cluster.addresses.keys());
     for (addr, address) in &cluster.addresses {
         fields.list(&format!("addresses.{addr}.constraints"), address.spec.constraints.iter());
