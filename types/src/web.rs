@@ -114,7 +114,7 @@ pub struct Proof {
 
 /// Returns the name in the certificates of the login with this ID. They count only while that login does.
 pub fn certificate_name(id: &str) -> NodeId {
-    NodeId::new(&format!("{NAME_PREFIX}{id}"))
+    NodeId::new(format!("{NAME_PREFIX}{id}"))
 }
 
 /// Reverses [`certificate_name`].
