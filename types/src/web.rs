@@ -45,6 +45,8 @@ const NAME_PREFIX: &str = "login-";
 pub struct WebAccess {
     /// Invitations and logins by ID. Expired ones are dropped with the next change.
     pub logins: BTreeMap<String, Login>,
+    /// ID and host names of the service for which the logins count. Browsers would send their cookies to the next owner of a name.
+    pub site: String,
     /// Provider for single sign-on.
     pub provider: Option<sso::Provider>,
     /// Users who may not use single sign-on, each with their subject if that was known.

@@ -37,7 +37,7 @@ pub(crate) struct Args {
 enum UiCommand {
     /// Serve the interface from the managers at a domain, or change that domain
     Enable(enable::Args),
-    /// Stop serving the interface at its domain
+    /// Stop serving the interface at its domain, and end all logins
     Disable,
     /// Print a link that logs in one browser of a user
     Invite(invite::Args),

@@ -14,6 +14,7 @@ impl From<&WebAccess> for v1::WebAccess {
             logins: w.logins.iter().map(|(id, login)| (id.clone(), login.into())).collect(),
             provider: w.provider.as_ref().map(Into::into),
             blocked: w.blocked.clone(),
+            site: w.site.clone(),
         }
     }
 }
@@ -26,6 +27,7 @@ impl TryFrom<v1::WebAccess> for WebAccess {
             logins: logins.collect::<Result<_, Malformed>>()?,
             provider: w.provider.map(TryInto::try_into).transpose()?,
             blocked: w.blocked,
+            site: w.site,
         })
     }
 }

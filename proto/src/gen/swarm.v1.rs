@@ -2598,6 +2598,9 @@ pub struct WebAccess {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// ID and host names of the service for which the logins count.
+    #[prost(string, tag = "4")]
+    pub site: ::prost::alloc::string::String,
 }
 /// An OpenID Connect provider.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -52,6 +52,7 @@ fn parse_domain(text: &str) -> Result<Box<Domain>, String> {
 }
 
 pub(super) async fn run(args: Args, client: &Client) -> Outcome {
+    check_admin(client).await?;
     check_managers(client).await?;
     let before = present(client).await?;
     match &before {
@@ -73,9 +74,14 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
     Ok(())
 }
 
-/// Fails unless the user is an admin, and all managers can run the service. It is no stored setting that they would check.
+/// Fails for other users, who may not see the service.
+async fn check_admin(client: &Client) -> Outcome {
+    client.web_admin().get_sso(v1::GetSsoRequest {}).await?;
+    Ok(())
+}
+
+/// Fails unless all managers can run the service. It is no stored setting that they would check.
 async fn check_managers(client: &Client) -> Outcome {
-    client.web_admin().list_logins(v1::ListLoginsRequest {}).await?;
     let nodes = client.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
     let mut managers =
         nodes.into_iter().filter(|entry| entry.manager.is_some()).filter_map(|entry| entry.node?.description);
@@ -115,7 +121,11 @@ async fn change_domain(client: &Client, before: &Service, domain: &Domain) -> Ou
         spec.domains = vec![domain.clone()];
         Ok(())
     };
-    service::change(client, SERVICE, service::Change::Edit(&edit)).await.map(drop)
+    service::change(client, SERVICE, service::Change::Edit(&edit)).await?;
+    if before.spec.domains.iter().any(|old| old.name != domain.name) {
+        output::warnings(&["all logins and invitations have ended with the former name".to_owned()]);
+    }
+    Ok(())
 }
 
 /// Creates the service with a key of its own for the proxies, because the ingress network would carry the cookies in clear.
@@ -176,7 +186,7 @@ async fn apply(client: &Client, changes: Vec<Change>) -> Outcome {
 }
 
 pub(super) async fn disable(client: &Client) -> Outcome {
-    let logins = client.web_admin().list_logins(v1::ListLoginsRequest {}).await?.into_inner().logins;
+    check_admin(client).await?;
     let Some(service) = present(client).await? else {
         output::line("The web interface is not enabled.");
         return Ok(());
@@ -185,12 +195,7 @@ pub(super) async fn disable(client: &Client) -> Outcome {
         vec![Change::RemoveService(v1::RemoveServiceRequest { reference: service.id.to_string() })];
     changes.extend(remove_secret(client).await?);
     apply(client, changes).await?;
-    output::line("The web interface is disabled.");
-    if !logins.is_empty() {
-        output::note(
-            "Logins and invitations work again after `swarmctl ui enable`. To list them, run `swarmctl ui logins`.",
-        );
-    }
+    output::line("The web interface is disabled, and all logins and invitations have ended.");
     Ok(())
 }
 

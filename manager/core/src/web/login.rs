@@ -2,9 +2,10 @@
 //!
 //! Reads:   the cluster, the service of the web interface.
 //! Writes:  the logins of the cluster.
-//! Never:   accepts an invitation twice, or any token while the web interface is disabled.
+//! Never:   accepts an invitation twice, or any token after the web interface was disabled or renamed.
 //! Start:   [`invite`], [`accept`], [`authenticate`].
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swarm_types::id::NodeId;
@@ -21,15 +22,25 @@ pub(super) const MOST: usize = 1000;
 /// Most logins of one user. A further one replaces the oldest.
 pub(super) const MOST_OF_USER: usize = 10;
 
-/// Returns the logins and invitations that have not expired, with their IDs.
+/// Returns the present [`WebAccess::site`]; empty while the web interface is disabled.
+fn site(view: &View) -> String {
+    let Some(service) = super::service(view) else { return String::new() };
+    let names: BTreeSet<&str> = service.spec.domains.iter().map(|domain| domain.name.as_str()).collect();
+    format!("{} {}", service.id, Vec::from_iter(names).join(" "))
+}
+
+fn current(view: &View) -> Option<&BTreeMap<String, Login>> {
+    let web = &view.cluster()?.web;
+    (!web.site.is_empty() && web.site == site(view)).then_some(&web.logins)
+}
+
+/// Returns the logins and invitations that count, with their IDs.
 pub fn all(view: &View, now: Timestamp) -> impl Iterator<Item = (&String, &Login)> {
-    let logins = view.cluster().into_iter().flat_map(|cluster| &cluster.web.logins);
-    logins.filter(move |(_, login)| login.expires > now)
+    current(view).into_iter().flatten().filter(move |(_, login)| login.expires > now)
 }
 
 fn valid<'a>(view: &'a View, id: &str, now: Timestamp) -> Option<&'a Login> {
-    super::service(view)?;
-    view.cluster()?.web.logins.get(id).filter(|login| login.expires > now)
+    current(view)?.get(id).filter(|login| login.expires > now)
 }
 
 /// Returns the login to which a certificate with this name belongs, as long as that counts.
@@ -165,13 +176,15 @@ pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<St
     Ok((ids, warning.into_iter().collect()))
 }
 
-/// Changes the logins, after dropping those that have expired.
+/// Changes the logins, after dropping those that no longer count.
 pub(super) fn change<T>(
     draft: &mut Draft,
     edit: impl FnOnce(&mut WebAccess) -> Result<T, Denied>,
 ) -> Result<T, Denied> {
     let mut cluster = cluster::get(draft)?;
-    cluster.web.logins.retain(|_, login| login.expires > draft.now());
+    let is_current = current(draft).is_some();
+    cluster.web.logins.retain(|_, login| is_current && login.expires > draft.now());
+    cluster.web.site = site(draft);
     let before = cluster.web.clone();
     let result = edit(&mut cluster.web)?;
     if cluster.web != before {

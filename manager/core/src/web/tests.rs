@@ -211,3 +211,25 @@ fn the_interface_runs_on_drained_and_paused_managers() {
     nodes.sort_unstable();
     assert_eq!(nodes, [("m1", true), ("m2", true), ("m3", true)]);
 }
+
+#[test]
+fn no_login_survives_the_release_of_its_name() {
+    for (id, domain, expected) in [
+        ("", "ops.example,from=192.0.2.0/24", true),
+        ("", "new.example", false),
+        ("again", "ops.example", false),
+    ] {
+        let mut draft = enabled();
+        invite(&mut draft, 1, "alice").and_then(|_| accept(&mut draft, 1)).unwrap();
+        let mut service = super::service(&draft).unwrap().as_ref().clone();
+        if !id.is_empty() {
+            disable(&mut draft);
+            service.id = id.into();
+        }
+        service.spec.domains = vec![domain.parse().unwrap()];
+        draft.put_service(service);
+        assert_eq!(is_logged_in(&draft, 1), expected, "{id} {domain}");
+        invite(&mut draft, 2, "bob").unwrap();
+        assert_eq!(is_logged_in(&draft, 1), expected, "{id} {domain}, after the next change");
+    }
+}

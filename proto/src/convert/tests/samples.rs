@@ -576,6 +576,7 @@ pub(super) fn web_access() -> swarm_types::web::WebAccess {
             groups_claim: "g".into(),
             rules: vec!["group=ops,role=viewer".parse().unwrap()],
         }),
+        site: "s ops.example".into(),
         blocked: [("mal@example.com".into(), "18".into())].into(),
     }
 }
