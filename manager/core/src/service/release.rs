@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
+use swarm_types::node::Node;
 use swarm_types::service::release::Release;
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::{Task, TaskSpec};
@@ -64,7 +65,10 @@ pub(crate) fn template(
                     && !service.is_scheduled()
                     && Slot::read(view, &service.id, key).newest().is_some_and(|last| last.spec == **spec)
             };
-            view.node(&key.node).is_none_or(|node| fits_forever(spec, node))
+            // A drained node may take only the present template. The task would be stopped and created without end.
+            let takes =
+                |node: &Node| node.takes(&spec.container) || !node.takes(&service.spec.task.container);
+            view.node(&key.node).is_none_or(|node| fits_forever(spec, node) && takes(node))
                 && (is_blocked() || is_unreached())
         }),
     };

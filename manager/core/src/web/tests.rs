@@ -1,5 +1,6 @@
 //! Tests of logins, and of the service's name and placement.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
@@ -9,6 +10,7 @@ use swarm_types::node::Availability;
 use swarm_types::rights::Rights;
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::placement::Constraint;
+use swarm_types::task::policy::UpdateOrder;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 use swarm_types::web::{IMAGE, INVITATION_LIFETIME, INVITED_LIFETIME, Proof, SERVICE, certificate_name};
@@ -231,5 +233,33 @@ fn no_login_survives_the_release_of_its_name() {
         assert_eq!(is_logged_in(&draft, 1), expected, "{id} {domain}");
         invite(&mut draft, 2, "bob").unwrap();
         assert_eq!(is_logged_in(&draft, 1), expected, "{id} {domain}, after the next change");
+    }
+}
+
+/// An earlier or later template without the exemption must not be started on a drained manager.
+#[test]
+fn a_change_of_the_image_comes_to_rest_on_a_drained_manager() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let mut world = Testbed::new(&[]);
+        ["m1", "m2"].iter().for_each(|name| world.node(testing::manager(name)));
+        let deploy = |world: &mut Testbed, image: &str| {
+            let mut spec = interface();
+            (spec.update.order, Arc::make_mut(&mut spec.task).container.image) = (order, image.into());
+            world.service(spec);
+            world.settle(Duration::from_secs(60));
+        };
+        deploy(&mut world, "other:1");
+        world.edit_node("m2", |node| node.spec.availability = Availability::Drain);
+        world.settle_now();
+        for image in [IMAGE, "other:2", IMAGE] {
+            deploy(&mut world, image);
+            let view = world.view();
+            let wanted = view.tasks().filter(|task| task.is_wanted() && task.node.as_str() == "m2");
+            assert_eq!(
+                Vec::from_iter(wanted.map(|task| &task.spec.container.image)),
+                [IMAGE],
+                "{order:?} {image}"
+            );
+        }
     }
 }

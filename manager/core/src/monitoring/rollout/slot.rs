@@ -77,7 +77,9 @@ pub(super) fn states(view: &View, service: &Service, since: Since, is_updating: 
             tasks.iter().copied().partition(|task| is_current(task));
         let old = old.into_iter().find(|task| is_active(task));
         match old.filter(|old| old.slot == 0 && !is_updating && !current.iter().any(|task| is_active(task))) {
-            Some(old) if view.node(&old.node).is_some_and(|node| !node.takes(&old.spec.container)) => {
+            Some(old)
+                if view.node(&old.node).is_some_and(|node| !node.takes(&service.spec.task.container)) =>
+            {
                 Some(State::Waits {
                     failure: failure(Cause::NoNode, old, 0, " keeps its old task: its node is paused"),
                     since: Timestamp::ZERO,

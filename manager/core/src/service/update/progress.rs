@@ -11,11 +11,11 @@ use std::time::Duration;
 use swarm_types::id::TaskId;
 use swarm_types::node::Node;
 use swarm_types::service::{Mode, Service};
-use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
+use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
 use super::health::{failed, has_no_place, is_broken, is_untried, recovers};
@@ -184,7 +184,7 @@ impl Progress {
             (Some(old), None) if old.is_wanted() && finished.is_some_and(|t| t.relieves == old.id) => {
                 self.relieved.push(old.clone());
             }
-            (Some(old), None) if is_held(view, old) => self.held += 1,
+            (Some(old), None) if is_held(view, &service.spec.task, old) => self.held += 1,
             (Some(old), None) if is_over(view, service, old) => {}
             (Some(old), None) => {
                 let failed = slot.tasks.iter().filter(ours).rfind(has_failed).filter(|_| old.is_wanted());
@@ -264,7 +264,7 @@ impl Progress {
         let patience = if status.state == TaskState::New { watch.max(ADDRESS_WAIT) } else { watch };
         if waits
             && status.reason != TaskReason::WaitsForService
-            && !is_held(view, new)
+            && !is_held(view, &new.spec, new)
             && !self.wait_until(status.applied_at.plus(patience), now)
         {
             self.no_room.get_or_insert_with(|| status.err.clone());
@@ -380,7 +380,7 @@ fn is_over(view: &View, service: &Service, task: &Task) -> bool {
     task.slot == 0 && !task.is_wanted() && !view.node(&task.node).is_some_and(fits)
 }
 
-/// True if a global task stays as it is, because its node takes no tasks, such as a paused one.
-fn is_held(view: &View, task: &Task) -> bool {
-    task.slot == 0 && !is_lost(task) && view.node(&task.node).is_some_and(|n| !n.takes(&task.spec.container))
+/// True if a global task stays as it is, because its node takes no task with this template, as a paused one does.
+fn is_held(view: &View, template: &TaskSpec, task: &Task) -> bool {
+    task.slot == 0 && !is_lost(task) && view.node(&task.node).is_some_and(|n| !n.takes(&template.container))
 }
