@@ -54,7 +54,7 @@ pub(crate) async fn run(
             let token = keys.admit(&login).ok_or_else(|| Status::unauthenticated(""));
             token.map(|token| (user.clone(), title, token, None))
         }
-        // This token is no secret. A page reloads when it changes: for another user, and after an upgrade.
+        // This token is not secret. A page reloads when it changes: for another user, and after an upgrade.
         Audience::Team(team) => team.admit(&visitor).await.map(|(user, tab)| {
             let token = format!("{} {} {}", user.name, user.rights, *assets::VERSION);
             (user, &visitor.host, token, Some(tab))

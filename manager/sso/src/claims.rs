@@ -14,7 +14,7 @@ use swarm_types::web::sso::{Identity, Provider};
 
 use crate::SsoError;
 
-/// RS256 and ES256. With a shared secret, whoever reads the cluster's state could forge a token.
+/// RS256 and ES256. With a shared secret, anyone who can read the cluster's state could forge a token.
 const ALGORITHMS: [Algorithm; 2] = [Algorithm::RsaSsaPkcs1V15Sha256, Algorithm::EcdsaP256Sha256];
 /// Most seconds between the issue of a token and the manager's time. The token was requested a moment ago, so this is for clocks.
 const LARGEST_AGE: i64 = 300;

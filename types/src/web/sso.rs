@@ -122,7 +122,7 @@ impl Rule {
     }
 }
 
-/// Reason why a text is no rule.
+/// Error from parsing a rule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// A part is missing or misplaced.
@@ -130,7 +130,7 @@ pub enum RuleError {
         "expected group=NAME or email=ADDRESS, then role=ROLE, then any stack=STACK or no-exec, as in group=ops,role=operator,stack=shop"
     )]
     Form,
-    /// The address is none.
+    /// The email address is invalid.
     #[error("invalid address `{0}`: use alice@example.com or *@example.com")]
     Email(String),
     /// The rights are not valid.

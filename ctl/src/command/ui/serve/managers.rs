@@ -24,7 +24,7 @@ use crate::own_certificate;
 
 /// Age at which a tab gets another certificate for new calls, so that each shell or command has most of a lifetime.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);
-/// Time between two checks of a tab's login. They only close the tab: the manager ends its calls by itself.
+/// Interval between checks of a tab's login. A failed check only closes the tab: the manager ends its calls automatically.
 const PERIOD: Duration = Duration::from_secs(3);
 const CONTEXT: &str = "login";
 
