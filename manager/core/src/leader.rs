@@ -62,6 +62,7 @@ pub const LOOPS: &[(&str, Restore)] = &[
     // Before the scheduler, so that the tasks that it places have leases.
     ("standby", |view| Box::new(Standbys::restore(view))),
     ("exposure", |view| Box::new(Exposure::restore(view))),
+    ("logins", |view| Box::new(crate::web::login::EndedLogins::restore(view))),
     ("enforcer", |view| Box::new(Enforcer::restore(view))),
     ("pre-deploy", |view| Box::new(Steps::restore(view))),
     ("orchestrator", |view| Box::new(Orchestrator::restore(view))),

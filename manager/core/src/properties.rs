@@ -275,6 +275,7 @@ fn check_loops(world: &Testbed) {
         copies,
         standbys,
         exposure,
+        logins,
         enforcer,
         steps,
         orchestrator,
@@ -289,6 +290,7 @@ fn check_loops(world: &Testbed) {
     check_loop::<Copies>("copies", copies, world);
     check_loop::<crate::volume::standby::control_loop::Standbys>("standby", standbys, world);
     check_loop::<Exposure>("exposure", exposure, world);
+    check_loop::<crate::web::login::EndedLogins>("logins", logins, world);
     check_loop::<Enforcer>("enforcer", enforcer, world);
     check_loop::<crate::service::pre_deploy::Steps>("pre-deploy", steps, world);
     check_loop::<Orchestrator>("orchestrator", orchestrator, world);

@@ -47,6 +47,7 @@ pub enum Reason {
     ReleaseRecorded,
     OnRollback,
     NameClosed,
+    LoginsEnded,
     // Jobs with a schedule.
     RunBegun,
     RunStopped,
@@ -113,6 +114,7 @@ impl Reason {
             Reason::Released => "its pre-deploy steps have succeeded",
             Reason::OnRollback => "post-rollback step",
             Reason::NameClosed => "Traefik did not serve a domain publicly",
+            Reason::LoginsEnded => "the web interface was renamed or disabled",
             Reason::RunBegun => "its run has started",
             Reason::RunStopped => "its run was replaced or timed out",
             Reason::RunsChanged => "a run is due, in progress or finished",

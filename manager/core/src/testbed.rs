@@ -37,6 +37,7 @@ use crate::task::reaper::Reaper;
 use crate::task::restart::Restart;
 use crate::volume::copies::Copies;
 use crate::volume::standby::control_loop::Standbys;
+use crate::web::login::EndedLogins;
 
 /// The control loops, in the order of a pass.
 #[derive(Debug, Clone)]
@@ -44,6 +45,7 @@ pub(crate) struct Loops {
     pub(crate) copies: Copies,
     pub(crate) standbys: Standbys,
     pub(crate) exposure: Exposure,
+    pub(crate) logins: EndedLogins,
     pub(crate) enforcer: Enforcer,
     pub(crate) steps: Steps,
     pub(crate) orchestrator: Orchestrator,
@@ -62,6 +64,7 @@ impl Loops {
             copies: Copies::restore(view),
             standbys: Standbys::restore(view),
             exposure: Exposure::restore(view),
+            logins: EndedLogins::restore(view),
             enforcer: Enforcer::restore(view),
             steps: Steps::restore(view),
             orchestrator: Orchestrator::restore(view),
@@ -83,6 +86,7 @@ impl Loops {
         f(&mut self.copies);
         f(&mut self.standbys);
         f(&mut self.exposure);
+        f(&mut self.logins);
         f(&mut self.enforcer);
         f(&mut self.steps);
         f(&mut self.orchestrator);

@@ -8,14 +8,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use swarm_types::cluster::Cluster;
 use swarm_types::id::NodeId;
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::rights::Rights;
 use swarm_types::time::Timestamp;
 use swarm_types::web::{INVITED_LIFETIME, Login, LoginKind, Proof, WebAccess, login_id, sso};
 
+use crate::context::Context;
 use crate::control::{Denied, cluster};
-use crate::store::{Draft, View};
+use crate::control_loop::{ControlLoop, Wake};
+use crate::plan::Plan;
+use crate::reason::Reason;
+use crate::store::{Draft, Event, View};
 
 /// Most logins and invitations. Each change rewrites all of them.
 pub(super) const MOST: usize = 1000;
@@ -174,6 +179,30 @@ pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<St
         })
     };
     Ok((ids, warning.into_iter().collect()))
+}
+
+/// Control loop that deletes the logins when the web interface is renamed, so that they do not count again if its name returns.
+#[derive(Debug, Clone)]
+pub(crate) struct EndedLogins;
+
+impl ControlLoop for EndedLogins {
+    fn restore(_view: &View) -> EndedLogins {
+        EndedLogins
+    }
+
+    fn observe(&mut self, _event: &Event) {}
+
+    fn plan(&mut self, plan: &mut Plan, _ctx: &mut Context<'_>) -> Wake {
+        let ended =
+            plan.cluster().filter(|cluster| !cluster.web.logins.is_empty() && current(plan).is_none());
+        let Some(mut cluster) = ended.map(|cluster| Cluster::clone(cluster)) else { return Wake::Never };
+        if plan.is_full() {
+            return Wake::Now;
+        }
+        cluster.web.logins.clear();
+        plan.put_cluster(cluster, Reason::LoginsEnded);
+        Wake::Never
+    }
 }
 
 /// Changes the logins, after dropping those that no longer count.

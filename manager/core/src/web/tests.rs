@@ -236,6 +236,25 @@ fn no_login_survives_the_release_of_its_name() {
     }
 }
 
+#[test]
+fn no_login_returns_with_an_earlier_name() {
+    let mut world = Testbed::new(&[]);
+    world.change(|draft| {
+        draft.put_cluster(Cluster { id: "c".into(), ..Cluster::default() });
+    });
+    world.service(interface());
+    world.change(|draft| invite(draft, 1, "alice").and_then(|_| accept(draft, 1)).unwrap());
+    for (domain, expected) in [("ops.example", true), ("new.example", false), ("ops.example", false)] {
+        world.change(|draft| {
+            let mut service = super::service(draft).unwrap().as_ref().clone();
+            service.spec.domains = vec![domain.parse().unwrap()];
+            draft.put_service(service);
+        });
+        world.settle_now();
+        assert_eq!(is_logged_in(&Draft::new(world.view(), world.now), 1), expected, "{domain}");
+    }
+}
+
 /// An earlier or later template without the exemption must not be started on a drained manager.
 #[test]
 fn a_change_of_the_image_comes_to_rest_on_a_drained_manager() {
