@@ -64,9 +64,9 @@ pub(crate) struct Args {
     /// persists across restarts; it is on for new installations
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
     pub(crate) user_namespaces: Option<bool>,
-    /// Countable resources of this machine, for `service create --generic-resource`
-    #[arg(long = "generic-resource", value_name = "KIND=NUMBER", value_parser = generic)]
-    pub(crate) generic_resources: Vec<(String, u64)>,
+    /// Resource of this machine for `service create --generic-resource`: a number, or the name of a single one, such as gpu=UUID
+    #[arg(long = "generic-resource", value_name = "KIND=VALUE", value_parser = generic)]
+    pub(crate) generic_resources: Vec<(String, String)>,
     /// Memory to keep for the host, such as 1g: the reservations of tasks can only use the rest
     #[arg(long, value_name = "BYTES", value_parser = memory, env = "SWARMD_RESERVE_MEMORY")]
     pub(crate) reserve_memory: Option<u64>,
@@ -186,10 +186,14 @@ fn label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn generic(text: &str) -> Result<(String, u64), String> {
-    let parts = text.split_once('=').filter(|(kind, _)| !kind.is_empty());
-    let number = parts.and_then(|(kind, number)| Some((kind.to_owned(), number.parse().ok()?)));
-    number.ok_or_else(|| format!("`{text}` is not KIND=NUMBER, e.g. gpu=2"))
+fn generic(text: &str) -> Result<(String, String), String> {
+    // Tasks get their names as a list with commas.
+    let is_word = |word: &str| !word.is_empty() && !word.starts_with('-') && !word.contains([',', '=']);
+    let parts = text.split_once('=').filter(|(kind, value)| !kind.is_empty() && is_word(value.trim()));
+    let parts = parts.map(|(kind, value)| (kind.to_owned(), value.trim().to_owned()));
+    parts.ok_or_else(|| {
+        format!("`{text}` is not KIND=NUMBER or KIND=NAME, e.g. gpu=2; repeat the flag for each name")
+    })
 }
 
 #[cfg(test)]

@@ -44,7 +44,8 @@ pub(crate) async fn open(
         insecure_registries: args.insecure_registries.clone(),
         registry_mirrors: args.registry_mirrors.clone(),
         allow_host_access: args.allow_host_access,
-        generic_resources: args.generic_resources.iter().cloned().collect(),
+        generic_resources: swarm_types::task::generic::Declared::of(&args.generic_resources)
+            .map_err(|why| anyhow::anyhow!("--generic-resource: {why}"))?,
         image_rules: Rules {
             disk_percent: args.image_disk_limit,
             max_age: args.image_keep_days.map(|days| DAY.saturating_mul(days)),

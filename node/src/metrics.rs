@@ -6,6 +6,7 @@
 mod cluster;
 mod container;
 mod exposition;
+mod log_driver;
 mod machine;
 mod request;
 mod server;
@@ -77,6 +78,7 @@ impl Metrics {
         // Only executors without containers have none.
         let machine_usage = executor.tasks().machine_usage().await.unwrap_or_default();
         let requests = self.requests.read().await;
+        let collectors = executor.log_collectors();
         let build = move || {
             let mut page = Page::default();
             cluster::add_engine(&mut page, &engine, &work);
@@ -86,6 +88,7 @@ impl Metrics {
             let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
             container::add(&mut page, &containers, now, &machine_usage);
             request::add(&mut page, &requests);
+            log_driver::add(&mut page, &collectors);
             machine::add_identity(&mut page, now, ClockState::read().ok());
             machine::add(&mut page, &read);
             machine::add_file_systems(&mut page, &machine::file_systems(&read("/proc/self/mountinfo")));
@@ -160,6 +163,7 @@ mod tests {
             &Counters::default(),
         );
         request::add(&mut page, &request::tests::counters());
+        log_driver::add(&mut page, &[Default::default()]);
         let clock = ClockState {
             is_synchronized: true,
             offset: Duration::from_millis(1),

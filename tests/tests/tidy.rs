@@ -185,7 +185,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/network/node", 37),
     ("worker/network/wireguard", 70),
     ("worker/repository", 6),
-    ("worker/runtime", 192),
+    ("worker/runtime", 191),
     ("worker/shim", 29),
     ("xtask", 5),
 ];

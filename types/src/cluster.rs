@@ -119,6 +119,8 @@ pub struct ClusterSpec {
     pub user_namespaces_required: Option<bool>,
     /// True if all new volumes are on a file system with reflinks. None: off; in a request: no choice.
     pub volume_pool: Option<bool>,
+    /// Log driver of new tasks whose service names none. None: `local`; in a request: no choice, and an empty name removes it.
+    pub log_driver: Option<crate::container::LogDriver>,
     /// Number of Raft log entries between two snapshots.
     pub snapshot_interval: u64,
     /// Number of old snapshots kept beside the newest.
@@ -166,6 +168,7 @@ impl Default for ClusterSpec {
             user_namespaces: None,
             user_namespaces_required: None,
             volume_pool: None,
+            log_driver: None,
             snapshot_interval: defaults::SNAPSHOT_INTERVAL,
             max_snapshots: 0,
             slow_follower_entries: defaults::SLOW_FOLLOWER_ENTRIES,

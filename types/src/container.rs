@@ -1,12 +1,13 @@
 //! [`ContainerSpec`]: the container of a task, as the user specified it.
 //!
-//! Files in reading order: `mount.rs`, `volume.rs`, `tmpfs.rs`, `setting.rs`, `signal.rs`, `health.rs`, `cdi.rs`,
+//! Files in reading order: `mount.rs`, `volume.rs`, `tmpfs.rs`, `setting.rs`, `signal.rs`, `health.rs`, `log.rs`, `cdi.rs`,
 //! `security_label.rs`, `user_namespace.rs`.
 
 pub mod api_scope;
 mod capability;
 pub mod cdi;
 pub mod health;
+pub mod log;
 mod mount;
 pub mod security_label;
 pub mod setting;
@@ -17,6 +18,7 @@ pub mod volume;
 
 pub use capability::{DEFAULT_CAPABILITIES, is_default_capability};
 
+pub use log::LogDriver;
 pub use mount::{Follow, Mount, MountKind, Propagation, VolumeMount};
 
 use std::collections::BTreeMap;
@@ -117,6 +119,9 @@ impl ContainerSpec {
         };
         if self.is_web_interface() {
             return crate::web::LEVEL;
+        }
+        if self.log.needs_level() {
+            return log::LEVEL;
         }
         if self.privileges.userns == Userns::Required {
             return crate::container::user_namespace::REQUIRED_LEVEL;
@@ -263,15 +268,6 @@ pub struct DnsSettings {
     pub search: Vec<String>,
     /// Options of resolv.conf(5); empty: the host's.
     pub options: Vec<String>,
-}
-
-/// Destination of a container's output.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LogDriver {
-    /// Name of the driver: `json-file`, `local`, `journald`, `syslog` or `none`; empty: the node's default, `local`.
-    pub name: String,
-    /// Options of the driver, with Docker's names.
-    pub options: BTreeMap<String, String>,
 }
 
 /// Placeholder for the address at which a container reaches its own node (`host-gateway` in Docker).

@@ -127,8 +127,10 @@ pub struct NodeDescription {
     pub container_level: u32,
     /// True if the node accepts tasks with access to the host ([`crate::container::Privileges::is_host_access`]).
     pub allows_host_access: bool,
-    /// Number of generic resources by kind (`gpu`).
+    /// Number of generic resources by kind (`gpu`), including the named ones.
     pub generic: BTreeMap<String, u64>,
+    /// Generic resources that have names.
+    pub named_resources: BTreeSet<crate::task::generic::NamedResource>,
     /// Address at which the node serves its metrics (`--metrics-addr`); unspecified IP address: on all of its addresses.
     pub metrics_addr: Option<SocketAddr>,
     /// True while the host shuts down or reboots: the node takes no tasks, and its tasks are moved to other nodes.

@@ -5,6 +5,7 @@
 //! `volume.rs`, `assignment.rs`, `log_cursor.rs`. In other crates: `manager/core/src/task.rs`.
 
 pub mod assignment;
+pub mod generic;
 pub mod log_cursor;
 pub mod origin;
 pub mod placement;
@@ -154,6 +155,10 @@ pub struct Task {
     pub relieves: TaskId,
     /// Warning about a running task: the data of its volume is on another node. Written by the scheduler.
     pub notice: String,
+    /// Generic resources with names that the task has on its node. Written by the scheduler.
+    pub named_resources: Vec<generic::NamedResource>,
+    /// The cluster's default log driver when the task got its node, if its spec names none. Written by the scheduler.
+    pub default_log: Option<Arc<crate::container::LogDriver>>,
 }
 
 /// Reported status of a task.

@@ -9,6 +9,7 @@ mod format;
 mod function;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+pub mod log_tag;
 mod parse;
 pub mod task;
 #[cfg(test)]

@@ -7,13 +7,14 @@ mod data;
 mod domain;
 mod endpoint;
 mod image;
+mod log;
 mod network;
 
 use std::time::Duration;
 
-pub use confinement::{log, log_rotation};
 pub use data::{content, data, data_name, volume, volume_name};
 pub use endpoint::{aliases, endpoint};
+pub use log::{is_log_option, log, log_rotation};
 pub use network::{
     DATA_PATH_PORTS, LEAST_MTU_V6, LONGEST_PREFIX_V4, LONGEST_PREFIX_V6, MTU, PREDEFINED, SHORTEST_PREFIX,
     network, network_config, network_name,
@@ -128,6 +129,12 @@ pub fn node(spec: &NodeSpec) -> Result<(), Invalid> {
 
 /// Checks the settings of a cluster.
 pub fn cluster(spec: &ClusterSpec) -> Result<(), Invalid> {
+    if let Some(driver) = &spec.log_driver {
+        if driver.name.is_empty() && !driver.options.is_empty() {
+            return invalid("log-opt", "the cluster has no default log driver: name one, such as local");
+        }
+        log(driver)?;
+    }
     if spec.cert_expiry < defaults::MIN_CERT_EXPIRY {
         return invalid("cert-expiry", "a certificate must be valid for at least 1h0m0s");
     }

@@ -102,6 +102,13 @@ pub const HOSTS_SERVERS: &[Need] = &[
     need("docker.io", "docker", "client of Docker's API"),
     need("docker-compose", "/usr/bin/docker-compose", "client of Docker's API"),
     need("python3-docker", "/usr/lib/python3/dist-packages/docker/__init__.py", "client of Docker's API"),
+    need(
+        "python3-msgpack",
+        "/usr/lib/python3/dist-packages/msgpack/__init__.py",
+        "decodes the records for Fluentd",
+    ),
+    need("rsyslog", "rsyslogd", "syslog server"),
+    need("rsyslog-gnutls", "/usr/share/doc/rsyslog-gnutls", "TLS for that server"),
     need("ansible", "/usr/bin/ansible-playbook", "client of Docker's API"),
     need("chromium", "chromium", "browser for the web interface"),
     need("mmdebstrap", "mmdebstrap", "fresh Debian on which the package is installed"),

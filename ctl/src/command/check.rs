@@ -7,6 +7,7 @@ mod gather;
 mod image;
 mod level;
 mod limit;
+mod log;
 mod open_port;
 mod released;
 mod screen;

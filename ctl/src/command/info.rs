@@ -65,6 +65,7 @@ fn object(info: &InfoResponse) -> Value {
             "NodeDownGrace": node_down_grace_ms(spec).saturating_mul(1_000_000),
             "RestartMaxDelay": spec.restart_max_delay_ms.saturating_mul(1_000_000),
             "Rebalance": rebalance(spec),
+            "LogDriver": spec.log_driver.as_ref().map(|log| json!({"Name": log.name, "Options": log.options})),
             "TrustedProxies": spec.trusted_proxies,
             "TrustedProxySends": spec.trusted_proxy_sends,
         })
@@ -105,6 +106,10 @@ fn settings(cluster: &ClusterSpec, line: &mut dyn FnMut(&str, &dyn std::fmt::Dis
     line("Node Down Grace", &time(node_down_grace_ms(cluster)));
     line("Restart Max Delay", &time(cluster.restart_max_delay_ms));
     line("Rebalance", &rebalance(cluster));
+    if let Some(log) = &cluster.log_driver {
+        let options = log.options.iter().map(|(key, value)| format!(" {key}={value}"));
+        line("Default Log Driver", &format!("{}{}", log.name, String::from_iter(options)));
+    }
     line("Certificate Expiry Duration", &time(cluster.cert_expiry_ms));
     line("Trusted Proxies", &trusted_proxies(cluster));
 }

@@ -30,7 +30,7 @@ pub(crate) struct ContainerFlags {
     /// CPU shares (relative weight), 2 to 262144 [default: 1024]
     #[arg(long, value_name = "N")]
     cpu_shares: Option<i32>,
-    /// Log driver: json-file, local, journald, syslog or none [default: local]
+    /// Log driver: json-file, local, journald, syslog, gelf, fluentd or none [default: the cluster's, or local]
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// Log driver option, e.g. max-size=10m

@@ -80,7 +80,7 @@ pub(crate) struct StandaloneFlags {
     /// Seconds between this signal and SIGKILL; -1: no limit [default: 10]
     #[arg(long, value_name = "SECONDS", allow_hyphen_values = true)]
     stop_timeout: Option<i64>,
-    /// Log driver: json-file, local, journald, syslog or none [default: json-file]
+    /// Log driver: json-file, local, journald, syslog, gelf, fluentd or none [default: json-file]
     #[arg(long, value_name = "DRIVER", default_value = "", hide_default_value = true)]
     log_driver: String,
     /// Log driver option, e.g. max-size=10m

@@ -37,7 +37,9 @@ fn spec(spec: &ClusterSpec) -> Value {
         },
         "Dispatcher": {"HeartbeatPeriod": nanos(spec.heartbeat_period)},
         "CAConfig": {"NodeCertExpiry": nanos(spec.cert_expiry), "ForceRotate": spec.force_rotate},
-        "TaskDefaults": {},
+        "TaskDefaults": spec.log_driver.as_ref().map_or(json!({}), |log| {
+            json!({"LogDriver": {"Name": log.name, "Options": labels(&log.options)}})
+        }),
         "EncryptionConfig": {"AutoLockManagers": spec.autolock},
     })
 }

@@ -9,15 +9,17 @@ use swarm_types::meta::{Labels, Meta};
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::{Mode, Service, ServiceSpec};
+use swarm_types::task::generic::NamedResource;
 use swarm_types::task::placement::Constraint;
 use swarm_types::task::policy::{FailureAction, RestartPolicy, UpdateOrder, UpdatePolicy};
 use swarm_types::task::resources::{Requirements, Resources};
+use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 
 use crate::{container, endpoint, extension, sent};
 
-/// Separates the kind of a generic resource from the name of a single one, such as `gpu=UUID1`. Nodes offer only numbers of
-/// them, so a task that needs a single one waits for a node, as in Docker.
+/// Separates the kind of a generic resource from the name of a single one, such as `gpu=UUID1`. Services can only reserve
+/// numbers, so a task that needs a certain one waits for a node.
 pub(crate) const NAMED: char = '=';
 
 /// Returns a service. `networks`: the networks of its addresses, as far as they are known.
@@ -116,6 +118,12 @@ pub fn task(task: &Task, unfit: &[v1::NodeReason], networks: &[Network]) -> Valu
         out.insert("NetworksAttachments".into(), endpoint::attachments(task, networks));
     }
     out.insert("DesiredState".into(), task.desired_state.as_str().into());
+    let reserved = task.spec.generic.iter().filter(|_| task.status.state >= TaskState::Assigned);
+    let assigned =
+        Vec::from_iter(by_name(reserved, task.named_resources.iter()).iter().map(generic_resource));
+    if !assigned.is_empty() {
+        out.insert("GenericResources".into(), assigned.into());
+    }
     out.insert("Attempt".into(), task.attempt.count.into());
     if !unfit.is_empty() {
         let reasons = unfit.iter();
@@ -140,7 +148,7 @@ pub fn node(node: &Node, manager: Option<&v1::ManagerStatus>, problems: &[v1::Ne
     let mut description = json!({
         "Hostname": about.hostname,
         "Platform": {"Architecture": about.platform.architecture, "OS": about.platform.os},
-        "Resources": amounts(about.capacity(), &about.generic),
+        "Resources": amounts(about.capacity(), &by_name(about.generic.iter(), about.named_resources.iter())),
         "Engine": {
             "EngineVersion": about.engine_version,
             "EngineBuild": about.engine_build,
@@ -220,13 +228,29 @@ fn amounts(r: Resources, generic: &BTreeMap<String, u64>) -> Value {
     number(&mut out, "NanoCPUs", r.nano_cpus);
     number(&mut out, "MemoryBytes", r.memory_bytes);
     if !generic.is_empty() {
-        let one = |(kind, value): (&String, &u64)| match kind.split_once(NAMED) {
-            Some((kind, name)) => json!({"NamedResourceSpec": {"Kind": kind, "Value": name}}),
-            None => json!({"DiscreteResourceSpec": {"Kind": kind, "Value": value}}),
-        };
-        out.insert("GenericResources".into(), generic.iter().map(one).collect());
+        out.insert("GenericResources".into(), generic.iter().map(generic_resource).collect());
     }
     Value::Object(out)
+}
+
+fn generic_resource((kind, value): (&String, &u64)) -> Value {
+    match kind.split_once(NAMED) {
+        Some((kind, name)) => json!({"NamedResourceSpec": {"Kind": kind, "Value": name}}),
+        None => json!({"DiscreteResourceSpec": {"Kind": kind, "Value": value}}),
+    }
+}
+
+/// Replaces the number of each kind that has names by an entry for each name.
+fn by_name<'a>(
+    counts: impl Iterator<Item = (&'a String, &'a u64)>,
+    named: impl Iterator<Item = &'a NamedResource>,
+) -> BTreeMap<String, u64> {
+    let mut all: BTreeMap<String, u64> = counts.map(|(kind, number)| (kind.clone(), *number)).collect();
+    for NamedResource { kind, name } in named {
+        all.remove(kind);
+        all.insert(format!("{kind}{NAMED}{name}"), 1);
+    }
+    all
 }
 
 fn restart(policy: &RestartPolicy) -> Value {

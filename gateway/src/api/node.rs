@@ -17,7 +17,7 @@ use crate::reply::{self, Reply};
 
 /// Built-in plugins of each node, by Docker's names of their kinds.
 const PLUGINS: [(&str, &[&str]); 3] = [
-    ("Log", &["journald", "json-file", "local", "none", "syslog"]),
+    ("Log", &swarm_types::container::log::DRIVERS),
     ("Network", &["bridge", "host", "macvlan", "null", "overlay"]),
     ("Volume", &["local"]),
 ];

@@ -133,7 +133,7 @@ fn abilities() -> Value {
         "Driver": "overlayfs", "DriverStatus": [], "OSVersion": "", "OSType": "linux",
         "Plugins": {
             "Volume": ["local"], "Network": ["bridge", "host", "macvlan", "null", "overlay"],
-            "Authorization": null, "Log": ["json-file", "local", "journald", "syslog", "none"],
+            "Authorization": null, "Log": swarm_types::container::log::DRIVERS,
         },
         "Debug": false, "ExperimentalBuild": false,
         "MemoryLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true, "PidsLimit": true, "IPv4Forwarding": true,

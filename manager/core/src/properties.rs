@@ -93,6 +93,9 @@ fn spec(n: u8, replicas: u8, image: u8, shape: u8, reach: u8) -> swarm_types::se
     }
     builder
         .with(|spec, task| {
+            if shape & 1 != 0 && image > 0 {
+                task.generic.insert("gpu".into(), image.into());
+            }
             reaches(spec, task, reach);
             // `s0` and `s1` may depend on each other: then none of their tasks runs, and the loops must still come to
             // rest.
@@ -150,8 +153,16 @@ fn world(nodes: &[&str]) -> Testbed {
         }
         d.delete_node(&"m".into());
     });
-    nodes.iter().for_each(|n| world.node(node(n)));
+    nodes.iter().for_each(|n| world.node(with_gpus(node(n))));
     world
+}
+
+fn with_gpus(mut node: swarm_types::node::Node) -> swarm_types::node::Node {
+    let gpus =
+        swarm_types::task::generic::Declared::of(&["a", "b", "c"].map(|name| ("gpu".into(), name.into())))
+            .unwrap();
+    (node.description.generic, node.description.named_resources) = (gpus.counts, gpus.named);
+    node
 }
 
 fn perform(world: &mut Testbed, op: &Op) {
@@ -166,7 +177,7 @@ fn perform(world: &mut Testbed, op: &Op) {
         }
         Op::Node { name: n, label } => {
             if world.view().node(&name(n).into()).is_none() {
-                let mut node = node(&name(n));
+                let mut node = with_gpus(node(&name(n)));
                 if label {
                     node.spec.annotations.labels.insert("x".into(), "y".into());
                 }
@@ -319,14 +330,28 @@ fn check_bounds(world: &Testbed) {
     for node in view.nodes() {
         let used = reserved(&view, &node.id);
         assert!(node.description.resources.covers(used), "{} has too little for {used:?}", node.id);
+        let mut taken = BTreeSet::new();
+        for task in holders(&view, &node.id) {
+            assert_eq!(
+                task.named_resources.len() as u64,
+                task.spec.generic.values().sum::<u64>(),
+                "{}",
+                task.id
+            );
+            assert!(task.named_resources.iter().all(|one| taken.insert(one)), "{} shares a GPU", task.id);
+        }
     }
 }
 
+/// Returns the tasks that hold resources of a node, without those that only start when their predecessor has ended.
+fn holders<'a>(view: &'a View, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+    view.tasks_on_node(node).filter(move |t| {
+        t.status.state.consumes_resources() && !crate::task::succession::takes_place(view, t)
+    })
+}
+
 fn reserved(view: &View, node: &NodeId) -> Resources {
-    let held = view
-        .tasks_on_node(node)
-        .filter(|t| t.status.state.consumes_resources() && !crate::task::succession::takes_place(view, t));
-    held.fold(Resources::default(), |sum, t| sum.plus(t.spec.resources.reservations))
+    holders(view, node).fold(Resources::default(), |sum, t| sum.plus(t.spec.resources.reservations))
 }
 
 /// Does the same as the scheduler, but without a heap, cache or state.

@@ -1,5 +1,6 @@
 //! Scenarios: the behaviour of all control loops together, as users see it (scenarios.md C).
 
+mod assignment;
 mod update;
 mod volume;
 

@@ -35,6 +35,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             user_namespaces: s.user_namespaces,
             user_namespaces_required: s.user_namespaces_required,
             volume_pool: s.volume_pool,
+            log_driver: s.log_driver.as_ref().map(Into::into),
             snapshot_interval: s.snapshot_interval,
             max_snapshots: s.max_snapshots,
             address_pools: texts(&s.address_pools),
@@ -52,6 +53,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             autolock: Some(s.autolock),
             sender_level: crate::level::CURRENT,
             knows_level_5: true,
+            knows_level_6: true,
         }
     }
 }
@@ -73,6 +75,7 @@ impl TryFrom<v1::ClusterSpec> for ClusterSpec {
             user_namespaces: s.user_namespaces,
             user_namespaces_required: s.user_namespaces_required,
             volume_pool: s.volume_pool,
+            log_driver: s.log_driver.map(Into::into),
             snapshot_interval: s.snapshot_interval,
             max_snapshots: s.max_snapshots,
             address_pools: if pools.is_empty() { default.address_pools } else { pools },

@@ -53,8 +53,7 @@ impl From<&ContainerSpec> for v1::ContainerSpec {
             oom_score_adj: c.oom_score_adj,
             shm_bytes: c.shm_bytes,
             cpu_shares: c.cpu_shares,
-            log: (c.log != LogDriver::default())
-                .then(|| v1::LogDriver { name: c.log.name.clone(), options: c.log.options.clone() }),
+            log: (c.log != LogDriver::default()).then(|| (&c.log).into()),
         }
     }
 }
@@ -120,7 +119,7 @@ impl TryFrom<v1::ContainerSpec> for ContainerSpec {
             oom_score_adj: c.oom_score_adj,
             shm_bytes: c.shm_bytes,
             cpu_shares: c.cpu_shares,
-            log: c.log.map(|log| LogDriver { name: log.name, options: log.options }).unwrap_or_default(),
+            log: c.log.map(Into::into).unwrap_or_default(),
         })
     }
 }
@@ -328,5 +327,17 @@ impl TryFrom<v1::DnsSettings> for DnsSettings {
             search: d.search,
             options: d.options,
         })
+    }
+}
+
+impl From<&LogDriver> for v1::LogDriver {
+    fn from(log: &LogDriver) -> Self {
+        v1::LogDriver { name: log.name.clone(), options: log.options.clone() }
+    }
+}
+
+impl From<v1::LogDriver> for LogDriver {
+    fn from(log: v1::LogDriver) -> Self {
+        LogDriver { name: log.name, options: log.options }
     }
 }

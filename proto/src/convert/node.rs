@@ -95,6 +95,7 @@ impl From<&NodeDescription> for v1::NodeDescription {
             disk_error: d.disk_error.clone(),
             disk_pressure: d.disk_pressure.clone(),
             generic: d.generic.clone(),
+            named_resources: d.named_resources.iter().map(Into::into).collect(),
             metrics_addr: d.metrics_addr.map(|addr| addr.to_string()).unwrap_or_default(),
         }
     }
@@ -118,6 +119,7 @@ impl TryFrom<v1::NodeDescription> for NodeDescription {
             disk_error: d.disk_error,
             disk_pressure: d.disk_pressure,
             generic: d.generic,
+            named_resources: d.named_resources.into_iter().map(Into::into).collect(),
             metrics_addr: socket_addr(&d.metrics_addr, "metrics_addr")?,
             network: d.network.map(TryFrom::try_from).transpose()?.unwrap_or_default(),
         })

@@ -8,6 +8,7 @@ use swarm_types::network::{Attachment, AttachmentSpec};
 use swarm_types::standalone::isolation::Isolation;
 use swarm_types::standalone::kernel_limits::KernelLimits;
 use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::generic::NamedResource;
 use swarm_types::task::placement::{Constraint, Placement, Platform, Subject};
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::resources::{Limits, Requirements, Resources};
@@ -125,6 +126,18 @@ impl From<v1::Resources> for Resources {
     }
 }
 
+impl From<&NamedResource> for v1::NamedResource {
+    fn from(r: &NamedResource) -> Self {
+        v1::NamedResource { kind: r.kind.clone(), name: r.name.clone() }
+    }
+}
+
+impl From<v1::NamedResource> for NamedResource {
+    fn from(r: v1::NamedResource) -> Self {
+        NamedResource { kind: r.kind, name: r.name }
+    }
+}
+
 impl From<&Platform> for v1::Platform {
     fn from(p: &Platform) -> Self {
         v1::Platform { os: p.os.clone(), architecture: p.architecture.clone() }
@@ -193,6 +206,8 @@ pub(super) fn without_spec(t: &Task) -> v1::Task {
         attachments: t.attachments.iter().map(Into::into).collect(),
         relieves_id: t.relieves.to_string(),
         notice: t.notice.clone(),
+        named_resources: t.named_resources.iter().map(Into::into).collect(),
+        default_log: t.default_log.as_deref().map(Into::into),
     }
 }
 
@@ -231,6 +246,8 @@ pub(super) fn with_spec(t: v1::Task, spec: Arc<TaskSpec>) -> Result<Task, Malfor
         attachments: attachments(t.attachments)?,
         relieves: id(&t.relieves_id, "relieves_id")?,
         notice: t.notice,
+        named_resources: t.named_resources.into_iter().map(Into::into).collect(),
+        default_log: t.default_log.map(|log| Arc::new(log.into())),
     })
 }
 

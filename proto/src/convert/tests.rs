@@ -121,6 +121,8 @@ fn objects_come_back_the_same() {
     cluster.spec.restart_max_delay = Duration::from_secs(78);
     cluster.spec.autolock = true;
     cluster.spec.user_namespaces = Some(true);
+    let options = [("tag".into(), "x".into())].into();
+    cluster.spec.log_driver = Some(swarm_types::container::LogDriver { name: "fluentd".into(), options });
     cluster.spec.user_namespaces_required = Some(true);
     cluster.unlock_key = swarm_types::cluster::UnlockKey { text: "SWMKEY-1-x".into(), version: 2 };
     cluster.spec.trusted_proxies = vec!["192.0.2.0/24,sends=proxy-protocol".parse().unwrap()];

@@ -1299,6 +1299,12 @@ pub struct ClusterSpec {
     /// Tasks are rebalanced without a request.
     #[prost(bool, tag = "641")]
     pub auto_rebalance: bool,
+    /// Log driver of new tasks whose service names none. Absent: `local`; in a change: as it is, and an empty name removes it.
+    #[prost(message, optional, tag = "1130")]
+    pub log_driver: ::core::option::Option<LogDriver>,
+    /// False: `sender_level` counts as 5 at most.
+    #[prost(bool, tag = "1131")]
+    pub knows_level_6: bool,
     /// Feature level of the sender: an update keeps newer settings. 0: release 0.2.0 or earlier.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,
@@ -1875,6 +1881,20 @@ pub struct Task {
     pub relieves_id: ::prost::alloc::string::String,
     #[prost(string, tag = "16")]
     pub notice: ::prost::alloc::string::String,
+    /// Generic resources with names that the task has on its node.
+    #[prost(message, repeated, tag = "1130")]
+    pub named_resources: ::prost::alloc::vec::Vec<NamedResource>,
+    /// The cluster's default log driver when the task got its node. Absent: there was none, or the spec names a driver.
+    #[prost(message, optional, tag = "1131")]
+    pub default_log: ::core::option::Option<LogDriver>,
+}
+/// A single generic resource, such as one GPU.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedResource {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
 }
 /// Why a task was created, and why it got its node. The numbers are those of types/src/task/origin.rs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2138,11 +2158,14 @@ pub struct NodeDescription {
     pub container_level: u32,
     #[prost(bool, tag = "9")]
     pub allows_host_access: bool,
+    /// Number of generic resources by kind, including the named ones.
     #[prost(btree_map = "string, uint64", tag = "10")]
     pub generic: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         u64,
     >,
+    #[prost(message, repeated, tag = "1130")]
+    pub named_resources: ::prost::alloc::vec::Vec<NamedResource>,
     /// `address:port` of the node's metrics; empty: none.
     #[prost(string, tag = "50")]
     pub metrics_addr: ::prost::alloc::string::String,
@@ -14779,6 +14802,33 @@ pub struct GetMachineStateResponse {
     /// Absent: the node has no pool.
     #[prost(message, optional, tag = "230")]
     pub pool: ::core::option::Option<PoolState>,
+    /// Collectors of log drivers that the node has used since its daemon started.
+    #[prost(message, repeated, tag = "1130")]
+    pub log_collectors: ::prost::alloc::vec::Vec<LogCollector>,
+}
+/// Delivery of a node's log lines to one collector.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogCollector {
+    /// Name of the log driver.
+    #[prost(string, tag = "1")]
+    pub driver: ::prost::alloc::string::String,
+    /// As udp://HOST:PORT, or the path of a socket.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// Number of containers that run, or have ended recently and still have lines to send.
+    #[prost(uint32, tag = "3")]
+    pub containers: u32,
+    /// Reason why lines of these containers cannot be sent; empty: they can.
+    #[prost(string, tag = "4")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub sent_lines: u64,
+    /// Lines that were removed from the node before they could be sent.
+    #[prost(uint64, tag = "6")]
+    pub dropped_lines: u64,
+    /// True if lines were dropped in the last ten minutes.
+    #[prost(bool, tag = "7")]
+    pub has_dropped_recently: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServedCertificate {

@@ -6,6 +6,7 @@
 use prost::Message;
 use swarm_types::alert::MessageFormat;
 use swarm_types::cluster::ClusterSpec;
+use swarm_types::container::LogDriver;
 use swarm_types::time::schedule::Schedule;
 
 use crate::v1;
@@ -219,14 +220,21 @@ pub static TABLE: &[Row] = &[
     harmless(5, "Task.attempt_failures"),
     setting(6, "Cluster.addresses"),
     setting(6, "Cluster.web"),
+    setting(6, "ClusterSpec.log_driver"),
+    value(6, "ContainerSpec.log", has_newer_log_driver),
+    harmless(6, "ClusterSpec.knows_level_6"),
     harmless(6, "ContainerStatus.image_volumes"),
     harmless(6, "NodeDescription.disk_pressure"),
+    harmless(6, "NodeDescription.named_resources"),
     harmless(6, "NetworkDescription.floating"),
     harmless(6, "NetworkSpec.ipam_options"),
     harmless(6, "Service.is_repeated"),
     harmless(6, "Service.last_deploy"),
     harmless(6, "Service.release"),
     harmless(6, "ServiceVersion.is_unproven"),
+    harmless(6, "Task.default_log"),
+    // The node starts no task whose resource is in use, or is missing.
+    harmless(6, "Task.named_resources"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {
@@ -256,6 +264,10 @@ fn closes_ports(spec: &[u8]) -> bool {
 fn has_privileges(container: &[u8]) -> bool {
     let privileges = read::<v1::ContainerSpec>(container).privileges.unwrap_or_default();
     v1::Privileges { userns: 0, userns_required: false, ..privileges } != v1::Privileges::default()
+}
+
+fn has_newer_log_driver(container: &[u8]) -> bool {
+    read::<v1::ContainerSpec>(container).log.is_some_and(|log| LogDriver::from(log).needs_level())
 }
 
 fn has_user_namespace(privileges: &[u8]) -> bool {

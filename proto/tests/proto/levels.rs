@@ -96,6 +96,9 @@ fn example(all: &[Field], field: &Field, row: &Row) -> Vec<u8> {
         "ContainerSpec.privileges" => {
             v1::Privileges { privileged: true, ..Default::default() }.encode_to_vec()
         }
+        "ContainerSpec.log" if row.is_value => {
+            v1::LogDriver { name: "gelf".into(), ..Default::default() }.encode_to_vec()
+        }
         "Cluster.alerts" => {
             v1::Alerts { silences: [("a".into(), 1)].into(), ..Default::default() }.encode_to_vec()
         }

@@ -3,7 +3,7 @@
 use super::AnyOptions;
 use crate::node::Node;
 use crate::value::Context;
-use crate::value::Support::{Ignored, Used};
+use crate::value::Support::Used;
 use crate::value::object::object;
 use crate::value::pairs::Labels;
 use crate::value::scalar::{Bytes, Cpus, Ratio, Time, words};
@@ -115,7 +115,7 @@ object! {
         /// Generic resources that nodes declare.
         generic_resources: Vec<GenericResource> = Used("");
         /// Devices such as GPUs.
-        devices: Vec<Device> = Ignored("reserve `generic_resources`, or choose nodes by `deploy.placement.constraints`");
+        devices: Vec<Device> = Used("those with the capability `gpu` reserve the generic resource `gpu`");
     }
 }
 

@@ -111,7 +111,7 @@ object! {
         /// Host names with their addresses.
         extra_hosts: ExtraHosts = Used("");
         /// GPUs of the node.
-        gpus: Gpus = Ignored("reserve `generic_resources`, or choose nodes by `deploy.placement.constraints`");
+        gpus: Gpus = Ignored("use `deploy.resources.reservations.devices`");
         /// Additional groups of the user.
         group_add: Vec<String> = Used("");
         /// Health check.

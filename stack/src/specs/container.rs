@@ -11,6 +11,9 @@ use swarm_types::container::{
 };
 
 use super::{NAMESPACE_LABEL, Scope};
+use swarm_types::meta::Labels;
+use swarm_types::valid;
+
 use crate::model::{Healthcheck, Logging, PullPolicy, Service};
 use crate::node::quoted;
 use crate::value::Context;
@@ -202,29 +205,25 @@ fn dns(service: &Service, context: &mut Context<'_>) -> DnsSettings {
     DnsSettings { servers, search: service.dns_search.0.clone(), options: service.dns_opt.clone() }
 }
 
-/// Returns the log settings. An unknown driver is only a warning, and replaced by the default driver of the nodes.
+/// Returns the log settings. A driver that cannot be used is only a warning, and replaced by the default driver.
 fn log(logging: &Logging, context: &mut Context<'_>) -> LogDriver {
-    let mut driver =
-        LogDriver { name: logging.driver.clone().unwrap_or_default(), options: logging.options.0.clone() };
-    if let Err(error) =
-        swarm_types::valid::log(&LogDriver { name: driver.name.clone(), ..LogDriver::default() })
-    {
-        let text = format!(
-            "logging: {}; the built-in driver is used: read the logs with `swarmctl service logs`",
-            error.problem
-        );
-        context.warning(logging.at, text);
+    let name = logging.driver.clone().unwrap_or_default();
+    let (options, odd): (Labels, Labels) =
+        logging.options.0.clone().into_iter().partition(|(key, _)| valid::is_log_option(&name, key));
+    let driver = LogDriver { name, options };
+    if let Err(error) = valid::log(&driver) {
+        // An invalid size is reported as an error.
+        if valid::log_rotation(&driver.options).is_ok() {
+            let text = format!(
+                "logging: {}; the built-in driver is used: read the logs with `swarmctl service logs`",
+                error.problem
+            );
+            context.warning(logging.at, text);
+        }
         return LogDriver::default();
     }
-    let is_known = |key: &String, value: &String| {
-        let options = [(key.clone(), value.clone())].into();
-        swarm_types::valid::log(&LogDriver { name: driver.name.clone(), options }).is_ok()
-    };
-    let (known, odd): (Vec<_>, Vec<_>) =
-        driver.options.clone().into_iter().partition(|(key, value)| is_known(key, value));
-    for (key, _) in odd {
+    for key in odd.keys() {
         context.warning(logging.at, format!("logging: the option `{key}` has no effect"));
     }
-    driver.options = known.into_iter().collect();
     driver
 }

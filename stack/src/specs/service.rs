@@ -47,7 +47,7 @@ impl Scope<'_> {
             restart: restart(&deploy, self.ending.contains(name) || mode(&deploy).is_job(), context),
             placement: placement(service, &deploy, context),
             networks: attachments.specs,
-            generic: generic(&deploy),
+            generic: generic(service, &deploy, context),
             ..TaskSpec::default()
         };
         let mut labels = deploy.labels.0.clone();
@@ -185,11 +185,40 @@ fn resources(deploy: &Deploy) -> Requirements {
     }
 }
 
-fn generic(deploy: &Deploy) -> BTreeMap<String, u64> {
+/// Returns the generic resources, to which devices with the capability `gpu` belong.
+fn generic(service: &Service, deploy: &Deploy, context: &mut Context<'_>) -> BTreeMap<String, u64> {
     let reservations = deploy.resources.as_ref().and_then(|resources| resources.reservations.as_ref());
     let all = reservations.into_iter().flat_map(|reservations| &reservations.generic_resources);
     let counted = all.filter_map(|one| one.discrete_resource_spec.as_ref());
-    counted.filter_map(|one| Some((one.kind.clone()?, one.value?))).collect()
+    let mut generic: BTreeMap<String, u64> =
+        counted.filter_map(|one| Some((one.kind.clone()?, one.value?))).collect();
+    // A file for both Compose and Swarm describes the same GPUs twice.
+    let has_gpus = generic.keys().any(|kind| kind.to_ascii_lowercase().ends_with("gpu"));
+    for device in reservations.into_iter().flat_map(|reservations| &reservations.devices) {
+        let mut warn = |text: &str| {
+            context.warning(service.at, format!("deploy.resources.reservations.devices: {text}"))
+        };
+        if !device.capabilities.iter().any(|capability| capability == "gpu") {
+            warn("has no effect without the capability `gpu`: reserve `generic_resources`");
+        } else if !has_gpus {
+            let number = match device.count.as_deref().and_then(|count| count.parse().ok()) {
+                Some(number) => number,
+                None if device.device_ids.is_empty() => {
+                    warn("each task gets one GPU, not all of its node: set `count`");
+                    1
+                }
+                None => {
+                    warn(
+                        "the scheduler chooses the GPUs, so `device_ids` only gives their number: use `count`",
+                    );
+                    device.device_ids.len() as u64
+                }
+            };
+            let total = generic.entry("gpu".to_owned()).or_default();
+            *total = total.saturating_add(number);
+        }
+    }
+    generic
 }
 
 fn placement(service: &Service, deploy: &Deploy, context: &mut Context<'_>) -> Placement {

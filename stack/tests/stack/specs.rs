@@ -312,7 +312,7 @@ services:
   log:
     image: x
     mem_limit: 1k
-    logging: {driver: gelf, options: {gelf-address: udp://x}}
+    logging: {driver: splunk, options: {splunk-url: https://x}}
     extra_hosts: [\"host.docker.internal:host-gateway\"]
     security_opt: [systempaths:unconfined]
 networks:
@@ -335,7 +335,7 @@ secrets: {gone: {file: nowhere.txt}}
     for part in [
         "network default: `driver: bridge` would only connect tasks on the same node",
         "network unused: no service uses it",
-        "service log: logging: `gelf`: use json-file",
+        "service log: logging: `splunk`: use json-file",
         "service log: security_opt: `systempaths:unconfined` has no effect",
     ] {
         assert!(warnings.contains(part), "{part}\n---\n{warnings}");
@@ -503,4 +503,38 @@ fn an_empty_name_is_the_default_one() {
     let stack =
         stack("services: {web: {image: a, networks: [back]}}\nnetworks: {back: {name: '${UNSET:-}'}}");
     assert_eq!(service(&stack, "shop_web").networks, ["shop_back"]);
+}
+
+#[test]
+fn log_drivers_keep_their_options_and_an_unusable_one_is_a_warning() {
+    for (logging, driver, options, warning) in [
+        ("{driver: gelf, options: {gelf-address: 'udp://a:1', gelf-compression-level: 9}}", "gelf", 2, ""),
+        ("{driver: fluentd, options: {fluentd-async: true, odd: x}}", "fluentd", 1, "`odd` has no effect"),
+        ("{driver: gelf, options: {tag: a}}", "", 0, "gelf-address is required"),
+    ] {
+        let specs = Machine::new(&format!("services: {{a: {{image: x, logging: {logging}}}}}")).specs();
+        let (warnings, stack) = (lines(&specs.warnings), specs.stack.unwrap());
+        let log = &stack.services[0].spec.task.container.log;
+        assert_eq!((log.name.as_str(), log.options.len()), (driver, options), "{logging}");
+        assert!(warnings.contains(warning) && warnings.is_empty() == warning.is_empty(), "{warnings}");
+    }
+}
+
+#[test]
+fn reserved_gpus_are_generic_resources() {
+    let both = "generic_resources: [discrete_resource_spec: {kind: NVIDIA-GPU, value: 1}],";
+    for (other, device, expected, warning) in [
+        ("", "capabilities: [gpu], driver: nvidia, count: 2", "gpu=2", ""),
+        ("", "capabilities: [gpu], count: all", "gpu=1", "set `count`"),
+        ("", "capabilities: [gpu], device_ids: ['0', '3']", "gpu=2", "the scheduler chooses"),
+        ("", "capabilities: [tpu], count: 1", "", "has no effect"),
+        (both, "capabilities: [gpu], count: all", "NVIDIA-GPU=1", ""),
+    ] {
+        let deploy = format!("{{resources: {{reservations: {{{other} devices: [{{{device}}}]}}}}}}");
+        let specs = Machine::new(&format!("services: {{a: {{image: x, deploy: {deploy}}}}}")).specs();
+        let (warnings, stack) = (lines(&specs.warnings), specs.stack.unwrap());
+        let generic = &stack.services[0].spec.task.generic;
+        assert_eq!(String::from_iter(generic.iter().map(|(kind, n)| format!("{kind}={n}"))), expected);
+        assert!(warnings.contains(warning) && warnings.is_empty() == warning.is_empty(), "{warnings}");
+    }
 }

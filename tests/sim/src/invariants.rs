@@ -8,6 +8,7 @@ pub mod living_hosts_keep_tasks;
 pub mod logs_agree;
 pub mod loss_is_reported;
 pub mod moves_are_safe;
+pub mod named_resource_is_exclusive;
 pub mod newest_copy_is_kept;
 pub mod newest_leader_obeyed;
 pub mod no_acknowledged_write_lost;

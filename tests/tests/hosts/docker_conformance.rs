@@ -40,12 +40,8 @@ fn responses_equal_those_recorded_from_docker() {
 #[ignore = "a long form: cargo xtask prove docker/conformance"]
 fn responses_equal_those_of_a_running_docker() {
     let recording = {
-        let docker = DockerSwarm::start();
-        let image = tempfile::NamedTempFile::new().unwrap();
-        let busybox = swarm_sys::testing::program("busybox");
-        swarm_deploy_dev::demo_image(&busybox, image.path(), scenario::IMAGE).unwrap();
+        let docker = DockerSwarm::with_image(scenario::IMAGE);
         let engines = docker.sockets.clone().map(Engine::new);
-        engines.iter().for_each(|engine| engine.load(image.path()));
         let mut session = Session::new(engines, None);
         scenario::run(&mut session);
         session.finish().0
@@ -77,12 +73,20 @@ fn compare_with(docker: &Recording) -> Vec<String> {
 }
 
 /// A manager and a worker, which the benchmarks' program runs until its standard input ends.
-struct DockerSwarm {
+pub(crate) struct DockerSwarm {
     process: Child,
-    sockets: [PathBuf; 2],
+    pub(crate) sockets: [PathBuf; 2],
 }
 
 impl DockerSwarm {
+    /// Starts a swarm whose hosts have the demo image under this name.
+    pub(crate) fn with_image(name: &str) -> DockerSwarm {
+        let (docker, image) = (DockerSwarm::start(), tempfile::NamedTempFile::new().unwrap());
+        swarm_deploy_dev::demo_image(&swarm_sys::testing::program("busybox"), image.path(), name).unwrap();
+        docker.sockets.iter().for_each(|socket| Engine::new(socket.clone()).load(image.path()));
+        docker
+    }
+
     fn start() -> DockerSwarm {
         let mut command = Command::new(Path::new(&std::env::var_os("SWARM_BIN_DIR").unwrap()).join("bench"));
         let mut process =

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use super::{Invalid, invalid, no_nul};
 use crate::container::health::{HealthSpec, HealthTest};
-use crate::container::{self, ContainerSpec, Device, LogDriver, Ulimit};
-use crate::meta::Labels;
-use crate::text::size;
+use crate::container::{self, ContainerSpec, Device, Ulimit};
 
 /// Names of the resource limits of processes (`ulimit` in Docker).
 const ULIMITS: [&str; 16] = [
@@ -96,7 +94,7 @@ pub(super) fn confinement(spec: &ContainerSpec) -> Result<(), Invalid> {
         }
         no_nul("group", group)?;
     }
-    log(&spec.log)?;
+    super::log(&spec.log)?;
     health(&spec.health)
 }
 
@@ -122,48 +120,6 @@ fn ulimit(limit: &Ulimit) -> Result<(), Invalid> {
         true => Ok(()),
         false => invalid("ulimit", format!("{}: the soft limit is above the hard limit", limit.name)),
     }
-}
-
-/// Checks a log driver and its options.
-pub fn log(driver: &LogDriver) -> Result<(), Invalid> {
-    const ROTATION: [&str; 3] = ["max-size", "max-file", "compress"];
-    const MARKS: [&str; 5] = ["tag", "labels", "labels-regex", "env", "env-regex"];
-    const SYSLOG: [&str; 3] = ["syslog-address", "syslog-facility", "syslog-format"];
-    // Docker's options for a program that writes faster than the log driver reads. They are ignored: the program is
-    // slowed down, and no output is lost.
-    const MODE: [&str; 2] = ["mode", "max-buffer-size"];
-    let known: &[&[&str]] = match driver.name.as_str() {
-        "" | "json-file" | "local" => &[&ROTATION, &MARKS, &MODE],
-        "journald" => &[&ROTATION, &MARKS, &MODE],
-        "syslog" => &[&ROTATION, &MARKS, &MODE, &SYSLOG],
-        "none" => &[&MODE],
-        other => {
-            return invalid(
-                "log-driver",
-                format!("`{other}`: use json-file, local, journald, syslog or none"),
-            );
-        }
-    };
-    let odd = driver.options.keys().find(|key| !known.iter().any(|some| some.contains(&key.as_str())));
-    match odd {
-        Some(odd) => invalid("log-opt", format!("unknown option `{odd}` for log driver `{}`", driver.name)),
-        None => log_rotation(&driver.options),
-    }
-}
-
-/// Checks the values of the log options for the size and the number of files. An empty value stands for the default.
-pub fn log_rotation(options: &Labels) -> Result<(), Invalid> {
-    let given = |key: &str| options.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
-    if let Some(text) = given("max-size").filter(|text| !size::parse_decimal(text).is_ok_and(|n| n > 0)) {
-        return invalid(
-            "log-opt",
-            format!("max-size `{text}` is not a size above 0: use a value such as 10m"),
-        );
-    }
-    if let Some(text) = given("max-file").filter(|text| !text.parse::<u32>().is_ok_and(|n| n > 0)) {
-        return invalid("log-opt", format!("max-file `{text}` is not a positive integer"));
-    }
-    Ok(())
 }
 
 fn health(spec: &HealthSpec) -> Result<(), Invalid> {
@@ -214,7 +170,7 @@ mod tests {
         assert_eq!(field(|c| c.ulimits = limit("nofile", 2, 1)), "ulimit");
         assert_eq!(field(|c| c.ulimits = limit("files", 1, 2)), "ulimit");
         assert_eq!(field(|c| c.oom_score_adj = 1001), "oom-score-adj");
-        assert_eq!(field(|c| c.log.name = "gelf".into()), "log-driver");
+        assert_eq!(field(|c| c.log.name = "splunk".into()), "log-driver");
         assert_eq!(field(|c| drop(c.log.options.insert("syslog-address".into(), "x".into()))), "log-opt");
         let option =
             |key: &str, value: &str| field(|c| drop(c.log.options.insert(key.to_owned(), value.to_owned())));

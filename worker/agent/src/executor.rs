@@ -246,6 +246,11 @@ pub trait Executor: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the collectors of the log drivers that containers have used since the daemon started.
+    fn log_collectors(&self) -> Vec<CollectorState> {
+        Vec::new()
+    }
+
     /// Sets the id of this node in the cluster, for placeholders and labels.
     fn set_node(&self, node: NodeId);
 
@@ -283,6 +288,25 @@ pub struct Inspected {
     pub started: Timestamp,
     /// Number of the signal that stops it.
     pub stop_signal: i32,
+}
+
+/// Delivery of a node's log lines to one collector.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CollectorState {
+    /// Name of the log driver.
+    pub driver: String,
+    /// Address of the collector.
+    pub address: String,
+    /// Number of containers that run, or have ended recently and still have lines to send.
+    pub containers: u32,
+    /// Reason why lines of these containers cannot be sent; empty: they can.
+    pub error: String,
+    /// Number of lines that were sent.
+    pub sent_lines: u64,
+    /// Number of lines that were removed from the node before they could be sent.
+    pub dropped_lines: u64,
+    /// True if lines were dropped in the last ten minutes.
+    pub has_dropped_recently: bool,
 }
 
 /// Time and disk usage of a machine.

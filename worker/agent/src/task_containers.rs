@@ -178,6 +178,7 @@ impl TaskContainers {
         if let Some(plan) = self.executor.plan(&task) {
             let spec = &mut Arc::make_mut(&mut task.spec).container;
             (spec.hostname, spec.env, spec.mounts) = (plan.hostname, plan.env, plan.mounts);
+            spec.log = plan.spec.container.log.clone();
         }
         task
     }

@@ -21,7 +21,7 @@ pub const LABEL_PREFIX: &str = "com.docker.swarm.";
 /// Settings of a container to create: the spec of its task, and what is not in the spec or differs from it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ContainerPlan {
-    /// Spec of the task. An empty field of its container means the image's setting. The fields below replace those of
+    /// Spec of the task, with the cluster's default log driver. An empty field of its container means the image's setting. The fields below replace those of
     /// the same name.
     pub spec: Arc<TaskSpec>,
     /// `service.slot.taskid`.
@@ -50,8 +50,12 @@ pub fn plan(task: &Task, node: &NodeFacts) -> Result<ContainerPlan, ExpandError>
             false => Ok(expand(t, task, node)?.into_owned()),
         }
     };
+    let mut with_log = task.spec.clone();
+    if let Some(default) = &task.default_log {
+        Arc::make_mut(&mut with_log).container.log = spec.log.over(default);
+    }
     Ok(ContainerPlan {
-        spec: task.spec.clone(),
+        spec: with_log,
         name: task.full_name(),
         hostname: match spec.hostname.as_str() {
             "" if spec.network == ContainerNetwork::Host || task.spec.standalone.isolation.host_uts => {
@@ -61,7 +65,12 @@ pub fn plan(task: &Task, node: &NodeFacts) -> Result<ContainerPlan, ExpandError>
             hostname => text(hostname)
                 .and_then(|n| if is_hostname(&n) { Ok(n) } else { Err(ExpandError::Hostname(n)) })?,
         },
-        env: spec.env.iter().map(|e| text(e)).collect::<Result<_, ExpandError>>()?,
+        env: spec
+            .env
+            .iter()
+            .map(|e| text(e))
+            .chain(task.resource_variables().map(Ok))
+            .collect::<Result<_, ExpandError>>()?,
         labels: labels(task, node),
         mounts: spec
             .mounts

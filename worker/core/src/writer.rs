@@ -1,6 +1,7 @@
-//! Writer: the earlier task that has to end before another one of this node may write to the same volume.
+//! Writer: the earlier task that has to end before another one of this node may write to the same volume, or use
+//! the same named resource.
 //!
-//! Reads:   the tasks of this node, and their mounts.
+//! Reads:   the tasks of this node, their mounts and their named resources.
 //! Writes:  nothing.
 //! Never:   delays tasks that share a volume on purpose.
 //! Start:   [`earlier`].
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
+use swarm_types::task::state::TaskState;
 
 use crate::entry::Entry;
 use crate::step::Op;
@@ -23,6 +25,9 @@ use crate::template::{NodeFacts, expand};
 /// Returns why `op` of a task has to wait for an earlier task, as text for users; none if it may begin.
 pub(crate) fn earlier(tasks: &BTreeMap<TaskId, Entry>, id: TaskId, op: Op) -> Option<String> {
     let new = tasks.get(&id).map(|entry| &*entry.task)?;
+    if let Some(why) = (op == Op::Start).then(|| holder(tasks, new)).flatten() {
+        return Some(why);
+    }
     let is_writer = new.spec.container.mounts.iter().any(is_writable);
     if !is_writer || !matches!(op, Op::Prepare | Op::Start) {
         return None;
@@ -43,6 +48,29 @@ pub(crate) fn earlier(tasks: &BTreeMap<TaskId, Entry>, id: TaskId, op: Op) -> Op
             let (name, task) = (old.task.name(), old.task.id.short());
             format!("waiting for task {name} ({task}) to stop: it is still writing to {}", place.name)
         })
+    })
+}
+
+/// Returns why a task has to wait for another one whose program may still use one of its named resources.
+fn holder(tasks: &BTreeMap<TaskId, Entry>, new: &Task) -> Option<String> {
+    let first = new.named_resources.first()?;
+    let is_due = new.desired_state == TaskState::Running;
+    // A program that is not healthy yet counts as prepared after a restart of the daemon.
+    let may_run = |old: &Entry| {
+        old.facts.must_stop(&old.task) || (is_due && old.task.status.state >= TaskState::Starting)
+    };
+    let mut others = tasks.values().filter(|old| old.task.id != new.id && !old.is_stopped() && may_run(old));
+    others.find_map(|old| {
+        let task = old.task.id.short();
+        if old.leftover {
+            return Some(format!("waiting for unknown task {task} to stop: it may use the {}", first.kind));
+        }
+        let shared = new.named_resources.iter().find(|one| old.task.named_resources.contains(one))?;
+        let name = old.task.name();
+        Some(format!(
+            "waiting for task {name} ({task}) to stop: it still has {} {}",
+            shared.kind, shared.name
+        ))
     })
 }
 

@@ -14,6 +14,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use selection::{SpecFile, Specs};
+use swarm_types::task::generic::NamedResource;
 use swarm_worker_shim::config::ContainerConfig;
 
 /// Folders with the specifications of this node. The last one takes precedence.
@@ -39,6 +40,15 @@ pub fn add_devices(
 /// Returns the qualified names of all devices that are described, sorted.
 pub fn devices(folders: &[impl AsRef<Path>]) -> Vec<String> {
     Specs::read(&files(folders)).names()
+}
+
+/// Returns the qualified names of the devices of named resources. A resource whose kind no file describes has none.
+///
+/// # Errors
+/// The reason, if a file describes the kind of a resource but not its name.
+pub fn devices_of(folders: &[impl AsRef<Path>], resources: &[NamedResource]) -> Result<Vec<String>, String> {
+    let specs = Specs::read(&files(folders));
+    resources.iter().filter_map(|one| specs.device_of(one).transpose()).collect()
 }
 
 /// Reads all specifications. Missing folders are skipped.

@@ -20,7 +20,8 @@
 //! | `health.rs`, `listening.rs` | health checks; open ports, which count as healthy without a check |
 //! | `data.rs`, `etc_files.rs`, `sockets.rs` | files from the node: secrets, `/etc/hosts`, the daemon's sockets |
 //! | `exec.rs`, `attach.rs` | programs of users in a container; clients of its main program |
-//! | `logs.rs`, `log_target.rs` | output of a container, and the log drivers |
+//! | `logs.rs`, `log_target.rs` | output of a container, and the settings of its log driver |
+//! | `named_resource.rs` | devices of a task's GPUs |
 //! | `config.rs` | plan, image and links as the configuration for `swarmd-shim` |
 //! | `describe.rs`, `inspect.rs`, `exit.rs` | the machine; states and results of containers |
 //! | `disk_check.rs`, `disk_pressure.rs` | a disk that fails; one that is full |
@@ -50,6 +51,7 @@ mod listening;
 mod log_target;
 mod logs;
 mod make_files;
+mod named_resource;
 mod networks;
 mod open;
 mod prepare;
@@ -81,8 +83,8 @@ use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::resources::{Limits, unenforced};
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_worker_agent::executor::{
-    ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, Inspected, LeaseService, LogLine,
-    LogOptions, MachineState, NetworkService, OtherNodes, TaskAccess, VolumeService,
+    CollectorState, ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, Inspected,
+    LeaseService, LogLine, LogOptions, MachineState, NetworkService, OtherNodes, TaskAccess, VolumeService,
 };
 use swarm_worker_core::container::{ContainerPlan, plan};
 use swarm_worker_core::template::NodeFacts;
@@ -106,6 +108,7 @@ use volumes::NodeVolumes;
 pub use web::web_sockets;
 
 use crate::limits::container_limits;
+use crate::log_driver::LogForwarder;
 use crate::path_check::PathChecks;
 use crate::user_namespace::{LayerOwners, Ranges};
 
@@ -121,6 +124,7 @@ pub struct RuntimeExecutor {
     volumes: NodeVolumes,
     health: HealthChecks,
     leases: NodeLeases,
+    forwarder: LogForwarder,
     /// `None` if containers get no SELinux labels.
     selinux: Option<security_label::Selinux>,
     /// Secrets and configs.
@@ -285,6 +289,9 @@ impl Executor for RuntimeExecutor {
     }
     fn cdi_devices(&self) -> Vec<String> {
         crate::cdi::devices(&crate::cdi::FOLDERS)
+    }
+    fn log_collectors(&self) -> Vec<CollectorState> {
+        self.forwarder.collectors()
     }
     fn set_node(&self, node: NodeId) {
         *self.node.write().unwrap_or_else(PoisonError::into_inner) = node;

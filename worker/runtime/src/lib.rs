@@ -9,6 +9,7 @@ pub mod container;
 pub mod dockerfile;
 pub mod executor;
 pub mod image;
+mod log_driver;
 pub mod selinux;
 pub mod volume;
 

@@ -43,7 +43,6 @@ pub mod files;
 pub mod keep;
 pub mod lease;
 pub mod log;
-mod log_target;
 pub mod mount;
 pub mod record;
 pub mod remount;

@@ -3,6 +3,9 @@
 //! Each line of output is stored as `NANOSECONDS STREAM FLAG content\n`. STREAM is `o` for standard output or
 //! `e` for standard error. FLAG is `F` for a complete line, or `P` for a part of a longer one. The current
 //! file is `0`, older ones are `1`, `2`, … [`LogSettings`] limits the files; the oldest one is removed first.
+//!
+//! If the lines are sent to a collector, `#RUN LINE\n` gives the [`Position`] of the next line: at the start of each run and
+//! each file, and after lines that could not be written.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -39,6 +42,23 @@ pub struct Line<'a> {
     pub partial: bool,
     /// Text without the end of line.
     pub content: &'a [u8],
+}
+
+/// Place of a line in the output of a container. A gap between two positions is the number of lost lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Position {
+    /// Number of the container's start, from 1.
+    pub run: u32,
+    /// Number of earlier lines since that start.
+    pub line: u64,
+}
+
+impl Position {
+    /// Parses a line of the log without its end of line; `None` if it is not a position.
+    pub fn decode(text: &[u8]) -> Option<Position> {
+        let (run, line) = std::str::from_utf8(text.strip_prefix(b"#")?).ok()?.split_once(' ')?;
+        Some(Position { run: run.parse().ok()?, line: line.parse().ok()? })
+    }
 }
 
 /// Returns the path of the `n`th log file; 0 is the current one.
@@ -126,23 +146,36 @@ impl Cutter {
 
 /// Writes and rotates the files of a log.
 #[derive(Debug)]
-pub(crate) struct Writer {
+pub struct Writer {
     dir: PathBuf,
     settings: LogSettings,
     current: File,
     size: u64,
     /// Offset in the current file up to which disk space is allocated.
     room: u64,
+    /// Position of the next line; none if the log has no positions.
+    next: Option<Position>,
+    /// True if that position follows from the current file.
+    has_position: bool,
 }
 
 impl Writer {
-    pub(crate) fn open(dir: &Path, settings: LogSettings) -> io::Result<Self> {
+    /// Opens the log in `dir` to append to it.
+    pub fn open(dir: &Path, settings: LogSettings) -> io::Result<Self> {
         let current = OpenOptions::new().create(true).read(true).append(true).open(file(dir, 0))?;
         let (size, mut last) = (current.metadata()?.len(), [b'\n']);
         if size > 0 {
             current.read_exact_at(&mut last, size - 1)?;
         }
-        let mut writer = Self { dir: dir.to_owned(), settings, current, size, room: size };
+        let mut writer = Self {
+            dir: dir.to_owned(),
+            settings,
+            current,
+            size,
+            room: size,
+            next: None,
+            has_position: false,
+        };
         // A power loss may have left an incomplete line. A full disk must not prevent the start.
         if last != [b'\n'] {
             let _ended = writer.put(b"\n");
@@ -150,27 +183,55 @@ impl Writer {
         Ok(writer)
     }
 
+    /// Makes the log record the positions of its lines, if `run` is given.
+    #[must_use]
+    pub fn with_positions(mut self, run: Option<u32>) -> Self {
+        self.next = run.map(|run| Position { run, line: 0 });
+        self
+    }
+
     /// Adopts the size of a file that an administrator has truncated.
     fn follow_truncation(&mut self) -> io::Result<()> {
         let size = self.current.metadata()?.len();
         if size < self.size {
-            (self.size, self.room) = (size, size);
+            (self.size, self.room, self.has_position) = (size, size, false);
         }
         Ok(())
     }
 
     /// Appends complete lines, and rotates the files when the current one is full. On a full disk, lines that
     /// do not fit are lost.
-    pub(crate) fn append(&mut self, lines: &[u8]) -> io::Result<()> {
-        self.follow_truncation()?;
+    pub fn append(&mut self, lines: &[u8]) -> io::Result<()> {
         let mut rest = lines;
+        let written = self.write_lines(&mut rest);
+        if written.is_err() {
+            self.count(rest);
+            self.has_position = false;
+        }
+        written
+    }
+
+    fn count(&mut self, lines: &[u8]) {
+        if let Some(next) = &mut self.next {
+            next.line += lines.iter().filter(|byte| **byte == b'\n').count() as u64;
+        }
+    }
+
+    /// Writes lines, and removes the written ones from `rest`.
+    fn write_lines(&mut self, rest: &mut &[u8]) -> io::Result<()> {
+        self.follow_truncation()?;
         while !rest.is_empty() {
             if self.size > 0 && self.size >= self.settings.max_size {
                 self.rotate()?;
             }
+            if let Some(Position { run, line }) = self.next.filter(|_| !self.has_position) {
+                self.put(format!("#{run} {line}\n").as_bytes())?;
+                self.has_position = true;
+            }
             let part = whole_lines(rest, self.settings.max_size.saturating_sub(self.size));
             self.put(part)?;
-            rest = &rest[part.len()..];
+            self.count(part);
+            *rest = &rest[part.len()..];
         }
         Ok(())
     }
@@ -219,7 +280,7 @@ impl Writer {
             fs::remove_file(&path)?;
         }
         self.current = OpenOptions::new().create(true).append(true).open(path)?;
-        (self.size, self.room) = (0, 0);
+        (self.size, self.room, self.has_position) = (0, 0, false);
         Ok(())
     }
 }

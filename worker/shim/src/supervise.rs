@@ -20,13 +20,12 @@ use swarm_worker_network_fdstore::receive_files;
 use crate::bundle::Bundle;
 use crate::cgroup::CgroupPlan;
 use crate::clock;
-use crate::config::{CONFIG_VERSION, ContainerConfig, Hook, OLDEST_VERSION};
+use crate::config::{CONFIG_VERSION, ContainerConfig, Hook, LogTarget, OLDEST_VERSION};
 use crate::console::Console;
 use crate::hooks::{self, Turn};
 use crate::id_mapping::{self, IdMapping};
 use crate::lease::{self, Lease, Watch};
 use crate::log::{Cutter, Stream, Writer};
-use crate::log_target::Sink;
 use crate::record::{self, Durability, Exit, Process, StartFailure, Started};
 use crate::{init, namespace, sys};
 
@@ -186,7 +185,7 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
     let begun = begun.and_then(|begun| Ok((begun, console(bundle, &config, &stdout, stdin)?)));
     match begun {
         Ok((((started, log), watch), (console, _stdin))) => {
-            let log = Sink::new(log, &config.log_target);
+            let log = Sink((config.log_target != LogTarget::Nowhere).then_some(log));
             let durability = if config.transient { Durability::ThisBoot } else { Durability::Synced };
             let (cgroup, hooks) = (config.cgroup, config.hooks);
             Ok(Running {
@@ -261,6 +260,7 @@ fn begin(
 ) -> Result<(Started, Writer), StartFailure> {
     let log = fs::create_dir_all(bundle.log())
         .and_then(|()| Writer::open(&bundle.log(), config.log))
+        .map(|log| log.with_positions(config.log_target.run()))
         .map_err(|e| StartFailure::setup(format!("open the log: {e}")))?;
     let init = Process::find(child.pid)
         .map_err(|e| StartFailure::setup(format!("inspect the first process: {e}")))?;
@@ -332,6 +332,16 @@ fn wait(pidfd: &OwnedFd, outputs: &[Output; 2]) -> io::Result<bool> {
     fds.extend(open.map(|p| PollFd::new(p.as_fd(), PollFlags::POLLIN)));
     poll(&mut fds, PollTimeout::NONE)?;
     Ok(fds[0].revents().is_some_and(|r| !r.is_empty()))
+}
+
+/// Log of the container; none if its output is discarded.
+struct Sink(Option<Writer>);
+
+impl Sink {
+    /// Ignores errors, because a full disk must not stop the container; the lines are lost.
+    fn append(&mut self, lines: &[u8]) {
+        let _kept = self.0.as_mut().map(|log| log.append(lines));
+    }
 }
 
 struct Output {

@@ -21,5 +21,6 @@ pub(super) fn conformance() -> Result<Verdict> {
         return Ok(Verdict::Skipped(format!("{} is {}: {remedy}", dockerd.display(), version.trim())));
     }
     program::show(&mut workspace::build(&["--bin", "bench"]))?;
-    long_form("hosts", &["docker_conformance::responses_equal_those_of_a_running_docker"], &[])
+    // One after the other, because the Docker hosts have fixed names.
+    long_form("hosts", &["_of_a_running_docker", "--test-threads=1"], &[])
 }

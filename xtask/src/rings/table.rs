@@ -28,6 +28,11 @@ pub const NEEDS: &[(&str, &str, &[&str])] = &[
     ("hosts", "image_transfer::", &["docker-registry"]),
     ("hosts", "images::images_from_a_registry", &["docker-registry"]),
     ("hosts", "images::images_from_other_nodes", &["docker-registry"]),
+    ("hosts", "log_drivers::records", &[
+        "/usr/lib/python3/dist-packages/docker/__init__.py",
+        "/usr/lib/python3/dist-packages/msgpack/__init__.py",
+    ]),
+    ("hosts", "log_drivers::rsyslog", &["rsyslogd", "/usr/share/doc/rsyslog-gnutls"]),
     ("hosts", "network_repair::blocking_rules", &["docker"]),
     ("hosts", "sftp::", &["sshd", "ssh"]),
     ("hosts", "ssh::", &["sshd", "ssh", "dpkg-deb", "rpmbuild", "strip", "xz"]),

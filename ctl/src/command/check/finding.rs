@@ -10,7 +10,7 @@ mod unanswered;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_proto::v1::{ManagerStatus, NodeNetworkCheck};
+use swarm_proto::v1::{LogCollector, ManagerStatus, NodeNetworkCheck};
 use swarm_types::alert::Alerts;
 use swarm_types::cluster::version::{self, is_older};
 use swarm_types::node::{Node, NodeState};
@@ -117,6 +117,7 @@ pub(super) struct Machine {
     pub(super) cert_ends: Timestamp,
     /// Certificates with which the node serves domains: names and ends.
     pub(super) served: BTreeMap<String, Timestamp>,
+    pub(super) log_collectors: Vec<LogCollector>,
 }
 
 /// Reason why the state of a machine is unknown.
@@ -149,7 +150,9 @@ type Summary = Result<String, String>;
 
 /// Returns the results of the checks and the `others`, as the user is to see them: the root cause, further failures, and the rest.
 pub(super) fn all(cluster: &Cluster, others: Vec<Finding>) -> Vec<Finding> {
-    let mut all = [findings(cluster), others].concat();
+    let collectors =
+        machines(cluster).map(|(facts, machine)| (facts.node.display_name(), &machine.log_collectors[..]));
+    let mut all = [findings(cluster), super::log::findings(collectors), others].concat();
     super::level::replace_early_upgrades(&mut all);
     let has_root_cause = manager::root_cause(cluster).is_some();
     all.sort_by_key(|finding| (!(has_root_cause && finding.check == "managers"), finding.result));
@@ -260,7 +263,7 @@ fn wrong(check: &'static str, node: &str, found: impl Into<String>, remedy: impl
     Finding { check, result: Verdict::Wrong, node: node.into(), found: found.into(), remedy: remedy.into() }
 }
 
-fn count(number: usize, noun: &str) -> String {
+pub(super) fn count(number: usize, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 

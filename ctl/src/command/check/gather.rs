@@ -283,6 +283,7 @@ async fn machine(client: &Client, node: &str) -> Result<Machine, NoMachine> {
         disk_bytes: state.disk_bytes,
         free_disk_bytes: state.free_disk_bytes,
         cert_ends: Timestamp(state.cert_expires_at_ms),
+        log_collectors: state.log_collectors,
         served: state.certificates.into_iter().map(|one| (one.name, Timestamp(one.expires_at_ms))).collect(),
     })
 }

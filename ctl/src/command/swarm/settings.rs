@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{self, GetClusterRequest, UpdateClusterRequest};
 use swarm_types::cluster::ClusterSpec;
+use swarm_types::container::LogDriver;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::domain::trusted_proxy::TrustedProxy;
 use swarm_types::network::published_ports::PublishedPorts;
@@ -12,7 +13,7 @@ use swarm_types::valid::Invalid;
 
 use crate::client::{Client, UPDATE_TRIES};
 use crate::error::{Failure, Outcome};
-use crate::flags::{decimal, duration};
+use crate::flags::{decimal, duration, label};
 
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
 pub(crate) struct Settings {
@@ -44,6 +45,12 @@ pub(crate) struct Settings {
     /// Enable snapshots for all new volumes: nodes whose state directory does not support reflinks create them in a pool [default: off]
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", value_parser = on_or_off)]
     pub(super) volume_pool: Option<bool>,
+    /// Log driver of new tasks whose service names none; "" removes it [default: local]
+    #[arg(long, value_name = "DRIVER")]
+    log_driver: Option<String>,
+    /// Option of that log driver, e.g. gelf-address=udp://graylog.example:12201
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
+    log_opt: Vec<(String, String)>,
     /// Number of Raft log entries between two snapshots [default: 10000]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = decimal::count)]
     snapshot_interval: Option<u64>,
@@ -123,6 +130,13 @@ impl Settings {
             spec.user_namespaces_required = Some(userns == Userns::Required);
         }
         spec.volume_pool = self.volume_pool.or(spec.volume_pool);
+        if let Some(name) = &self.log_driver {
+            spec.log_driver =
+                Some(LogDriver { name: name.trim().to_ascii_lowercase(), ..LogDriver::default() });
+        }
+        if !self.log_opt.is_empty() {
+            spec.log_driver.get_or_insert_default().options.extend(self.log_opt.iter().cloned());
+        }
         spec.snapshot_interval = self.snapshot_interval.unwrap_or(spec.snapshot_interval);
         spec.max_snapshots = self.max_snapshots.unwrap_or(spec.max_snapshots);
         spec.published_ports = self.published_ports.unwrap_or(spec.published_ports);

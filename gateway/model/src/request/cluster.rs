@@ -7,6 +7,9 @@ use serde_json::Value;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::node::Availability;
 
+use swarm_types::container::LogDriver;
+
+use super::create::Driver;
 use super::{Refused, invalid, nanos};
 
 #[derive(Debug, Default, Deserialize)]
@@ -20,6 +23,13 @@ struct Spec {
     #[serde(rename = "CAConfig")]
     ca: Ca,
     encryption_config: Encryption,
+    task_defaults: TaskDefaults,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct TaskDefaults {
+    log_driver: Option<Driver>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -196,6 +206,9 @@ impl Spec {
             self.orchestration.task_history_retention_limit.unwrap_or(out.task_history_limit);
         out.autolock = self.encryption_config.auto_lock_managers.unwrap_or(out.autolock);
         out.max_snapshots = self.raft.keep_old_snapshots.unwrap_or(out.max_snapshots);
+        if let Some(driver) = &self.task_defaults.log_driver {
+            out.log_driver = Some(LogDriver { name: driver.name.clone(), options: driver.options.clone() });
+        }
         if self.raft.snapshot_interval > 0 {
             out.snapshot_interval = self.raft.snapshot_interval;
         }

@@ -67,9 +67,6 @@ pub struct Wanted {
     pub warnings: Vec<String>,
 }
 
-/// Log drivers, with the default as an empty name. Docker's clients look for its words about others.
-const LOG_DRIVERS: [&str; 6] = ["", "json-file", "local", "journald", "syslog", "none"];
-
 /// Reads the body of `POST /containers/create`.
 ///
 /// # Errors
@@ -216,7 +213,7 @@ impl Create {
     ) -> Result<ContainerSpec, Refused> {
         let privileges = host.privileges(security);
         let log = LogDriver { name: host.log_config.r#type, options: host.log_config.config };
-        if !LOG_DRIVERS.contains(&log.name.as_str()) {
+        if !log.name.is_empty() && !swarm_types::container::log::DRIVERS.contains(&log.name.as_str()) {
             return invalid(format!("logger: no log driver named '{}' is registered", log.name));
         }
         valid::log(&log).map_err(|e| Refused::Invalid(e.to_string()))?;

@@ -6,7 +6,7 @@
 //! Start:   [`found`], [`join`].
 
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
-use swarm_types::container::NODE_BRIDGE_LEVEL;
+use swarm_types::container::{NODE_BRIDGE_LEVEL, log};
 use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::node::{Availability, ManagerMembership, Node, NodeDescription, NodeSpec, NodeStatus, Role};
@@ -144,12 +144,21 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     spec.user_namespaces = spec.user_namespaces.or(cluster.spec.user_namespaces);
     spec.user_namespaces_required = spec.user_namespaces_required.or(cluster.spec.user_namespaces_required);
     spec.volume_pool = spec.volume_pool.or(cluster.spec.volume_pool);
+    spec.log_driver = spec.log_driver.or_else(|| cluster.spec.log_driver.clone());
     valid::cluster(&spec)?;
+    spec.log_driver.take_if(|driver| driver.name.is_empty());
+    if spec.log_driver.is_some() && spec.log_driver != cluster.spec.log_driver {
+        all_nodes_have(draft, log::LEVEL, "ignores the cluster's default log driver")?;
+    }
     if spec.annotations.name != cluster.spec.annotations.name {
         return Err(Denied::Unsupported("renaming the cluster is not supported"));
     }
     if ![PublishedPorts::Open, cluster.spec.published_ports].contains(&spec.published_ports) {
-        all_nodes_apply_firewalls(draft)?;
+        all_nodes_have(
+            draft,
+            NODE_BRIDGE_LEVEL,
+            "does not apply the host's firewall rules to published ports",
+        )?;
     }
     if spec.cert_expiry < cluster.spec.cert_expiry {
         cluster.old_certs_until = cluster.old_certs_until.max(draft.now().plus(cluster.spec.cert_expiry));
@@ -159,17 +168,16 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     Ok(())
 }
 
-/// Denies a setting that closes ports while a node would leave them open, or a manager would lose it.
-fn all_nodes_apply_firewalls(draft: &Draft) -> Result<(), Denied> {
+/// Denies a setting while a node is below its level. `lack` describes what such a node does.
+fn all_nodes_have(draft: &Draft, level: u32, lack: &str) -> Result<(), Denied> {
     // A node that has not registered yet has no description.
-    let older = draft.nodes().find(|node| {
-        !node.description.engine_version.is_empty() && node.description.container_level < NODE_BRIDGE_LEVEL
-    });
+    let older = draft
+        .nodes()
+        .find(|node| !node.description.engine_version.is_empty() && node.description.container_level < level);
     match older {
         None => Ok(()),
         Some(node) => Err(Denied::Precondition(format!(
-            "node {} runs swarmd {}, which does not apply the host's firewall rules to published ports: \
-             upgrade or remove it first",
+            "node {} runs swarmd {}, which {lack}: upgrade or remove it first",
             node.display_name(),
             node.description.engine_version
         ))),

@@ -14,6 +14,7 @@ mod cache;
 pub mod choose;
 pub mod feasibility;
 pub mod filter;
+mod named_resource;
 pub mod needs;
 pub mod node_info;
 pub(crate) mod placement;
@@ -392,7 +393,7 @@ impl Scheduler {
         let mut data = BTreeMap::new();
         for (task, (index, choice)) in placed {
             let node = self.table.infos()[index].id();
-            let mut task = assign(&task, node, ctx);
+            let mut task = assign(plan, &task, node, ctx);
             task.origin.choice = choice;
             task.notice = needs.notice(plan, &node);
             needs.keep_folders(&mut task);
@@ -451,7 +452,7 @@ impl Scheduler {
                     for volume in needs.volumes_new_on(node) {
                         note_nodes(plan, &volume.name, &volume.mount, [node].into());
                     }
-                    let task = assign(&task, node, ctx);
+                    let task = assign(plan, &task, node, ctx);
                     self.forget(&task);
                     self.table.reserve(index, &task.spec, &task.service);
                     self.table.record(&task);
@@ -517,9 +518,14 @@ fn next_waiting(plan: &Plan, group: &Group) -> Vec<Arc<Task>> {
     tasks
 }
 
-fn assign(task: &Task, node: NodeId, ctx: &Context<'_>) -> Task {
+fn assign(view: &View, task: &Task, node: NodeId, ctx: &Context<'_>) -> Task {
+    let predecessor = GroupKey::waiting(task).predecessor;
     let mut task = task.clone();
     task.node = node;
+    task.named_resources = named_resource::choose(view, &task, predecessor);
+    if task.spec.container.log.name.is_empty() {
+        task.default_log = view.cluster().and_then(|cluster| cluster.spec.log_driver.clone()).map(Arc::new);
+    }
     task.status.state = TaskState::Assigned;
     task.status.at = ctx.now;
     task.status.applied_at = ctx.now;

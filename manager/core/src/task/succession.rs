@@ -25,7 +25,9 @@ pub fn takes_place(view: &View, task: &Task) -> bool {
 /// service has a node from the start, but another task may take its resources until it is assigned.
 pub(crate) fn has_room_beside(view: &View, old: &Task, task: &Task) -> bool {
     let is_assigned = !task.node.is_empty() && task.status.state >= TaskState::Assigned;
-    is_assigned && (task.node != old.node || has_room(view, task))
+    // It keeps the GPUs that it has taken over, even if others have become free since.
+    let has_own = !task.named_resources.iter().any(|one| old.named_resources.contains(one));
+    is_assigned && (task.node != old.node || (has_own && has_room(view, task)))
 }
 
 /// True if the other tasks of its node leave enough resources and ports to the task, or it has no node yet.

@@ -26,6 +26,7 @@ use swarm_types::standalone::isolation::{Ipc, Isolation};
 use swarm_types::standalone::kernel_limits::{DeviceValue, KernelLimits};
 use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::standalone::{StandalonePlace, StandalonePlaces, StandaloneRequest};
+use swarm_types::task::generic::NamedResource;
 use swarm_types::task::placement::{Constraint, Platform, Subject};
 use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
 use swarm_types::task::reason::TaskReason;
@@ -319,6 +320,9 @@ pub(super) fn full_task() -> Task {
     task.origin.choice = swarm_types::task::origin::Choice { criterion, fitting: 3, chosen: 1, second: 2 };
     task.relieves = "t0".into();
     task.notice = "far away".into();
+    task.named_resources = vec![NamedResource { kind: "gpu".into(), name: "GPU-1".into() }];
+    task.default_log =
+        Some(Arc::new(LogDriver { name: "fluentd".into(), options: [("tag".into(), "x".into())].into() }));
     task.status = TaskStatus {
         state: TaskState::Failed,
         at: Timestamp(1),
@@ -481,6 +485,7 @@ pub(super) fn full_node() -> Node {
     node.description.host_reserve.memory_bytes = 1 << 29;
     node.outdated_tags = [("web:1".into(), "sha256:aa".into())].into();
     node.description.generic = [("gpu".into(), 4)].into();
+    node.description.named_resources = [NamedResource { kind: "gpu".into(), name: "GPU-1".into() }].into();
     node.description.metrics_addr = Some("[::]:9323".parse().unwrap());
     node.standalone = full_places();
     node.manager = Some(ManagerMembership { raft_id: 7, addr: "a:1".into() });

@@ -8,9 +8,10 @@ use swarm_types::task::state::TaskState;
 
 use super::{
     Planned, broken_slots_use_the_budget, data_is_followed, living_hosts_keep_tasks,
-    no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume, ports_are_unique,
-    quorum_never_given_away, releases_wait_their_turn, rotation_repeats_nothing, slots_within_spec,
-    state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node, working_tasks_stay,
+    named_resource_is_exclusive, no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume,
+    ports_are_unique, quorum_never_given_away, releases_wait_their_turn, rotation_repeats_nothing,
+    slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node,
+    working_tasks_stay,
 };
 use crate::sim::Sim;
 
@@ -115,6 +116,7 @@ impl Sim {
             && old.is_none_or(|o| o.status.state < TaskState::Assigned);
         if given {
             self.must("node_not_oversubscribed", node_not_oversubscribed::check(view, &new.node));
+            self.must("named_resource_is_exclusive", named_resource_is_exclusive::check_placed(new));
             self.must("data_is_followed", data_is_followed::check(view, new));
         }
     }
@@ -125,6 +127,8 @@ impl Sim {
         self.must("no_container_twice", found);
         let found = one_writer_per_volume::check(&self.hosts[host].worker.containers, task);
         self.must("one_writer_per_volume", found);
+        let found = named_resource_is_exclusive::check_started(&self.hosts[host].worker.containers, task);
+        self.must("named_resource_is_exclusive", found);
         let node = self.hosts[host].node;
         if self.view().task(&task).is_some_and(|t| t.node != node) {
             self.broken("task_keeps_its_node", format!("task {task} runs on {node}, which is not its node"));

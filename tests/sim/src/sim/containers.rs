@@ -24,6 +24,8 @@ pub struct Containers {
     images: BTreeSet<String>,
     /// Tasks with the volume that one service has [for itself](super::workload::OWN).
     pub writers: BTreeSet<TaskId>,
+    /// Named resources of the tasks that have some.
+    pub named_resources: BTreeMap<TaskId, Vec<swarm_types::task::generic::NamedResource>>,
     /// Number of starts of each task, in all its containers.
     started: BTreeMap<TaskId, u32>,
     /// Probability of a failure, in thousandths.

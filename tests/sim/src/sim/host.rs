@@ -318,7 +318,11 @@ pub fn addr_of(host: net::Host) -> String {
 }
 
 fn new_host(name: String) -> Host {
+    let gpus = ["a", "b", "c"].map(|name| ("gpu".into(), name.into()));
+    let gpus = swarm_types::task::generic::Declared::of(&gpus).expect("only names");
     let description = NodeDescription {
+        generic: gpus.counts,
+        named_resources: gpus.named,
         container_level: swarm_types::container::CONTAINER_LEVEL,
         hostname: name.clone(),
         platform: Platform { os: "linux".into(), architecture: "x86_64".into() },

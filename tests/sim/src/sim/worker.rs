@@ -458,6 +458,9 @@ impl Sim {
         if task.spec.container.mounts.iter().any(|mount| mount.source == OWN) {
             worker.containers.writers.insert(task.id);
         }
+        if !task.named_resources.is_empty() {
+            worker.containers.named_resources.insert(task.id, task.named_resources.clone());
+        }
         let took = worker.containers.time_of(task.id, op, &image, &mut self.dice);
         let Some(running) = &mut worker.running else { return };
         let needs = &task.spec.container.data;

@@ -215,7 +215,9 @@ impl Sim {
             _ => RestartCondition::Any,
         };
         if self.dice.below(3) == 0 {
-            task.resources.reservations.memory_bytes = (1 + self.dice.below(3)) << 30;
+            let size = self.dice.below(3);
+            task.resources.reservations.memory_bytes = (1 + size) << 30;
+            task.generic.extend((size > 0).then(|| ("gpu".to_owned(), size)));
         }
         spec
     }

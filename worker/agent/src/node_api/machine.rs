@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::status;
 use crate::dial::Dialer;
-use crate::executor::{Answered, Executor};
+use crate::executor::{Answered, CollectorState, Executor};
 
 pub(super) async fn state(
     executor: &dyn Executor,
@@ -16,6 +16,7 @@ pub(super) async fn state(
 ) -> Result<v1::GetMachineStateResponse, Status> {
     // The rest is of use without them.
     let requests = executor.networks().answered().await.unwrap_or_default();
+    let log_collectors = executor.log_collectors().into_iter().map(collector).collect();
     // Read last, so that the clock is that of the answer.
     let state = executor.machine_state().map_err(status)?;
     let (end, life) = dialer
@@ -37,10 +38,24 @@ pub(super) async fn state(
         cert_life_ms: u64::try_from(life.as_millis()).unwrap_or(u64::MAX),
         cdi_devices: executor.cdi_devices(),
         certificates: certificates.collect(),
+        log_collectors,
         pool: executor.volumes().pool().map(|pool| v1::PoolState {
             used_bytes: pool.used_bytes,
             free_bytes: pool.free_bytes,
             error: pool.error,
         }),
     })
+}
+
+fn collector(state: CollectorState) -> v1::LogCollector {
+    let CollectorState {
+        driver,
+        address,
+        containers,
+        error,
+        sent_lines,
+        dropped_lines,
+        has_dropped_recently,
+    } = state;
+    v1::LogCollector { driver, address, containers, error, sent_lines, dropped_lines, has_dropped_recently }
 }

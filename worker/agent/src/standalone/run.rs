@@ -77,7 +77,13 @@ impl Shared {
 
     /// Creates and starts a container.
     pub(super) async fn begin(&self, id: TaskId) -> Result<(), ExecError> {
-        let begun = match self.with_links(id) {
+        let container_id = lock(&self.all).by_id.get(&id).map(|entry| entry.container.container_id.clone());
+        // Log drivers name the container by the ID that users see.
+        let with_id = |mut task: swarm_types::task::Task| {
+            task.status.container.get_or_insert_default().container_id = container_id.unwrap_or_default();
+            task
+        };
+        let begun = match self.with_links(id).map(with_id) {
             Ok(task) => match self.executor.prepare(&task).await {
                 Ok(()) => self.executor.start(&task).await,
                 Err(e) => Err(e),

@@ -128,3 +128,29 @@ fn a_volume_that_is_created_again_is_not_prepared_before_the_old_one_is_free() {
     };
     assert!(wait(1, 2) && !wait(1, 1) && !wait(0, 1));
 }
+
+#[test]
+fn a_task_waits_until_its_named_resource_is_free() {
+    use TaskState::{Ready, Running, Shutdown};
+    let with = |id: &str, desired, state, gpu: &str| {
+        let mut entry = task(id, &format!("{id}.1"), desired, volume(""));
+        let task = Arc::make_mut(&mut entry.task);
+        task.status.state = state;
+        task.named_resources =
+            vec![swarm_types::task::generic::NamedResource { kind: "gpu".into(), name: gpu.into() }];
+        entry.facts.may_hold = true;
+        entry
+    };
+    let new = || with("new", Running, Ready, "A");
+    let mut stopped = with("old", Shutdown, Shutdown, "A");
+    stopped.facts.may_hold = false;
+    for (case, old, must_wait) in [
+        ("runs", with("old", Running, Running, "A"), true),
+        ("has ended for the managers only", with("old", Shutdown, Shutdown, "A"), true),
+        ("has another one", with("old", Shutdown, Running, "B"), false),
+        ("is only prepared", with("old", Running, Ready, "A"), false),
+        ("has stopped", stopped, false),
+    ] {
+        assert_eq!(waits(&[old, new()]).ends_with("it still has gpu A"), must_wait, "{case}");
+    }
+}

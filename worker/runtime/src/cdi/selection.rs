@@ -1,9 +1,11 @@
 //! Finds the requested devices in the specifications of a node.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
 use swarm_types::container::cdi::{split_kind, split_name};
+use swarm_types::task::generic::NamedResource;
 
 use super::spec::{self, Device, Edits, Spec};
 
@@ -81,6 +83,40 @@ impl Specs {
             edits.append(&device.container_edits);
         }
         if missing.is_empty() { Ok(edits) } else { Err(self.unresolvable(&missing)) }
+    }
+
+    /// Returns the qualified name of a resource's device; none if no file describes its kind.
+    pub(super) fn device_of(
+        &self,
+        NamedResource { kind, name }: &NamedResource,
+    ) -> Result<Option<String>, String> {
+        // Guides for Docker Swarm use the kind `NVIDIA-GPU`, and the first part of a UUID.
+        let lower = kind.to_ascii_lowercase();
+        let wanted = if lower.ends_with("-gpu") { "gpu" } else { &lower };
+        let is_of_kind = |spec: &&Spec| {
+            spec.kind == *kind
+                || split_kind(&spec.kind).is_some_and(|(_, class)| class.eq_ignore_ascii_case(wanted))
+        };
+        let of_kind = Vec::from_iter(self.valid.iter().map(|(_, _, spec)| spec).filter(is_of_kind));
+        let named = |fits: &dyn Fn(&str) -> bool| -> BTreeSet<String> {
+            let all =
+                of_kind.iter().flat_map(|spec| spec.devices.iter().map(|device| (&spec.kind, &device.name)));
+            all.filter(|(_, own)| fits(own)).map(|(kind, own)| format!("{kind}={own}")).collect()
+        };
+        let mut found = named(&|own| own == name);
+        if found.is_empty() {
+            found = named(&|own| {
+                name.starts_with("GPU-") && own.strip_prefix(name).is_some_and(|rest| rest.starts_with('-'))
+            });
+        }
+        let why = match found.len() {
+            1 => return Ok(found.pop_first()),
+            // An invalid file may be the one for this kind.
+            0 if of_kind.is_empty() && self.invalid.is_empty() => return Ok(None),
+            0 => self.unresolvable(&[&format!("{kind}={name}")]),
+            _ => format!("{} all match: use vendor/class as the kind", Vec::from_iter(found).join(", ")),
+        };
+        Err(format!("generic resource {kind}={name}: {why}"))
     }
 
     /// Adds the vendor to `gpu=NAME`: the first one whose GPUs the node describes.

@@ -49,14 +49,14 @@ impl Instance {
 }
 
 /// Watches a directory for files that are written, created or moved, and for its own removal.
-pub(super) struct DirectoryWatch {
+pub(crate) struct DirectoryWatch {
     instance: Arc<Instance>,
     descriptor: WatchDescriptor,
     changes: watch::Receiver<()>,
 }
 
 impl DirectoryWatch {
-    pub(super) fn new(dir: &Path) -> io::Result<DirectoryWatch> {
+    pub(crate) fn new(dir: &Path) -> io::Result<DirectoryWatch> {
         let flags = AddWatchFlags::IN_MODIFY
             | AddWatchFlags::IN_CREATE
             | AddWatchFlags::IN_MOVE
@@ -71,7 +71,7 @@ impl DirectoryWatch {
     }
 
     /// Returns when the directory has changed since the last call.
-    pub(super) async fn changed(&mut self) {
+    pub(crate) async fn changed(&mut self) {
         self.changes.changed().await.expect("the sender lives as long as its watches");
     }
 }

@@ -50,7 +50,7 @@ impl Containers {
     }
 
     /// Makes sure that the container and its supervisor have ended.
-    async fn end(&self, id: &str) -> Result<(), RemoveError> {
+    pub(crate) async fn end(&self, id: &str) -> Result<(), RemoveError> {
         let failed = |source| RemoveError::End { id: id.to_owned(), source };
         match self.kill(id).await {
             Ok(_) | Err(SignalError::Wait(WaitError::NotFound(_) | WaitError::NotStarted(_))) => {}

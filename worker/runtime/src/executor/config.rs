@@ -11,8 +11,8 @@ use swarm_worker_shim::config::{
     ContainerConfig, FileMount, LogSettings, Mount, Network, Propagation, old_labels,
 };
 
+use super::health;
 use super::volumes::VolumeMounts;
-use super::{health, log_target};
 use crate::image::Image;
 use crate::limits::container_limits;
 
@@ -41,7 +41,6 @@ pub(super) fn config(
     links: TaskLinks,
 ) -> Result<ContainerConfig, String> {
     let spec = &plan.spec.container;
-    let log_target = log_target::target(plan, &process)?;
     let mut labels = process.labels;
     old_labels::remove(&mut labels);
     let health = HealthCheck::of(&spec.health, &image_config(image).health);
@@ -53,7 +52,6 @@ pub(super) fn config(
     let mut config = ContainerConfig {
         capabilities: capabilities(&spec.privileges)?,
         log: log_settings(&spec.log),
-        log_target,
         layers: image.layers.iter().rev().cloned().collect(),
         args: process.args,
         env: process.env,
@@ -112,7 +110,9 @@ pub(super) fn shared_memory() -> Mount {
 /// count as not set.
 fn log_settings(log: &LogDriver) -> LogSettings {
     let mut settings = LogSettings::default();
-    let option = |name: &str| log.options.get(name).map(|value| value.trim());
+    let option = |name: &str| {
+        log.options.get(&format!("cache-{name}")).or_else(|| log.options.get(name)).map(|value| value.trim())
+    };
     let size = option("max-size").and_then(|text| size::parse_decimal(text).ok());
     if let Some(bytes) = size.filter(|bytes| *bytes > 0) {
         settings.max_size = bytes;

@@ -22,7 +22,8 @@ pub(super) fn describe(settings: &Settings, controllers: &Controllers) -> NodeDe
         missing_controllers: missing.map(str::to_owned).collect(),
         container_level: CONTAINER_LEVEL,
         allows_host_access: settings.allow_host_access,
-        generic: settings.generic_resources.clone(),
+        generic: settings.generic_resources.counts.clone(),
+        named_resources: settings.generic_resources.named.clone(),
         ..NodeDescription::default()
     }
 }

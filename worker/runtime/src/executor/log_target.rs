@@ -1,154 +1,198 @@
-//! Log drivers: destinations of a container's output in addition to the log that the node keeps.
+//! Settings of a container's log driver on this node: its tag, and the fields of its records.
 
-use std::collections::BTreeMap;
-
+use regex_lite::Regex;
+use swarm_types::container::LogDriver;
+use swarm_types::container::log::Transport;
+use swarm_types::meta::Labels;
+use swarm_types::template::log_tag;
+use swarm_types::time::Timestamp;
 use swarm_worker_core::container::ContainerPlan;
 use swarm_worker_core::image_config::Process;
-use swarm_worker_shim::config::LogTarget;
+use swarm_worker_shim::config::{Forwarding, LogTarget};
 
-/// Returns the destination for the spec's log driver on this node.
+/// The container whose lines are sent.
+pub(super) struct Origin<'a> {
+    /// ID that Docker's API shows.
+    pub(super) id: &'a str,
+    pub(super) created: Timestamp,
+    /// Number of this start, from 1.
+    pub(super) run: u32,
+    pub(super) image_id: &'a str,
+    /// Host name of the node.
+    pub(super) host: &'a str,
+    pub(super) plan: &'a ContainerPlan,
+    pub(super) process: &'a Process,
+}
+
+/// Returns the destination for the spec's log driver.
 ///
 /// # Errors
-/// If the journal or syslog daemon to which it writes is not available.
-pub(super) fn target(plan: &ContainerPlan, process: &Process) -> Result<LogTarget, String> {
-    let target = read(plan, process);
-    match target.socket().filter(|socket| !socket.exists()) {
-        None => Ok(target),
-        Some(socket) => Err(format!(
-            "log driver {} needs {}, which this node does not have: start the service behind it, or use another driver",
-            plan.spec.container.log.name,
-            socket.display()
-        )),
+/// If an option is invalid, or the node has no journal or syslog daemon for the driver.
+pub(super) fn target(origin: &Origin<'_>) -> Result<LogTarget, String> {
+    let log = &origin.plan.spec.container.log;
+    let is_local =
+        log.name == "journald" || (log.name == "syslog" && log.option("syslog-address").is_empty());
+    match log.collector() {
+        _ if log.name == "none" => Ok(LogTarget::Nowhere),
+        Ok(None) => Ok(LogTarget::File),
+        // Earlier releases have stored services with any address.
+        Err(error) => {
+            tracing::warn!(container = origin.plan.name, error, "logs are only kept on the node");
+            Ok(LogTarget::File)
+        }
+        Ok(Some(to))
+            if is_local
+                && to.transport == Transport::Unixgram
+                && !std::path::Path::new(&to.host).exists() =>
+        {
+            Err(format!(
+                "log driver {} needs {to}, which this node does not have: start the service behind it, or use another driver",
+                log.name
+            ))
+        }
+        Ok(Some(_)) => Ok(LogTarget::Forward(Box::new(forwarding(origin, log)?))),
     }
 }
 
-fn read(plan: &ContainerPlan, process: &Process) -> LogTarget {
-    let log = &plan.spec.container.log;
-    let option = |name: &str| log.options.get(name).map_or("", String::as_str);
-    match log.name.as_str() {
-        "none" => LogTarget::Nowhere,
-        "journald" => LogTarget::Journald { fields: fields(plan, process) },
-        "syslog" => LogTarget::Syslog {
-            address: option("syslog-address").to_owned(),
-            facility: facility(option("syslog-facility")),
-            tag: tag(plan),
-            rfc5424: option("syslog-format").starts_with("rfc5424"),
-        },
-        _ => LogTarget::File,
+fn forwarding(origin: &Origin<'_>, log: &LogDriver) -> Result<Forwarding, String> {
+    let Origin { id, image_id, plan, process, .. } = *origin;
+    let selected = match log.name.as_str() {
+        "syslog" => attributes(log, process).unwrap_or_default(),
+        _ => attributes(log, process)?,
+    };
+    let tag = match tag(origin, log, &selected) {
+        // Earlier releases accepted any text for these drivers.
+        Err(_) if !log.needs_level() => log.option("tag").to_owned(),
+        tag => tag?,
+    };
+    let (name, image) = (plan.name.as_str(), plan.spec.container.image.as_str());
+    let (path, command, created) = (format!("/{name}"), process.args.join(" "), origin.created.to_string());
+    let (own, rename): (&[_], fn(&str) -> String) = match log.name.as_str() {
+        "gelf" => (
+            &[
+                ("_container_id", id),
+                ("_container_name", name),
+                ("_image_id", image_id),
+                ("_image_name", image),
+                ("_command", &command),
+                ("_tag", &tag),
+                ("_created", &created),
+            ],
+            |name| format!("_{}", name.strip_prefix('_').unwrap_or(name)),
+        ),
+        "fluentd" => (&[("container_id", id), ("container_name", &path)], str::to_owned),
+        "journald" => (
+            &[
+                ("CONTAINER_ID", short(id)),
+                ("CONTAINER_ID_FULL", id),
+                ("CONTAINER_NAME", name),
+                ("CONTAINER_TAG", &tag),
+                ("SYSLOG_IDENTIFIER", &tag),
+                ("IMAGE_NAME", image),
+            ],
+            journal_name,
+        ),
+        _ => (&[], str::to_owned),
+    };
+    let own = own.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let fields = own.chain(selected.into_iter().map(|(name, value)| (rename(&name), value))).collect();
+    let LogDriver { name: driver, options } = log.clone();
+    Ok(Forwarding { run: origin.run, driver, options, host: origin.host.to_owned(), tag, fields })
+}
+
+/// Returns the labels and variables that the options select.
+fn attributes(log: &LogDriver, process: &Process) -> Result<Labels, String> {
+    let labels = process.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let variables = process.env.iter().filter_map(|pair| pair.split_once('='));
+    let mut selected = Labels::new();
+    for (option, pairs) in [("labels", Vec::from_iter(labels)), ("env", Vec::from_iter(variables))] {
+        let text = log.option(&format!("{option}-regex"));
+        let pattern = (!text.is_empty()).then(|| Regex::new(text)).transpose();
+        let pattern = pattern.map_err(|e| format!("log option {option}-regex `{text}`: {e}"))?;
+        let wanted = pairs.into_iter().filter(|(name, _)| {
+            log.option(option).split(',').any(|listed| listed.trim() == *name)
+                || pattern.as_ref().is_some_and(|pattern| pattern.is_match(name))
+        });
+        selected.extend(wanted.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
+    Ok(selected)
 }
 
-fn id(plan: &ContainerPlan) -> &str {
-    plan.name.rsplit('.').next().unwrap_or_default()
-}
-
-/// Expands `tag`, with some fields of Docker's templates. The default is the first twelve characters of the ID.
-fn tag(plan: &ContainerPlan) -> String {
-    let id = id(plan);
-    let short: String = id.chars().take(12).collect();
-    let template = plan.spec.container.log.options.get("tag").filter(|tag| !tag.is_empty());
-    let Some(template) = template else { return short };
+/// Expands the option `tag`. The default is the short ID.
+fn tag(origin: &Origin<'_>, log: &LogDriver, attributes: &Labels) -> Result<String, String> {
+    let Origin { id, image_id, plan, process, .. } = *origin;
+    let (image, path, command) =
+        (plan.spec.container.image.as_str(), format!("/{}", plan.name), process.args.join(" "));
     let fields = [
-        ("ID", short.as_str()),
+        ("ID", short(id)),
         ("FullID", id),
+        ("ContainerID", id),
         ("Name", &plan.name),
-        ("ImageName", &plan.spec.container.image),
+        ("ContainerName", &path),
+        ("ImageID", short(image_id.trim_start_matches("sha256:"))),
+        ("ImageFullID", image_id),
+        ("ContainerImageID", image_id),
+        ("ImageName", image),
+        ("ContainerImageName", image),
+        ("Command", &command),
+        ("Hostname", origin.host),
         ("DaemonName", "swarmd"),
     ];
-    fields.iter().fold(template.replace("{{ ", "{{").replace(" }}", "}}"), |text, (name, value)| {
-        text.replace(&format!("{{{{.{name}}}}}"), value)
-    })
+    let text = Some(log.option("tag")).filter(|text| !text.is_empty()).unwrap_or("{{.ID}}");
+    log_tag::render(text, &fields, &process.labels, attributes)
+        .map_err(|e| format!("log option tag `{text}`: {e}"))
 }
 
-/// Returns the same journal fields as Docker.
-fn fields(plan: &ContainerPlan, process: &Process) -> BTreeMap<String, String> {
-    let (id, tag, options) = (id(plan), tag(plan), &plan.spec.container.log.options);
-    let mut fields: BTreeMap<String, String> = [
-        ("CONTAINER_ID", id.chars().take(12).collect()),
-        ("CONTAINER_ID_FULL", id.to_owned()),
-        ("CONTAINER_NAME", plan.name.clone()),
-        ("CONTAINER_TAG", tag.clone()),
-        ("SYSLOG_IDENTIFIER", tag),
-        ("IMAGE_NAME", plan.spec.container.image.clone()),
-    ]
-    .map(|(name, value)| (name.to_owned(), value))
-    .into();
-    let wanted = |option: &str| -> Vec<String> {
-        options
-            .get(option)
-            .into_iter()
-            .flat_map(|names| names.split(','))
-            .map(|n| n.trim().to_owned())
-            .collect()
-    };
-    let labels = wanted("labels");
-    let variables = wanted("env");
-    let of_labels = process.labels.iter().filter(|(name, _)| labels.contains(name));
-    let of_env = process.env.iter().filter_map(|pair| pair.split_once('='));
-    let of_env = of_env.filter(|(name, _)| variables.iter().any(|wanted| wanted == name));
-    let more = of_labels.map(|(name, value)| (name.as_str(), value.as_str())).chain(of_env);
-    fields.extend(more.map(|(name, value)| (field_name(name), value.to_owned())));
-    fields
+fn short(id: &str) -> &str {
+    id.get(..12).unwrap_or(id)
 }
 
 /// Converts a name for the journal, which allows only capital letters, digits and `_`.
-fn field_name(name: &str) -> String {
+fn journal_name(name: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
     name.chars().map(letter).collect::<String>().trim_start_matches('_').to_owned()
-}
-
-/// Returns the number of a syslog facility, given by name or number; `daemon` by default, as in Docker.
-fn facility(name: &str) -> u8 {
-    const NAMES: [&str; 24] = [
-        "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp",
-        "ntp", "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4", "local5",
-        "local6", "local7",
-    ];
-    let by_name = NAMES.iter().position(|known| *known == name).and_then(|at| u8::try_from(at).ok());
-    by_name.or_else(|| name.parse().ok().filter(|number| *number < 24)).unwrap_or(3)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use swarm_types::container::LogDriver;
     use swarm_types::task::TaskSpec;
 
     use super::*;
 
-    fn of(name: &str, options: &[(&str, &str)]) -> LogTarget {
+    fn of(name: &str, options: &[(&str, &str)]) -> Result<Forwarding, String> {
         let mut spec = TaskSpec::default();
         let options = options.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         spec.container.log = LogDriver { name: name.into(), options };
         let name = "web.1.abcdefghijklmnop".into();
-        let plan = ContainerPlan { name, spec: Arc::new(spec), ..ContainerPlan::default() };
+        let plan = &ContainerPlan { name, spec: Arc::new(spec), ..ContainerPlan::default() };
         let env = vec!["STAGE=test".to_owned(), "KEY=secret".to_owned()];
         let labels = [("com.example.team".to_owned(), "ops".to_owned())].into();
-        read(&plan, &Process { env, labels, ..Process::default() })
+        let process = &Process { env, labels, ..Process::default() };
+        let (id, image_id, created) = ("abcdefghijklmnop", "sha256:0123456789abcdef", Timestamp::ZERO);
+        forwarding(
+            &Origin { id, created, run: 1, image_id, host: "w1", plan, process },
+            &plan.spec.container.log,
+        )
     }
 
     #[test]
-    fn drivers_have_their_targets() {
-        assert_eq!(of("", &[]), LogTarget::File);
-        assert_eq!(of("json-file", &[("max-size", "1m")]), LogTarget::File);
-        assert_eq!(of("none", &[]), LogTarget::Nowhere);
-        let options = [("syslog-facility", "local3"), ("tag", "{{.Name}}/{{ .ID }}")];
-        let LogTarget::Syslog { facility, tag, address, rfc5424 } = of("syslog", &options) else { panic!() };
-        assert_eq!((facility, tag.as_str()), (19, "web.1.abcdefghijklmnop/abcdefghijkl"));
-        assert_eq!((address.as_str(), rfc5424), ("", false));
+    fn an_invalid_tag_only_stops_tasks_of_the_newer_drivers() {
+        let tag = |driver, text| of(driver, &[("tag", text)]).map(|settings| settings.tag);
+        let expected = "web.1.abcdefghijklmnop/abcdefghijkl/0123456789ab";
+        assert_eq!(tag("syslog", "{{.Name}}/{{ .ID }}/{{.ImageID}}").as_deref(), Ok(expected));
+        assert_eq!(tag("syslog", "{{.Nmae}}").as_deref(), Ok("{{.Nmae}}"));
+        assert!(tag("fluentd", "{{.Nmae}}").unwrap_err().starts_with("log option tag `{{.Nmae}}`"));
     }
 
     #[test]
-    fn entries_of_the_journal_have_what_was_asked_for() {
-        let LogTarget::Journald { fields } =
-            of("journald", &[("labels", "com.example.team"), ("env", "STAGE")])
-        else {
-            panic!()
-        };
+    fn entries_of_the_journal_have_the_selected_labels_and_variables() {
+        let fields = of("journald", &[("labels-regex", r"^com\.ex"), ("env", "A, STAGE")]).unwrap().fields;
         let field = |name: &str| fields.get(name).map(String::as_str);
         assert_eq!(field("CONTAINER_TAG"), Some("abcdefghijkl"));
         assert_eq!((field("COM_EXAMPLE_TEAM"), field("STAGE")), (Some("ops"), Some("test")));
         assert_eq!(field("KEY"), None);
+        assert!(of("gelf", &[("env-regex", "(")]).unwrap_err().starts_with("log option env-regex"));
     }
 }

@@ -1,6 +1,5 @@
 //! Opens the runtime with the settings of the daemon.
 
-use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
@@ -10,6 +9,7 @@ use std::sync::{Arc, RwLock};
 use swarm_types::container::volume::VOLUMES_DIR;
 use swarm_types::id::NodeId;
 use swarm_types::meta::Labels;
+use swarm_types::task::generic::Declared;
 use swarm_types::task::resources::Resources;
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::{NoNetworks, TaskNetworks};
@@ -59,8 +59,8 @@ pub struct Settings {
     pub registry_mirrors: Vec<String>,
     /// True if tasks may use the host itself: devices, its processes, all capabilities.
     pub allow_host_access: bool,
-    /// Generic resources of this machine: the amount of each kind.
-    pub generic_resources: BTreeMap<String, u64>,
+    /// Generic resources of this machine.
+    pub generic_resources: Declared,
     /// Rules for the removal of unused images.
     pub image_rules: Rules,
 }
@@ -141,6 +141,7 @@ impl RuntimeExecutor {
         let ranges = Ranges::open(settings.dir.join("id-ranges"), OF_CONTAINERS);
         let layer_owners = LayerOwners::open(settings.dir.join("layer-owners"));
         Ok(RuntimeExecutor {
+            forwarder: crate::log_driver::LogForwarder::new(clock.clone()),
             pressure: DiskPressure::new(Arc::clone(&images.collector), contents, clock),
             disk: super::DiskCheck::new(&settings.dir),
             settings,

@@ -4,12 +4,15 @@ use swarm_types::container::MountKind;
 use swarm_types::task::Task;
 use swarm_worker_agent::executor::{ExecError, Missing};
 use swarm_worker_core::container::{ContainerPlan, plan};
-use swarm_worker_core::image_config::merge;
+use swarm_worker_core::image_config::{Process, merge};
+use swarm_worker_shim::config::LogTarget;
 
 use super::config::{config, image_config};
+use super::log_target::{self, Origin};
 use super::work::Operation;
 use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
-use crate::container::State;
+use crate::container::{Containers, State};
+use crate::image::Image;
 use crate::path_check::PathState;
 use crate::user_namespace::allow_tun;
 
@@ -22,6 +25,10 @@ impl RuntimeExecutor {
             None => false,
             Some(State::Exited(_)) if task.is_standalone() => true,
             Some(State::Created) if containers.has_only_files(&id) => true,
+            // Prepared by an earlier release, whose supervisor would have sent the lines.
+            Some(State::Created) if !task.is_standalone() && has_former_log_target(containers, &id) => {
+                containers.remove(&id).await.map(|()| false).map_err(temporary)?
+            }
             Some(_) => return Ok(()),
         };
         let container = &task.spec.container;
@@ -34,11 +41,13 @@ impl RuntimeExecutor {
         }
         let mut plan = plan(task, &self.facts()).map_err(fatal)?;
         plan.mounts.extend(own_mounts);
+        self.add_named_resources(task, &mut plan).await?;
         self.find_docker_socket(&mut plan);
         self.check_sources(&plan).await?;
         let shared = networks::share(&self.containers, &mut plan)?;
         let wanted = image_config(&image);
         let process = merge(&plan, &wanted).map_err(fatal)?;
+        let log_target = self.log_target(task, &plan, &process, &image).map_err(ExecError::Fatal)?;
         let data = self.data.make(task, &self.facts(), &process.env)?;
         let volumes = self.volumes.prepare(&id, &plan, &wanted.volumes).await?;
         let user_namespace = self.choose_user_namespace(task, &image, (&plan, &process), &volumes).await?;
@@ -51,7 +60,7 @@ impl RuntimeExecutor {
         files.extend(data);
         let mut config = config(&plan, process, &image, files, volumes, links).map_err(ExecError::Fatal)?;
         user_namespace.apply(&mut config);
-        config.console = task.is_standalone();
+        (config.console, config.log_target) = (task.is_standalone(), log_target);
         if !task.is_standalone() {
             lease::apply(&plan.mounts, &mut config);
         }
@@ -59,7 +68,7 @@ impl RuntimeExecutor {
         config.limits.files = kernel_limits.map_err(ExecError::Fatal)?.0;
         isolation::apply(&self.containers, &task.spec.standalone.isolation, &mut config)?;
         Box::pin(self.confine(&id, &plan, &mut config)).await?;
-        let mut config = isolation::add_devices(&task.spec.standalone.isolation, config).await?;
+        let mut config = isolation::add_devices(&plan.spec.standalone.isolation, config).await?;
         allow_tun(&mut config);
         let making = async {
             match is_again {
@@ -72,6 +81,27 @@ impl RuntimeExecutor {
             tracing::warn!(task.id = id, warning, "a limit is not enforced on this machine");
         }
         Ok(())
+    }
+
+    fn log_target(
+        &self,
+        task: &Task,
+        plan: &ContainerPlan,
+        process: &Process,
+        image: &Image,
+    ) -> Result<LogTarget, String> {
+        let id = task.id.as_str();
+        let earlier_run = self.containers.with(id).config(id).and_then(|config| config.log_target.run());
+        let shown = task.status.container.as_ref().filter(|_| task.is_standalone());
+        log_target::target(&Origin {
+            id: shown.map_or(id, |container| &container.container_id),
+            created: task.meta.created_at,
+            run: earlier_run.unwrap_or(0).saturating_add(1),
+            image_id: &image.id.to_string(),
+            host: &self.settings.hostname,
+            plan,
+            process,
+        })
     }
 
     /// Creates missing bind sources if the mount allows it; otherwise fails early, with the message of Docker.
@@ -106,4 +136,10 @@ impl RuntimeExecutor {
         }
         Ok(())
     }
+}
+
+fn has_former_log_target(containers: &Containers, id: &str) -> bool {
+    containers
+        .config(id)
+        .is_some_and(|config| matches!(config.log_target, LogTarget::Journald {} | LogTarget::Syslog {}))
 }

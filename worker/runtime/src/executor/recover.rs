@@ -7,7 +7,7 @@ use swarm_worker_agent::executor::{ExecError, Found, FoundState};
 
 use super::exit::status;
 use super::{RuntimeExecutor, temporary};
-use crate::container::{self, State};
+use crate::container::{self, Containers, State};
 
 impl RuntimeExecutor {
     pub(super) async fn recover(&self) -> Result<Vec<(TaskId, Found)>, ExecError> {
@@ -20,6 +20,7 @@ impl RuntimeExecutor {
         }
         let found = self.containers.tasks.recover().await.map_err(temporary)?;
         self.leases.recover(&found);
+        self.resume_logs(&self.containers.tasks, &found);
         let others = self.containers.standalone.list().map_err(temporary)?.into_iter().map(|(id, _)| id);
         let ids: BTreeSet<String> = found.iter().map(|f| f.id.clone()).chain(others).collect();
         self.etc_files.keep_only(&ids).map_err(temporary)?;
@@ -39,6 +40,7 @@ impl RuntimeExecutor {
 
     pub(super) async fn recover_standalone(&self) -> Result<Vec<(TaskId, Found)>, ExecError> {
         let found = self.containers.standalone.recover().await.map_err(temporary)?;
+        self.resume_logs(&self.containers.standalone, &found);
         let mut all = Vec::with_capacity(found.len());
         for container in found {
             let is_running = matches!(container.state, State::Running(_));
@@ -50,6 +52,14 @@ impl RuntimeExecutor {
         }
         self.volumes.finish_left_over();
         Ok(all)
+    }
+
+    fn resume_logs(&self, containers: &Containers, found: &[container::Found]) {
+        for container::Found { id, .. } in found.iter().filter(|one| one.state != State::Created) {
+            if let Err(error) = self.forwarder.start(containers, id) {
+                tracing::warn!(task.id = id, %error, "cannot start the log driver: logs are only kept on the node");
+            }
+        }
     }
 
     /// Reports a running container that was never healthy as created: it is started again, which waits for its health.

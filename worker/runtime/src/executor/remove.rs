@@ -10,6 +10,10 @@ impl RuntimeExecutor {
     pub(super) async fn remove(&self, task: TaskId) -> Result<(), ExecError> {
         let id = task.to_string();
         let work = &self.containers.work;
+        if self.forwarder.is_active(&id) {
+            self.containers.with(&id).end(&id).await.map_err(temporary)?;
+            self.forwarder.release(&id);
+        }
         let removing = self.containers.with(&id).remove(&id);
         work.time(Operation::Delete, removing).await.map_err(temporary)?;
         self.leases.forget(task);

@@ -12,6 +12,8 @@ use crate::container::{Containers, State};
 
 /// Time for a container to end after its grace period: without its file server, it cannot even be killed.
 const PATIENCE: Duration = Duration::from_secs(15);
+/// Time for log drivers to send the last lines. They send the rest after the next boot.
+const LOG_FLUSH: Duration = Duration::from_secs(3);
 
 impl RuntimeExecutor {
     pub(super) async fn shutdown(&self, task: TaskId) -> Result<Exit, ExecError> {
@@ -49,6 +51,7 @@ impl RuntimeExecutor {
         let lives = |state: &State| matches!(state, State::Running(_) | State::Starting);
         let running = listed.iter().filter(|(_, state)| lives(state));
         join_all(running.map(|(id, _)| self.shutdown_with_node(id))).await;
+        self.forwarder.flush(LOG_FLUSH).await;
     }
 
     async fn shutdown_with_node(&self, id: &str) {

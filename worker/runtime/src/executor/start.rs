@@ -53,6 +53,9 @@ impl RuntimeExecutor {
             self.volumes.ensure_mounted(&id).await?;
         }
         self.leases.until_granted(task.id).await?;
+        // Before the start, which continues if this call is cancelled.
+        let forwarding = self.forwarder.start(containers, &id);
+        forwarding.map_err(|e| ExecError::Temporary(format!("start the log driver: {e}")))?;
         let turn = self.volumes.hold_for_start(&id).await?;
         let started = self.containers.work.time(Operation::Start, containers.start(&id)).await;
         self.containers.usage.expire();

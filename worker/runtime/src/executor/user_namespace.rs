@@ -64,7 +64,7 @@ impl RuntimeExecutor {
         // Other steps report a container that does not run.
         let others: Vec<_> = joined(&task.spec).filter_map(|other| self.running_config(other)).collect();
         let namespaces: Vec<_> = others.iter().map(|(_, config)| config.user_namespace.clone()).collect();
-        let found = obstacle(&task.spec, &namespaces);
+        let found = obstacle(&plan.spec, &namespaces);
         if let Some(why) = found.or_else(|| hidden_core_sysctl(&task.spec.container)) {
             return ruled_out(why);
         }

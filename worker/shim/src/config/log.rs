@@ -1,14 +1,8 @@
 //! Log of a container, and further destinations of its output.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-
-/// Socket of the host's journal.
-pub(crate) const JOURNAL: &str = "/run/systemd/journal/socket";
-/// Socket of the host's syslog daemon.
-pub(crate) const SYSLOG: &str = "/dev/log";
 
 /// Destination of a container's output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,33 +13,35 @@ pub enum LogTarget {
     File,
     /// No destination; not even a log is written.
     Nowhere,
-    /// Container's log and the host's journal.
-    Journald {
-        /// Fields of each entry besides the message.
-        fields: BTreeMap<String, String>,
-    },
-    /// Container's log and a syslog server.
-    Syslog {
-        /// `udp://HOST:PORT`, `tcp://HOST:PORT`, `unix:///PATH` or `unixgram:///PATH`; empty: the host's.
-        address: String,
-        /// Number of the syslog facility.
-        facility: u8,
-        /// Program name in the messages.
-        tag: String,
-        /// True for the format of RFC 5424, false for that of RFC 3164.
-        #[serde(default)]
-        rfc5424: bool,
-    },
+    /// Container's log with [positions](crate::log::Position), from which the daemon sends the lines to a collector.
+    Forward(Box<Forwarding>),
+    /// Container's log and the host's journal, to which a supervisor of 0.4.0 or earlier writes.
+    Journald {},
+    /// Container's log and a syslog server, to which such a supervisor writes.
+    Syslog {},
+}
+
+/// Settings with which the daemon sends the lines of a container.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forwarding {
+    /// Number of this start of the container, from 1.
+    pub run: u32,
+    /// Name of the log driver.
+    pub driver: String,
+    /// Options of the log driver.
+    pub options: BTreeMap<String, String>,
+    /// Host name of the node.
+    pub host: String,
+    /// Expanded option `tag`.
+    pub tag: String,
+    /// Fields that all records have.
+    pub fields: BTreeMap<String, String>,
 }
 
 impl LogTarget {
-    /// Returns the socket of this machine that the target needs. If it does not exist, a log driver cannot work.
-    pub fn socket(&self) -> Option<&'static Path> {
-        match self {
-            LogTarget::Journald { .. } => Some(Path::new(JOURNAL)),
-            LogTarget::Syslog { address, .. } if address.is_empty() => Some(Path::new(SYSLOG)),
-            LogTarget::File | LogTarget::Nowhere | LogTarget::Syslog { .. } => None,
-        }
+    /// Returns the number of this start of the container, if its lines are sent to a collector.
+    pub fn run(&self) -> Option<u32> {
+        if let LogTarget::Forward(forwarding) = self { Some(forwarding.run) } else { None }
     }
     pub(super) fn is_file(&self) -> bool {
         *self == LogTarget::File

@@ -18,6 +18,7 @@ fn facts(name: &str, leader: bool) -> NodeFacts {
     node.description.engine_version = "0.2.0".into();
     let status = ManagerStatus { leader, reachable: true, addr: format!("{name}:2377") };
     let machine = Machine {
+        log_collectors: Vec::new(),
         clock: Clock { ahead_ms: 3, doubt_ms: 2 },
         now: NOW,
         disk_bytes: 100 << 30,

@@ -52,7 +52,11 @@ const LABELS: [(&str, bool); 10] = [
     (registry_login::REPOSITORY_LABEL, false),
 ];
 /// Options of log drivers that reach nothing outside of the task's own log.
-const LOG_OPTIONS: [&str; 10] = [
+const LOG_OPTIONS: [&str; 14] = [
+    "cache-compress",
+    "cache-disabled",
+    "cache-max-file",
+    "cache-max-size",
     "compress",
     "env",
     "env-regex",

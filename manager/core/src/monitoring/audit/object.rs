@@ -152,6 +152,10 @@ fn settings(fields: &mut Fields, spec: &ClusterSpec) {
         (is_on, _) => fields.show("user-namespaces", is_on == Some(true)),
     }
     fields.show("volume-pool", if spec.volume_pool == Some(true) { "on" } else { "" });
+    if let Some(driver) = &spec.log_driver {
+        fields.show("log-driver", &driver.name);
+        fields.pairs("log-opt", &driver.options);
+    }
     fields.show("snapshot-interval", spec.snapshot_interval);
     fields.show("max-snapshots", spec.max_snapshots);
     fields.show("log-entries-for-slow-followers", spec.slow_follower_entries);

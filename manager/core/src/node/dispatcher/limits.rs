@@ -64,6 +64,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         container_level: _,
         allows_host_access: _,
         generic,
+        named_resources,
         metrics_addr: _,
         is_shutting_down: _,
         disk_error,
@@ -80,6 +81,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         + texts("engine_labels", labels, TEXTS)?
         + texts("missing_controllers", missing_controllers, TEXTS)?
         + texts("generic", generic.keys(), TEXTS)?
+        + texts("named_resources", named_resources.iter().flat_map(|one| [&one.kind, &one.name]), TEXTS)?
         + network(ends)?)
 }
 

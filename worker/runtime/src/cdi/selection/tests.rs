@@ -79,3 +79,25 @@ fn what_is_missing_is_named() {
     assert!(invalid.contains("/etc/cdi/a.yaml: "), "{invalid}");
     assert!(why(&[], "v/c=x").ends_with("no CDI specification in /etc/cdi or /var/run/cdi"));
 }
+
+#[test]
+fn a_named_resource_has_the_device_of_its_kind_and_name() {
+    let gpu = file("a", 0, &device("nvidia.com/gpu", "GPU-1f-22", "1"));
+    let [one, two] =
+        ["one.example/card", "two.example/card"].map(|kind| file(kind, 0, &device(kind, "x", "1")));
+    let specs = Specs::read(&[gpu, one, two]);
+    let found = |specs: &Specs, kind: &str, name: &str| {
+        specs.device_of(&NamedResource { kind: kind.into(), name: name.into() })
+    };
+    for (kind, name) in
+        [("gpu", "GPU-1f-22"), ("GPU", "GPU-1f-22"), ("NVIDIA-GPU", "GPU-1f"), ("nvidia.com/gpu", "GPU-1f")]
+    {
+        assert_eq!(found(&specs, kind, name), Ok(Some("nvidia.com/gpu=GPU-1f-22".into())), "{kind}={name}");
+    }
+    assert_eq!(found(&specs, "license", "x"), Ok(None));
+    assert!(found(&specs, "gpu", "GPU-1").unwrap_err().contains("this node has nvidia.com/gpu=GPU-1f-22"));
+    assert!(found(&specs, "card", "x").unwrap_err().contains("use vendor/class"));
+    assert_eq!(found(&specs, "two.example/card", "x"), Ok(Some("two.example/card=x".into())));
+    let invalid = Specs::read(&[file("/etc/cdi/a.yaml", 0, "kind: x")]);
+    assert!(found(&invalid, "gpu", "GPU-1f").unwrap_err().contains("/etc/cdi/a.yaml"));
+}

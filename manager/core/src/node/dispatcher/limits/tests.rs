@@ -29,7 +29,7 @@ fn listener(n: u32) -> Listener {
 #[test]
 fn each_field_of_a_description_has_a_limit() {
     type Change = fn(&mut NodeDescription);
-    let changes: [(&str, Change); 15] = [
+    let changes: [(&str, Change); 16] = [
         ("hostname", |d| d.hostname = large()),
         ("platform.os", |d| d.platform.os = large()),
         ("platform.architecture", |d| d.platform.architecture = large()),
@@ -38,6 +38,10 @@ fn each_field_of_a_description_has_a_limit() {
         ("engine_labels", |d| d.engine_labels = (0..9999).map(|n| (n.to_string(), String::new())).collect()),
         ("missing_controllers", |d| d.missing_controllers = repeat_n(String::new(), 9999).collect()),
         ("generic", |d| d.generic = [(large(), 1)].into()),
+        ("named_resources", |d| {
+            d.named_resources =
+                [swarm_types::task::generic::NamedResource { kind: "gpu".into(), name: large() }].into();
+        }),
         ("network.keys", |d| d.network.keys.push(large())),
         ("network.encryption", |d| d.network.encryption = large()),
         ("network.site", |d| d.network.site = (0..10_001).map(prefix).collect()),

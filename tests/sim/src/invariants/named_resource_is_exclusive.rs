@@ -1,0 +1,34 @@
+//! No two containers of a node run with the same named resource, such as a GPU, and each task has as many as it reserves.
+
+use swarm_types::id::TaskId;
+use swarm_types::task::Task;
+
+use crate::sim::containers::Containers;
+
+/// Checks a task that just got its node. All generic resources of the simulated nodes have names.
+///
+/// # Errors
+/// Fails if it has another number of names than it reserves.
+pub fn check_placed(task: &Task) -> Result<(), String> {
+    match task.spec.generic.iter().find(|(kind, number)| task.names_of(kind).count() as u64 != **number) {
+        Some((kind, number)) => {
+            Err(format!("task {} reserves {number} {kind} and has {:?}", task.id, task.named_resources))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Checks a container that was just started.
+///
+/// # Errors
+/// Names the container that still has one of its resources.
+pub fn check_started(containers: &Containers, task: TaskId) -> Result<(), String> {
+    let of = |id: &TaskId| containers.named_resources.get(id).map_or(&[][..], Vec::as_slice);
+    let shares = |other: &&TaskId| **other != task && of(other).iter().any(|one| of(&task).contains(one));
+    match containers.running().find(shares) {
+        Some(other) => {
+            Err(format!("task {task} starts with {:?} while {other} has {:?}", of(&task), of(other)))
+        }
+        None => Ok(()),
+    }
+}
