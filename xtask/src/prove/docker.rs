@@ -21,6 +21,5 @@ pub(super) fn conformance() -> Result<Verdict> {
         return Ok(Verdict::Skipped(format!("{} is {}: {remedy}", dockerd.display(), version.trim())));
     }
     program::show(&mut workspace::build(&["--bin", "bench"]))?;
-    // One after the other, because the Docker hosts have fixed names.
-    long_form("hosts", &["_of_a_running_docker", "--test-threads=1"], &[])
+    long_form("hosts", &["_of_a_running_docker"], &[])
 }

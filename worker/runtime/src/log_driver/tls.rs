@@ -3,11 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use swarm_types::container::LogDriver;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -31,8 +32,13 @@ fn settings(driver: &LogDriver) -> io::Result<ClientConfig> {
     let skip = "syslog-tls-skip-verify";
     let is_skipped = driver.options.contains_key(skip)
         && (driver.option(skip).is_empty() || driver.flag(skip) == Some(true));
+    // The verifier of the platform would write an error to the daemon's log at each retry.
     let authorities = (!is_skipped).then(|| {
-        rustls_platform_verifier::Verifier::new_with_extra_roots(trusted.clone(), Arc::clone(&provider))
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(
+            rustls_native_certs::load_native_certs().certs.into_iter().chain(trusted.clone()),
+        );
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()
     });
     let authorities = authorities.transpose().map_err(io::Error::other)?;
     let verifier = Arc::new(Verifier { authorities, trusted, provider: Arc::clone(&provider) });
@@ -76,7 +82,7 @@ fn failed(driver: &LogDriver, option: &str, why: impl std::fmt::Display) -> io::
 #[derive(Debug)]
 struct Verifier {
     /// Checks with the authorities of the system and `trusted`; none: any certificate is accepted.
-    authorities: Option<rustls_platform_verifier::Verifier>,
+    authorities: Option<Arc<WebPkiServerVerifier>>,
     /// A server may also have one of these itself. OpenSSL marks a self-signed one as an authority, which rustls refuses.
     trusted: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
