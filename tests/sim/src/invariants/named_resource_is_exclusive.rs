@@ -1,5 +1,7 @@
 //! No two containers of a node run with the same named resource, such as a GPU, and each task has as many as it reserves.
+//! A task that is placed on a node whose removal the scheduler has not seen yet has none, and never starts.
 
+use swarm_manager_core::store::View;
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
 
@@ -9,7 +11,10 @@ use crate::sim::containers::Containers;
 ///
 /// # Errors
 /// Fails if it has another number of names than it reserves.
-pub fn check_placed(task: &Task) -> Result<(), String> {
+pub fn check_placed(view: &View, task: &Task) -> Result<(), String> {
+    if view.node(&task.node).is_none() {
+        return Ok(());
+    }
     match task.spec.generic.iter().find(|(kind, number)| task.names_of(kind).count() as u64 != **number) {
         Some((kind, number)) => {
             Err(format!("task {} reserves {number} {kind} and has {:?}", task.id, task.named_resources))

@@ -116,7 +116,7 @@ impl Sim {
             && old.is_none_or(|o| o.status.state < TaskState::Assigned);
         if given {
             self.must("node_not_oversubscribed", node_not_oversubscribed::check(view, &new.node));
-            self.must("named_resource_is_exclusive", named_resource_is_exclusive::check_placed(new));
+            self.must("named_resource_is_exclusive", named_resource_is_exclusive::check_placed(view, new));
             self.must("data_is_followed", data_is_followed::check(view, new));
         }
     }
