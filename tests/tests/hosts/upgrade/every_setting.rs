@@ -184,6 +184,9 @@ fn update_and_scale(h: &Hosts, state: &State, level: u32) {
             let result = h.ctl("m1", &line);
             let refusal = if is_first_release && (spec.mode.is_job() || name == "files") {
                 UNREADABLE
+            } else if level > 0 && spec.task.container.log.needs_level() {
+                // These clients check the driver's name before they send the spec.
+                "invalid log-driver"
             } else {
                 "upgrade swarmctl"
             };
