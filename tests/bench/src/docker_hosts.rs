@@ -219,7 +219,7 @@ pub(crate) fn until(what: &str, mut so: impl FnMut() -> Result<bool>) -> Result<
     Ok(())
 }
 
-fn namespace(n: usize) -> String {
+pub(crate) fn namespace(n: usize) -> String {
     format!("{NAME}-{n}")
 }
 

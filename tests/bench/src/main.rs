@@ -20,6 +20,7 @@ mod idle;
 mod images;
 mod kv;
 mod large;
+mod logs;
 mod loss;
 mod machine;
 mod member;
@@ -69,6 +70,7 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   outage     requests that fail or take over 2 s when a host fails
   address    a floating address after a power loss, against keepalived; in a drain; through an upgrade
   run        `docker run` on a bridge network, one after the other and 100 at once, against dockerd
+  logs       lines that `gelf` and `fluentd` deliver over TCP, against dockerd
   api        `docker service ls` and `docker ps`, against dockerd
   reach      `exec` here and on another host, against Docker's; `stats` of 100 containers
   stack      `stack deploy` of 50 services until they are submitted, against Docker Swarm
@@ -118,6 +120,7 @@ const BENCHES: &[(&str, Bench)] = &[
     ("outage", |order| Box::pin(outage::run(order))),
     ("address", |order| Box::pin(address::run(order))),
     ("run", |order| Box::pin(run::run(order))),
+    ("logs", |order| Box::pin(logs::run(order))),
     ("api", |order| Box::pin(client::api(order))),
     ("reach", |order| Box::pin(client::reach(order))),
     ("stack", |order| Box::pin(client::stack(order))),
