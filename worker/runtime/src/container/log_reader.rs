@@ -216,7 +216,7 @@ fn parts(dir: &Path) -> io::Result<VecDeque<Part>> {
         if inode(&format::file(dir, 0))? != before {
             continue;
         }
-        // If `0` was missing both times, there may have been two rotations, or one was interrupted for good.
+        // If `0` was missing both times, there may have been two rotations, or one was interrupted permanently.
         if before.is_some() || look(dir)?.iter().map(|p| p.inode).eq(parts.iter().map(|p| p.inode)) {
             return Ok(parts);
         }

@@ -139,7 +139,7 @@ async fn lines_wait_for_a_collector_that_starts_late_and_restarts() {
     let listener = socket.listen(1).unwrap();
     assert_eq!(numbers(accept(&listener).await, 2000).await, Vec::from_iter(0..2000));
     container.until(|report| report.sent == 2000 && report.error.is_empty()).await;
-    // The first connection is closed by now, and the container ends right after a burst.
+    // The first connection is closed. A sleep of any length lets the runtime poll its sockets and notice that.
     tokio::time::sleep(Duration::from_millis(20)).await;
     write(&mut container.log, 2000..22_000);
     let (counts, rest) =
