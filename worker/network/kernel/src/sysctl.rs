@@ -111,6 +111,8 @@ pub(crate) fn apply(
         };
         match write() {
             Ok(count) => written += count,
+            // The plan has this for the devices of other programs too, and Docker removes one with each container.
+            Err(err) if err.kind() == io::ErrorKind::NotFound && key.ends_with("/accept_ra") => {}
             Err(err) => failed.push((key.clone(), err)),
         }
     }
