@@ -6,6 +6,7 @@
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 
+use ring::digest::{Context, SHA256};
 use sha2::{Digest as _, Sha256};
 use swarm_worker_agent::executor::volume::VolumeContent;
 
@@ -22,12 +23,18 @@ pub(super) struct Digest {
 }
 
 /// Digest of one file, whose pieces are added in order.
-#[derive(Default)]
 pub(super) struct FileDigest {
-    data: Sha256,
+    /// Of `ring`, which is faster without the SHA instructions.
+    data: Context,
     /// Start and end of each run of data.
     runs: Sha256,
     end: u64,
+}
+
+impl Default for FileDigest {
+    fn default() -> Self {
+        FileDigest { data: Context::new(&SHA256), runs: Sha256::default(), end: 0 }
+    }
 }
 
 impl FileDigest {
@@ -53,7 +60,7 @@ impl Digest {
         self.bytes += meta.len();
         let FileDigest { data, mut runs, end } = content;
         runs.update(end.to_le_bytes());
-        let sums = [data.finalize(), runs.finalize()].concat();
+        let sums = [data.finish().as_ref(), &runs.finalize()[..]].concat();
         self.add(path, meta, &[&meta.len().to_le_bytes()[..], &sums].concat());
     }
 

@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::panic::resume_unwind;
 use std::thread;
 
-use sha2::{Digest, Sha256};
+use ring::digest::SHA256;
 
 use super::entry::Segment;
 use super::pack::{PIECE, read_at};
@@ -191,8 +191,9 @@ fn add(parts: &mut Vec<Segment>, next: Segment) {
     }
 }
 
+/// Tasks are stopped while this runs. Without the SHA instructions, `ring` is much faster than `sha2`.
 fn digest(block: &[u8]) -> BlockDigest {
     let mut half = BlockDigest::default();
-    half.copy_from_slice(&Sha256::digest(block)[..16]);
+    half.copy_from_slice(&ring::digest::digest(&SHA256, block).as_ref()[..16]);
     half
 }
