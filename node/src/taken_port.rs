@@ -1,15 +1,35 @@
-//! The message about a TCP port of this machine that another program has: names the program and the remedy.
+//! The message about a port of this machine that another program has: names the program and the remedy.
 
 use std::error::Error;
 use std::{fs, io};
 
 use swarm_sys::error::chain;
+use swarm_types::cluster::port_conflict::{UsedPorts, conflict};
 use tonic::Status;
 
 /// State of a listening socket in `/proc/net/tcp` (`TCP_LISTEN`).
 const LISTENS: &str = "0A";
 /// Docker's daemon.
 const DOCKER: &str = "dockerd";
+/// TCP port on which that listens on every node of a swarm.
+const DOCKER_GOSSIP: u16 = 7946;
+
+/// Returns the conflict and the flags that avoid it, if Docker runs in swarm mode here and one of these ports is in use.
+pub(crate) async fn docker_swarm(listen: u16, data_path: Option<u16>) -> Option<String> {
+    let find = move || {
+        holder(DOCKER_GOSSIP).filter(|(name, _)| name == DOCKER)?;
+        conflict(&used_ports(), listen, data_path)
+    };
+    let found = tokio::task::spawn_blocking(find).await.ok()??;
+    Some(format!("Docker runs in swarm mode on this host, and {found}"))
+}
+
+fn used_ports() -> UsedPorts {
+    let read = |names: [&str; 2]| {
+        names.map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default())
+    };
+    UsedPorts::from_tables(&read(["tcp", "tcp6"]).concat(), &read(["udp", "udp6"]).concat())
+}
 
 /// Adds the program that has the port of `addr` to the error of a listener, and what to do about it.
 pub(crate) async fn explained(error: io::Error, addr: &str) -> io::Error {
@@ -17,17 +37,18 @@ pub(crate) async fn explained(error: io::Error, addr: &str) -> io::Error {
     match port {
         Some(port) if error.kind() == io::ErrorKind::AddrInUse => {
             // Reads the open files of all processes.
-            let found = tokio::task::spawn_blocking(move || holder(port)).await.ok().flatten();
-            io::Error::new(io::ErrorKind::AddrInUse, text(found))
+            let found = tokio::task::spawn_blocking(move || text(holder(port), used_ports().free_tcp(port)));
+            found.await.map_or(error, |text| io::Error::new(io::ErrorKind::AddrInUse, text))
         }
         _ => error,
     }
 }
 
-fn text(holder: Option<(String, u32)>) -> String {
+fn text(holder: Option<(String, u32)>, free: u16) -> String {
     let (who, remedy) = match holder {
+        // Its swarm must stay until `swarmctl adopt` has moved the services.
         Some((name, id)) if name == DOCKER => {
-            (format!("{name} (process {id})"), "leave Docker's own swarm with `docker swarm leave`")
+            return format!("{name} (process {id}) is using this port: use --listen-addr 0.0.0.0:{free}");
         }
         Some((name, id)) => (format!("{name} (process {id})"), "stop it"),
         None => ("another program".to_owned(), "stop it (`ss -lntp` shows it)"),
@@ -51,6 +72,9 @@ pub(crate) fn refusal(attempted: &str, error: &(dyn Error + 'static)) -> Status 
 fn holder(port: u16) -> Option<(String, u32)> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
     let sockets: Vec<String> = tables.iter().flat_map(|table| sockets(table, port)).collect();
+    if sockets.is_empty() {
+        return None;
+    }
     let entries = fs::read_dir("/proc").ok()?.flatten();
     let mut processes = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let id = processes.find(|id| has_open(*id, &sockets))?;
@@ -96,12 +120,9 @@ mod tests {
 
     #[test]
     fn the_remedy_depends_on_the_program() {
-        let docker = text(Some(("dockerd".into(), 812)));
-        assert!(
-            docker.starts_with("dockerd (process 812)") && docker.contains("`docker swarm leave`"),
-            "{docker}"
-        );
-        assert!(text(None).starts_with("another program is using this port: stop it (`ss -lntp`"));
+        let docker = text(Some(("dockerd".into(), 812)), 2378);
+        assert_eq!(docker, "dockerd (process 812) is using this port: use --listen-addr 0.0.0.0:2378");
+        assert!(text(None, 2378).starts_with("another program is using this port: stop it (`ss -lntp`"));
     }
 
     #[test]

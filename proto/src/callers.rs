@@ -163,6 +163,8 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.NodeApi/ReadOwnVolume", USERS),
     ("/swarm.v1.NodeApi/WriteOwnVolume", USERS),
     ("/swarm.v1.NodeApi/SetOwnVolumeAside", USERS),
+    ("/swarm.v1.NodeApi/ImportOwnVolume", USERS),
+    ("/swarm.v1.NodeApi/ConnectDocker", USERS),
     ("/swarm.v1.NodeApi/TakeOwnSnapshots", USERS),
     ("/swarm.v1.NodeApi/ListOwnSnapshots", USERS),
     ("/swarm.v1.NodeApi/RestoreOwnSnapshot", USERS),

@@ -163,6 +163,8 @@ pub const RIGHTS: &[(&str, Right, InStacks)] = &[
     ("/swarm.v1.NodeApi/RemoveSavedVolumes", Admin, Refused),
     ("/swarm.v1.NodeApi/UnlockRepository", Admin, Refused),
     ("/swarm.v1.NodeApi/SetOwnVolumeAside", Admin, Refused),
+    ("/swarm.v1.NodeApi/ImportOwnVolume", Admin, Refused),
+    ("/swarm.v1.NodeApi/ConnectDocker", Admin, Refused),
     ("/swarm.v1.NodeApi/TakeOwnSnapshots", Admin, Refused),
     ("/swarm.v1.NodeApi/ListOwnSnapshots", Admin, Refused),
     ("/swarm.v1.NodeApi/RestoreOwnSnapshot", Admin, Refused),

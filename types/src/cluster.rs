@@ -1,9 +1,10 @@
 //! The cluster object: settings, certificate authority and join tokens.
 //!
-//! Files in reading order: `admin_certificate.rs`, `backup_file.rs`, `version.rs`, `upgrade.rs`, `rebalancing.rs`.
+//! Files in reading order: `admin_certificate.rs`, `backup_file.rs`, `version.rs`, `upgrade.rs`, `rebalancing.rs`, `port_conflict.rs`.
 
 pub mod admin_certificate;
 pub mod backup_file;
+pub mod port_conflict;
 pub mod rebalancing;
 pub mod upgrade;
 pub mod version;

@@ -79,6 +79,10 @@ impl Node {
             phase = self.phase.lock().await;
             must_be_free(&phase)?;
         }
+        // A worker opens its port only at times, so nothing else would report the conflict now.
+        let warnings = Vec::from_iter(taken_port::docker_swarm(listen.port(), None).await.map(|conflict| {
+            format!("this node cannot send images to other nodes or become a manager: {conflict}, after `swarmctl leave`")
+        }));
         let pending = Pending::default();
         let wish = Application {
             token: request.token.clone(),
@@ -94,9 +98,9 @@ impl Node {
         #[allow(clippy::disallowed_methods)]
         let joining = tokio::spawn(async move { node.join_until_stopped(request, wish, pending).await });
         match tokio::time::timeout(JOIN_PATIENCE, joining).await {
-            Ok(Ok(result)) => result,
+            Ok(Ok(result)) => result.map(|joined| v1::JoinResponse { warnings, ..joined }),
             Ok(Err(e)) => Err(Status::internal(format!("the join failed: {e}"))),
-            Err(_) => Ok(v1::JoinResponse { node_id: String::new(), is_manager: false, joined: false }),
+            Err(_) => Ok(v1::JoinResponse::default()),
         }
     }
 
@@ -137,7 +141,7 @@ impl Node {
                 // Wait until the managers know the node's name, because the user will probably need it next.
                 let known = agent.wait_for(|status| status.session.is_some() || status.removed);
                 drop(tokio::time::timeout(FIRST_SESSION, known).await);
-                Ok(v1::JoinResponse { node_id, is_manager, joined: true })
+                Ok(v1::JoinResponse { node_id, is_manager, joined: true, warnings: Vec::new() })
             }
             Err(e) => {
                 self.forget();

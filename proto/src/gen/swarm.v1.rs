@@ -3467,6 +3467,8 @@ pub struct JoinResponse {
     /// False: not joined within the time limit; it goes on in the background.
     #[prost(bool, tag = "3")]
     pub joined: bool,
+    #[prost(string, repeated, tag = "1140")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveRequest {
@@ -14101,6 +14103,51 @@ pub struct WriteOwnVolumeResponse {
     #[prost(message, optional, tag = "1")]
     pub content: ::core::option::Option<VolumeContent>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportOwnVolumeRequest {
+    /// Name of the volume. This field and the next four are read from the first request only.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absolute path of the directory.
+    #[prost(string, tag = "2")]
+    pub directory: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// As in Volume.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+    /// As in VolumeOptions.
+    #[prost(bool, tag = "5")]
+    pub needs_reflinks: bool,
+    /// Makes this pass the last one. The caller must have stopped all programs that write to the directory.
+    #[prost(bool, tag = "6")]
+    pub is_final: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportOwnVolumeResponse {
+    /// Bytes copied in this pass so far.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// The pass is verified and on disk. After the final pass, the volume has the data.
+    #[prost(bool, tag = "2")]
+    pub done: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectDockerRequest {
+    /// In the first request: absolute path of the socket, whose file name must be `docker.sock`.
+    #[prost(string, tag = "1")]
+    pub socket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectDockerResponse {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DigestOwnVolumeRequest {
     #[prost(string, tag = "1")]
@@ -15856,6 +15903,61 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "SetOwnVolumeAside"));
             self.inner.unary(req, path, codec).await
         }
+        /// Copies a directory of this node into a volume, in one pass for each request: all data in the first pass, and the changes in later
+        /// ones. The directory is only read. The copy replaces the volume after the final pass, and is discarded if the call ends before that.
+        pub async fn import_own_volume(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::ImportOwnVolumeRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ImportOwnVolumeResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/ImportOwnVolume",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "ImportOwnVolume"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Opens a connection to the Docker daemon on this node's host. The first response is empty, and confirms the connection.
+        pub async fn connect_docker(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::ConnectDockerRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ConnectDockerResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/ConnectDocker",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "ConnectDocker"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Takes snapshots of volumes together. The first request names them, and is answered when the node is prepared. The second one
         /// freezes their containers, and is answered when they stand still. They go on when the snapshots are taken and the requests have
         /// ended; the third answer follows when the snapshots are on the disk. So snapshots on several nodes are of one time.
@@ -17021,6 +17123,35 @@ pub mod node_api_server {
             request: tonic::Request<super::SetOwnVolumeAsideRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SetOwnVolumeAsideResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ImportOwnVolume method.
+        type ImportOwnVolumeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ImportOwnVolumeResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Copies a directory of this node into a volume, in one pass for each request: all data in the first pass, and the changes in later
+        /// ones. The directory is only read. The copy replaces the volume after the final pass, and is discarded if the call ends before that.
+        async fn import_own_volume(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ImportOwnVolumeRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ImportOwnVolumeStream>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ConnectDocker method.
+        type ConnectDockerStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ConnectDockerResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Opens a connection to the Docker daemon on this node's host. The first response is empty, and confirms the connection.
+        async fn connect_docker(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ConnectDockerRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ConnectDockerStream>,
             tonic::Status,
         >;
         /// Server streaming response type for the TakeOwnSnapshots method.
@@ -18276,6 +18407,102 @@ pub mod node_api_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/ImportOwnVolume" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportOwnVolumeSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::StreamingService<super::ImportOwnVolumeRequest>
+                    for ImportOwnVolumeSvc<T> {
+                        type Response = super::ImportOwnVolumeResponse;
+                        type ResponseStream = T::ImportOwnVolumeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ImportOwnVolumeRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::import_own_volume(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportOwnVolumeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/ConnectDocker" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConnectDockerSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::StreamingService<super::ConnectDockerRequest>
+                    for ConnectDockerSvc<T> {
+                        type Response = super::ConnectDockerResponse;
+                        type ResponseStream = T::ConnectDockerStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConnectDockerRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::connect_docker(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConnectDockerSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -3,6 +3,7 @@
 
 mod build;
 mod containers;
+mod docker;
 mod exec;
 mod files;
 mod images;
@@ -15,6 +16,7 @@ mod saved_volumes;
 pub(crate) mod snapshots;
 mod standby_copy;
 mod usage;
+mod volume_import;
 pub(crate) mod volumes;
 
 use std::sync::Arc;
@@ -159,6 +161,8 @@ impl NodeApiService for NodeApi {
     type ReadLogStream = Answers<v1::LogLine>;
     type ReadOwnVolumeStream = Answers<v1::ReadOwnVolumeResponse>;
     type WriteOwnVolumeStream = Answers<v1::WriteOwnVolumeResponse>;
+    type ImportOwnVolumeStream = Answers<v1::ImportOwnVolumeResponse>;
+    type ConnectDockerStream = Answers<v1::ConnectDockerResponse>;
     type TakeOwnSnapshotsStream = Answers<v1::TakeOwnSnapshotsResponse>;
     type SaveVolumesStream = Answers<v1::SaveVolumesResponse>;
     type RestoreSavedVolumeStream = Answers<v1::SaveProgress>;
@@ -310,6 +314,18 @@ impl NodeApiService for NodeApi {
         request: Request<Streaming<v1::WriteOwnVolumeRequest>>,
     ) -> Result<Response<Self::WriteOwnVolumeStream>, Status> {
         Ok(Response::new(volumes::write(Arc::clone(&self.executor), request.into_inner())))
+    }
+    async fn import_own_volume(
+        &self,
+        request: Request<Streaming<v1::ImportOwnVolumeRequest>>,
+    ) -> Result<Response<Self::ImportOwnVolumeStream>, Status> {
+        Ok(Response::new(volume_import::run(Arc::clone(&self.executor), request.into_inner())))
+    }
+    async fn connect_docker(
+        &self,
+        request: Request<Streaming<v1::ConnectDockerRequest>>,
+    ) -> Result<Response<Self::ConnectDockerStream>, Status> {
+        docker::connect(request.into_inner()).await.map(Response::new)
     }
     async fn digest_own_volume(
         &self,

@@ -25,7 +25,7 @@ mod pool;
 mod record;
 mod retire;
 pub mod saved;
-mod sent;
+pub(crate) mod sent;
 pub(crate) mod snapshot;
 mod turn;
 mod unpack;

@@ -40,6 +40,10 @@ pub trait VolumeService: Send + Sync {
     }
     /// Opens a volume for copying it to another node.
     fn reader(&self, name: String) -> Box<dyn VolumeReader>;
+    /// Opens a directory of the host for copying it into the volume that `start` describes.
+    fn directory_reader(&self, _directory: PathBuf, _start: VolumeStart) -> Box<dyn VolumeReader> {
+        Box::new(NoVolumes)
+    }
     /// Prepares a copy from another node.
     fn writer(&self) -> Box<dyn VolumeWriter>;
     /// Reads all files of a volume, to compare it with a copy; `None` if there is none with this name.

@@ -4,6 +4,7 @@ mod commands;
 mod copy;
 mod dump;
 mod frozen;
+mod import;
 mod save;
 mod saved;
 mod snapshot;
@@ -24,7 +25,9 @@ use swarm_types::valid::volume_name;
 use swarm_types::volume::VolumeSpec;
 use swarm_worker_agent::executor::saved_volume::SavedVolumes;
 use swarm_worker_agent::executor::snapshot::SnapshotService;
-use swarm_worker_agent::executor::volume::{PoolState, VolumeContent, VolumeReader, VolumeWriter};
+use swarm_worker_agent::executor::volume::{
+    PoolState, VolumeContent, VolumeReader, VolumeStart, VolumeWriter,
+};
 use swarm_worker_agent::executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 use swarm_worker_agent::standalone::Refusal;
 use swarm_worker_core::container::ContainerPlan;
@@ -348,6 +351,9 @@ impl VolumeService for NodeVolumes {
     }
     fn reader(&self, name: String) -> Box<dyn VolumeReader> {
         Box::new(Reader::new(self.clone(), name))
+    }
+    fn directory_reader(&self, directory: PathBuf, start: VolumeStart) -> Box<dyn VolumeReader> {
+        Box::new(import::DirectoryReader::new(self.store.clone(), directory, start))
     }
     fn writer(&self) -> Box<dyn VolumeWriter> {
         Box::new(Writer::new(self.clone()))

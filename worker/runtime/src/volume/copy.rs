@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nix::sys::statvfs::statvfs;
 use nix::unistd::syncfs;
@@ -55,14 +55,24 @@ impl Volumes {
         &self,
         name: &str,
         out: impl Write,
-        mut sent: Option<&mut Sent>,
+        sent: Option<&mut Sent>,
         threads: usize,
     ) -> Result<VolumeContent, VolumeError> {
+        self.read_directory(&self.data(name), out, sent, threads).map_err(|source| disk("read", name, source))
+    }
+
+    /// Does the same as [`Volumes::read_all`] for any directory.
+    pub(crate) fn read_directory(
+        &self,
+        directory: &Path,
+        out: impl Write,
+        mut sent: Option<&mut Sent>,
+        threads: usize,
+    ) -> io::Result<VolumeContent> {
         if let Some(sent) = &mut sent {
             sent.begin(self.clock.wall().0, threads);
         }
-        let read = pack(&self.data(name), &mut BufWriter::with_capacity(PIECE, out), sent);
-        read.map_err(|source| disk("read", name, source))
+        pack(directory, &mut BufWriter::with_capacity(PIECE, out), sent)
     }
 
     /// Prepares a copy of a volume from another node.

@@ -25,11 +25,11 @@ use crate::volume::outgoing::Outgoing;
 use crate::volume::{Arriving, ChangeTime, VolumeError, Volumes};
 
 /// Limit of pieces that wait for the other node.
-const WINDOW: usize = 32;
+pub(super) const WINDOW: usize = 32;
 /// Most threads that look for changes while the tasks are stopped and wait for it.
 const MAX_THREADS: usize = 8;
 
-type Piece = Result<VolumePiece, ExecError>;
+pub(super) type Piece = Result<VolumePiece, ExecError>;
 
 /// The final pass that an open reader has sent of each volume, with its start. A copy that ends with the same pass is of this very
 /// directory, as in a move into the pool.
@@ -91,8 +91,7 @@ impl Reader {
         let Some(start) = begun.await? else { return Ok(None) };
         let outgoing = Arc::clone(&self.outgoing);
         let (pieces, receiver) = mpsc::channel::<Piece>(WINDOW);
-        let all = || available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS);
-        let threads = if in_use { 1 } else { all() };
+        let threads = threads(in_use);
         let work = move || {
             let content = lock(&outgoing).read(Sender(pieces.clone()), threads);
             // The reader is gone if this is the last reference.
@@ -218,6 +217,11 @@ impl Drop for Writer {
     }
 }
 
+/// Returns the number of threads that look for changes: one while they would take processor time from the tasks.
+pub(super) fn threads(in_use: bool) -> usize {
+    if in_use { 1 } else { available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS) }
+}
+
 /// Reads all files of a volume; none if it does not exist.
 pub(super) async fn digest(volumes: Volumes, name: String) -> Result<Option<VolumeContent>, ExecError> {
     blocking(move || match volumes.start_of_copy(&name).map_err(refused)? {
@@ -243,7 +247,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// Writer that sends an archive to the other node.
-struct Sender(mpsc::Sender<Piece>);
+pub(super) struct Sender(pub(super) mpsc::Sender<Piece>);
 
 impl Write for Sender {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
