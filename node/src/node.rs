@@ -155,6 +155,10 @@ impl Node {
         let mut spec = spec.map_err(|e| Status::invalid_argument(e.to_string()))?.unwrap_or_default();
         spec.user_namespaces = spec.user_namespaces.or(Some(true));
         swarm_types::valid::cluster(&spec).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        if let Some(conflict) = taken_port::docker_swarm(place.listen.port(), Some(spec.data_path_port)).await
+        {
+            return Err(Status::failed_precondition(format!("create a new cluster: {conflict}")));
+        }
         let mut warnings = addr::pools(&spec, &self.describe().await.network.site);
         warnings.extend(place.warning.clone());
         let founded = self.found(spec, place).await;

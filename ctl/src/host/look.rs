@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use swarm_types::cluster::port_conflict::{UsedPorts, conflict};
 use swarm_types::cluster::version;
-use swarm_types::defaults;
 use swarm_types::time::Timestamp;
 
 use crate::output::human;
@@ -33,10 +33,9 @@ for dir in /var/lib /usr/local /var/tmp; do df -Pk "$dir" 2>/dev/null | awk 'NR 
 [ -d /run/systemd/system ] && say systemd yes
 able() { modprobe -qn "$1" 2>/dev/null || [ ! -r /proc/kallsyms ] || grep -qw "$2" /proc/kallsyms || say lacks_$1 yes; }
 able overlay ovl_fill_super; able nf_tables nf_tables_newtable
-port() { cat /proc/net/$2 /proc/net/${2}6 2>/dev/null | awk -v end=":$3" -v state="$4" \
-    'index($2, end) && $4 == state { found = 1 } END { exit !found }' && say "port_$1" "$2"; }
-if [ -S /run/swarmd.sock ]; then say running yes
-else port 2377 tcp 0949 0A; port 4789 udp 12B5 07; port 4790 udp 12B6 07; fi
+ports() { say "$1" "$(cat /proc/net/$1 /proc/net/${1}6 2>/dev/null |
+    awk -v state="$2" '$4 == state { sub(/.*:/, "", $2); if (!seen[$2]++) printf "%s ", $2 }')"; }
+if [ -S /run/swarmd.sock ]; then say running yes; else ports tcp 0A; ports udp 07; fi
 pidof dockerd >/dev/null && say docker yes
 if dpkg-query -W -f '${Status}' swarmd 2>/dev/null | grep -Eq ' (installed|unpacked|half-|triggers-)'; then say kind deb
 elif rpm -q swarmd >/dev/null 2>&1; then say kind rpm
@@ -135,8 +134,17 @@ impl Facts {
     }
 }
 
+/// Ports that a new node will use.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ports {
+    pub(crate) listen: u16,
+    pub(crate) data_path: u16,
+    /// True for the first node, which chooses the data path port of the cluster.
+    pub(crate) is_first: bool,
+}
+
 /// Returns the reasons why the machine cannot become a node now, each with its remedy.
-pub(crate) fn troubles(facts: &Facts) -> Vec<String> {
+pub(crate) fn troubles(facts: &Facts, ports: Ports) -> Vec<String> {
     let mut found = Vec::new();
     if facts.get("os") != "Linux" {
         found.push(format!("it runs {}, not Linux: choose another machine", facts.get("os")));
@@ -165,17 +173,9 @@ pub(crate) fn troubles(facts: &Facts) -> Vec<String> {
         let (free, least) = (human::size(free), human::size(LEAST_FREE));
         found.push(format!("{free} of disk space is free, but {least} is required in /var/lib, /usr/local and /var/tmp: free up space"));
     }
-    let held: Vec<String> =
-        facts.ending("port_").map(|port| format!("{port}/{}", facts.get(&format!("port_{port}")))).collect();
-    if !held.is_empty() {
-        let whose = match facts.has("docker") {
-            true => "Docker is running there, and its swarm mode uses these ports: run `docker swarm leave`",
-            false => "`ss -lntup` shows the programs: stop them",
-        };
-        found.push(format!("port {} is in use by another program. {whose}", held.join(", ")));
-    }
+    found.extend(port_troubles(facts, ports));
     for manager in facts.ending("far_") {
-        let ports = (defaults::LISTEN_PORT, defaults::DATA_PATH_PORT + 1);
+        let ports = (manager.rsplit(':').next().unwrap_or_default(), ports.data_path + 1);
         found.push(format!(
             "it cannot reach the manager {manager}: configure the firewalls to allow TCP port {} to managers, and UDP port {} \
              between all nodes",
@@ -185,9 +185,28 @@ pub(crate) fn troubles(facts: &Facts) -> Vec<String> {
     found
 }
 
+fn port_troubles(facts: &Facts, ports: Ports) -> Vec<String> {
+    let used = UsedPorts::from_hex(facts.get("tcp").split(' '), facts.get("udp").split(' '));
+    let cause = match facts.has("docker") {
+        true => "Docker is running there",
+        false => "other programs are running there (`ss -lntup` shows them)",
+    };
+    let mut found = Vec::from_iter(conflict(&used, ports.listen, ports.is_first.then_some(ports.data_path)));
+    if !ports.is_first && !used.is_data_path_free(ports.data_path) {
+        found.push(format!(
+            "the cluster's data path port {}/udp or the next is in use: create the cluster with --data-path-port {}",
+            ports.data_path,
+            used.free_data_path()
+        ));
+    }
+    found.into_iter().map(|text| format!("{cause}, and {text}")).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const PORTS: Ports = Ports { listen: 2377, data_path: 4789, is_first: true };
 
     const NOW: Timestamp = Timestamp(1_795_232_523_400);
 
@@ -199,15 +218,15 @@ mod tests {
     }
 
     fn trouble(more: &str) -> String {
-        let mut all = troubles(&facts(more));
+        let mut all = troubles(&facts(more), PORTS);
         assert_eq!(all.len(), 1, "{more}: {all:?}");
         all.remove(0)
     }
 
     #[test]
     fn an_ordinary_machine_is_fine() {
-        assert_eq!(troubles(&facts("")), [""; 0]);
-        assert_eq!(troubles(&facts("swarmd-look docker=yes\n")), [""; 0], "Docker may stay");
+        assert_eq!(troubles(&facts(""), PORTS), [""; 0]);
+        assert_eq!(troubles(&facts("swarmd-look docker=yes\n"), PORTS), [""; 0], "Docker may stay");
     }
 
     #[test]
@@ -217,16 +236,26 @@ mod tests {
             ("lacks_overlay=yes", "no overlay", "standard kernel"),
             ("seconds=1795221723", "3 hours apart", "timedatectl"),
             ("free_kb=204800", "210MB of disk space", "free up space"),
-            ("port_2377=tcp", "port 2377/tcp", "ss -lntup"),
+            ("tcp=0016 0949", "port 2377/tcp", "ss -lntup"),
             ("far_10.0.0.1:2377=yes", "10.0.0.1:2377", "UDP port 4790"),
             ("os=Darwin", "Darwin", "another machine"),
         ] {
             let text = trouble(&format!("{MARK}{fact}\r\n"));
             assert!(text.contains(problem) && text.contains(remedy), "{text}");
         }
-        let docker =
-            trouble("swarmd-look port_2377=tcp\nswarmd-look port_4789=udp\nswarmd-look docker=yes\n");
-        assert!(docker.contains("2377/tcp, 4789/udp") && docker.contains("docker swarm leave"), "{docker}");
+    }
+
+    #[test]
+    fn a_docker_swarm_stays_and_free_ports_are_named() {
+        let swarm = "swarmd-look tcp=0949 1F0A \nswarmd-look udp=12B5\nswarmd-look docker=yes\n";
+        assert_eq!(
+            trouble(swarm),
+            "Docker is running there, and port 2377/tcp, 4789/udp is in use: use --listen-addr 0.0.0.0:2378 --data-path-port 4800"
+        );
+        assert_eq!(troubles(&facts(swarm), Ports { listen: 2378, data_path: 4800, is_first: true }), [""; 0]);
+        let joining = troubles(&facts(swarm), Ports { is_first: false, ..PORTS });
+        assert!(joining[0].ends_with("use --listen-addr 0.0.0.0:2378"), "{joining:?}");
+        assert!(joining[1].ends_with("create the cluster with --data-path-port 4800"), "{joining:?}");
     }
 
     #[test]

@@ -79,6 +79,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     }
     let role = if answer.is_manager { "manager" } else { "worker" };
     output::line(&format!("This node joined a swarm as a {role}."));
+    output::warnings(&answer.warnings);
     Ok(())
 }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use swarm_identity::credentials::Credentials;
 use swarm_proto::v1;
+use swarm_types::cluster::ClusterSpec;
+use swarm_types::defaults;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -64,7 +66,7 @@ impl SshFlags {
     }
 
     /// Looks the machine over, and installs and starts the daemon unless it belongs to a cluster already.
-    async fn prepare(&self, managers: &[String]) -> Outcome<Prepared> {
+    async fn prepare(&self, managers: &[String], ports: look::Ports) -> Outcome<Prepared> {
         // Before anything happens there: it may be missing.
         let release = match &self.package {
             Some(place) => Some(Release::open(place).await?),
@@ -73,7 +75,7 @@ impl SshFlags {
         let host = Arc::new(Host::connect(&self.destination(), managers).await?);
         let is_member = host.facts.is_running() && state(&host).await? != "inactive";
         if !is_member {
-            self.accept(&host)?;
+            self.accept(&host, ports)?;
             let programs = match &release {
                 Some(release) => Programs::packed(release, &host).await?,
                 None => Programs::beside()?,
@@ -85,8 +87,8 @@ impl SshFlags {
     }
 
     /// Reports what is wrong with the machine, which ends the command unless the user wants to go on.
-    fn accept(&self, host: &Host) -> Outcome {
-        let troubles = look::troubles(&host.facts);
+    fn accept(&self, host: &Host, ports: look::Ports) -> Outcome {
+        let troubles = look::troubles(&host.facts, ports);
         if troubles.is_empty() {
             output::note(&format!("{}: preflight checks passed", host.name));
             return Ok(());
@@ -152,7 +154,8 @@ pub(super) async fn init(flags: &SshFlags, request: v1::InitRequest, globals: &G
     let destination = flags.destination();
     let name = globals.context.clone().unwrap_or_else(|| context_name(&destination.host));
     check_context(&contexts, &name, &destination)?;
-    let Prepared { host, client, info } = flags.prepare(&[]).await?;
+    let ports = ports(&request.listen_addr, request.spec.as_ref(), true);
+    let Prepared { host, client, info } = flags.prepare(&[], ports).await?;
     let locks = request.spec.as_ref().and_then(|spec| spec.autolock).unwrap_or_default();
     let node = if info.state == "inactive" {
         client.local().init(request).await?.into_inner().node_id
@@ -168,7 +171,7 @@ pub(super) async fn init(flags: &SshFlags, request: v1::InitRequest, globals: &G
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty()).unwrap_or_else(|| "admin".into());
     let request = v1::IssueAdminCertificateRequest { name: user, ..Default::default() };
     let (credentials, managers) = admin_cert::issue(request, &client).await?;
-    let endpoint = reachable(&host, managers).await;
+    let endpoint = reachable(&host, managers, ports.listen).await;
     let ssh = [(node.clone(), destination)].into();
     let local_cluster = endpoint.split(',').find_map(local_cluster);
     let context = Context { name: name.clone(), endpoint, local_cluster, ssh, ..Context::default() };
@@ -183,6 +186,14 @@ pub(super) async fn init(flags: &SshFlags, request: v1::InitRequest, globals: &G
         output::text(&format!("\n{}", unlock_key::instructions(&key, globals)));
     }
     Ok(())
+}
+
+fn ports(listen_addr: &str, cluster: Option<&v1::ClusterSpec>, is_first: bool) -> look::Ports {
+    // An IPv6 address has a port only after its brackets.
+    let listen = listen_addr.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']'));
+    let listen = listen.and_then(|(_, port)| port.parse().ok()).unwrap_or(defaults::LISTEN_PORT);
+    let spec = cluster.and_then(|spec| ClusterSpec::try_from(spec.clone()).ok()).unwrap_or_default();
+    look::Ports { listen, data_path: spec.data_path_port, is_first }
 }
 
 fn keep(contexts: &Contexts, context: Context, credentials: &Credentials) -> Outcome {
@@ -219,8 +230,7 @@ fn context_name(host: &str) -> String {
 
 /// Returns the URLs of the managers, first those that this machine reaches. Their own addresses may be private ones, while
 /// the one for ssh works.
-async fn reachable(host: &Host, managers: Vec<String>) -> String {
-    let port = swarm_types::defaults::LISTEN_PORT;
+async fn reachable(host: &Host, managers: Vec<String>, port: u16) -> String {
     let by_ssh = host.address().await.map(|name| format!("{name}:{port}"));
     let mut candidates = managers;
     candidates.extend(by_ssh.filter(|addr| !candidates.contains(addr)));
@@ -249,7 +259,9 @@ pub(super) async fn join(
 ) -> Outcome {
     let cluster = Client::connect(globals).await?;
     let tokens = cluster.control().get_join_tokens(v1::GetJoinTokensRequest {}).await?.into_inner();
-    let Prepared { host, client, info } = flags.prepare(&tokens.manager_addrs).await?;
+    let settings = cluster.control().get_cluster(v1::GetClusterRequest {}).await?.into_inner().cluster;
+    let ports = ports(&request.listen_addr, settings.and_then(|cluster| cluster.spec).as_ref(), false);
+    let Prepared { host, client, info } = flags.prepare(&tokens.manager_addrs, ports).await?;
     let node = if info.state == "inactive" {
         request.token = if is_manager { tokens.manager } else { tokens.worker };
         request.remote_addrs = tokens.manager_addrs;

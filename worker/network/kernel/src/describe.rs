@@ -51,8 +51,8 @@ fn advice(errno: Errno) -> Option<&'static str> {
         Errno::EEXIST => Some("it is already in use; remove the conflicting object"),
         // Devices of tunnels have UDP ports.
         Errno::EADDRINUSE => Some(
-            "its port is in use by another device or program, such as Docker in swarm mode; remove that, or \
-             create the cluster with another --data-path-port",
+            "its port is in use by another device or program, such as Docker in swarm mode; create the \
+             cluster with another --data-path-port",
         ),
         Errno::ENETUNREACH | Errno::EHOSTUNREACH => {
             Some("no route to the destination; retrying in a few seconds")
