@@ -1,5 +1,6 @@
 //! Client of Docker's API, which the daemon answers on the same addresses as gRPC. For containers and images of one node.
 
+mod dockerd;
 mod frame;
 mod route;
 
@@ -24,6 +25,7 @@ use crate::client::{Dialer, Protocol, Stream, nothing_chosen, unreachable};
 use crate::endpoint::{Globals, Target};
 use crate::error::{Failure, Outcome};
 use crate::own_certificate;
+pub(crate) use dockerd::Dockerd;
 pub(crate) use frame::Frames;
 pub(crate) use route::Route;
 
@@ -40,6 +42,8 @@ pub(crate) struct DockerApi {
     pub(crate) is_named: bool,
     /// Number of the address of the first connection: all requests go to the same node.
     address: OnceLock<usize>,
+    /// Present if the daemon is Docker's.
+    dockerd: Option<Dockerd>,
 }
 
 impl DockerApi {
@@ -47,7 +51,20 @@ impl DockerApi {
     pub(crate) fn new(globals: &Globals) -> Outcome<DockerApi> {
         let target = globals.target()?;
         let is_named = globals.host.is_some() || globals.context.is_some();
-        Ok(DockerApi { dialer: Dialer::new(&target)?, target, is_named, address: OnceLock::new() })
+        Ok(DockerApi {
+            dialer: Dialer::new(&target)?,
+            target,
+            is_named,
+            address: OnceLock::new(),
+            dockerd: None,
+        })
+    }
+
+    /// Returns a client of Docker's own daemon.
+    pub(crate) fn of_dockerd(dockerd: Dockerd) -> Outcome<DockerApi> {
+        let target = Target { url: format!("unix://{}", dockerd.socket), ..Target::default() };
+        let (dialer, dockerd) = (Dialer::new(&target)?, Some(dockerd));
+        Ok(DockerApi { dialer, target, is_named: true, address: OnceLock::new(), dockerd })
     }
 
     /// Returns the addresses of the daemon.
@@ -56,6 +73,9 @@ impl DockerApi {
     }
 
     async fn dial(&self) -> Outcome<Box<dyn Stream>> {
+        if let Some(dockerd) = &self.dockerd {
+            return Box::pin(dockerd.dial()).await;
+        }
         let dialled = match self.address.get() {
             Some(number) => self.dialer.dial_one(*number, Protocol::Docker).await,
             None => {
@@ -77,11 +97,12 @@ impl DockerApi {
     async fn exchange(&self, request: Request<Body>) -> Outcome<Response<Incoming>> {
         let stream = self.dial().await?;
         let broken = |e: hyper::Error| {
-            Failure::Refused(format!(
-                "use Docker's API at {}: {}. Older daemons only serve it on their --docker-socket",
-                self.target.url,
-                chain(&e)
-            ))
+            let hint = if self.dockerd.is_some() {
+                ""
+            } else {
+                ". Older daemons only serve it on their --docker-socket"
+            };
+            Failure::Refused(format!("use Docker's API at {}: {}{hint}", self.target.url, chain(&e)))
         };
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         // The task ends with the connection, whose errors the request returns.

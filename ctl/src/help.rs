@@ -26,6 +26,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "alert",
             "events",
             "upgrade",
+            "adopt",
             "version",
             "system",
             "dev",

@@ -96,6 +96,11 @@ const PROOFS: &[Proof] = &[
         run: |_, _| docker::conformance(),
     },
     Proof {
+        name: "adopt",
+        about: "three stacks move from a Docker 28 swarm and back, with kills; needs its `dockerd` in PATH, and Postgres",
+        run: |_, _| docker::adopt(),
+    },
+    Proof {
         name: "properties",
         about: "5000 cases of each property of the manager's core",
         run: |_, _| long_form("swarm_manager_core", &["properties::"], &[("PROPTEST_CASES", "5000")]),

@@ -2,6 +2,7 @@
 
 mod address;
 mod admin_cert;
+mod adopt;
 mod alert;
 mod backup;
 mod check;
@@ -98,6 +99,8 @@ enum Command {
     Restore(backup::restore::Args),
     /// Upgrade the binaries on all nodes over ssh, one node at a time
     Upgrade(upgrade::Args),
+    /// Move stacks with their data from a Docker swarm on the same hosts, or back
+    Adopt(adopt::Args),
     /// Show the versions of swarmctl and swarmd
     Version(version::Args),
     /// The same commands as in Docker's `docker swarm`
@@ -241,6 +244,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Backup(command) => Box::pin(backup::run(command, globals)).await,
         Command::Restore(args) => Box::pin(backup::restore::run(args, globals)).await,
         Command::Upgrade(args) => Box::pin(upgrade::run(args, globals)).await,
+        Command::Adopt(args) => Box::pin(adopt::run(args, globals)).await,
         Command::Version(args) => version::run(args, globals).await,
         Command::Swarm(command) => swarm::run(command, globals).await,
         Command::Node(command) => node::run(command, globals).await,

@@ -4,9 +4,10 @@
 #[derive(Debug, Default)]
 pub(crate) struct Frames(Vec<u8>);
 
-const HEADER: usize = 8;
-
 impl Frames {
+    /// Size of a frame's header in bytes.
+    pub(crate) const HEADER: usize = 8;
+
     /// Adds received bytes.
     pub(crate) fn add(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
@@ -14,13 +15,13 @@ impl Frames {
 
     /// Returns the next complete frame: true for standard error, and the bytes.
     pub(crate) fn next(&mut self) -> Option<(bool, Vec<u8>)> {
-        let header = self.0.get(..HEADER)?;
+        let header = self.0.get(..Self::HEADER)?;
         let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]);
-        let end = HEADER + usize::try_from(length).ok()?;
+        let end = Self::HEADER + usize::try_from(length).ok()?;
         // 2 is standard error, 3 an error of the daemon.
         let is_error = header[0] >= 2;
         self.0.get(..end)?;
-        let frame: Vec<u8> = self.0.drain(..end).skip(HEADER).collect();
+        let frame: Vec<u8> = self.0.drain(..end).skip(Self::HEADER).collect();
         Some((is_error, frame))
     }
 }

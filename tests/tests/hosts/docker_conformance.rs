@@ -10,7 +10,7 @@
 //! | `differences.txt` | the accepted differences, each with its reason |
 
 mod compare;
-mod engine;
+pub(crate) mod engine;
 mod normalize;
 mod recording;
 mod scenario;

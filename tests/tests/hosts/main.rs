@@ -2,6 +2,7 @@
 //! each as a function. Run as root by `cargo xtask test hosts`.
 #![allow(clippy::unwrap_used, clippy::print_stdout)] // all of this is test
 
+mod adopt;
 mod anonymous_volumes;
 mod certificates;
 mod churn;

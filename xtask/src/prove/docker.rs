@@ -1,4 +1,4 @@
-//! The comparison of Docker's API with a running Docker swarm.
+//! The long forms that need a running Docker swarm.
 
 use std::process::Command;
 
@@ -11,15 +11,32 @@ use crate::{package, program, workspace};
 const VERSION: &str = "Docker version 28.";
 
 pub(super) fn conformance() -> Result<Verdict> {
-    let remedy = "put the directory with dockerd 28, containerd and runc first in PATH";
-    let Some(dockerd) = package::find("dockerd") else {
-        return Ok(Verdict::Skipped(format!("dockerd is not installed: {remedy}")));
-    };
-    let version = Command::new(&dockerd).arg("--version").output().context("run dockerd")?.stdout;
-    let version = String::from_utf8_lossy(&version);
-    if !version.starts_with(VERSION) {
-        return Ok(Verdict::Skipped(format!("{} is {}: {remedy}", dockerd.display(), version.trim())));
+    if let Some(reason) = missing_dockerd()? {
+        return Ok(Verdict::Skipped(reason));
     }
     program::show(&mut workspace::build(&["--bin", "bench"]))?;
     long_form("hosts", &["_of_a_running_docker"], &[])
+}
+
+pub(super) fn adopt() -> Result<Verdict> {
+    if let Some(reason) = missing_dockerd()? {
+        return Ok(Verdict::Skipped(reason));
+    }
+    let mut versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    if !versions.any(|version| version.path().join("bin/postgres").exists()) {
+        return Ok(Verdict::Skipped("Postgres is not installed: apt-get install postgresql".into()));
+    }
+    long_form("hosts", &["adopt::stacks_move"], &[])
+}
+
+/// Returns why the `dockerd` in PATH cannot be used.
+fn missing_dockerd() -> Result<Option<String>> {
+    let remedy = "put the directory with dockerd 28, containerd and runc first in PATH";
+    let Some(dockerd) = package::find("dockerd") else {
+        return Ok(Some(format!("dockerd is not installed: {remedy}")));
+    };
+    let version = Command::new(&dockerd).arg("--version").output().context("run dockerd")?.stdout;
+    let version = String::from_utf8_lossy(&version);
+    Ok((!version.starts_with(VERSION))
+        .then(|| format!("{} is {}: {remedy}", dockerd.display(), version.trim())))
 }

@@ -155,7 +155,7 @@ async fn stays(reference: &str, client: &Client) -> bool {
 }
 
 /// Changes a node's spec. `f` edits it and returns false if it is unchanged; then nothing is sent.
-async fn change(
+pub(in crate::command) async fn change(
     client: &Client,
     reference: &str,
     f: impl Fn(&mut NodeSpec) -> bool,

@@ -1,6 +1,6 @@
 //! `swarmctl node …`: manages nodes.
 
-mod change;
+pub(super) mod change;
 mod inspect;
 mod ls;
 mod ps;

@@ -13,7 +13,11 @@ use crate::error::Outcome;
 use crate::output::difference;
 
 /// Applies all changes, or none if one fails. `dry_run`: only checks whether they can be applied.
-pub(super) async fn apply(client: &Client, changes: Vec<Change>, dry_run: bool) -> Outcome<ApplyResponse> {
+pub(in crate::command) async fn apply(
+    client: &Client,
+    changes: Vec<Change>,
+    dry_run: bool,
+) -> Outcome<ApplyResponse> {
     let changes = changes.into_iter().map(|change| ClusterChange { change: Some(change) }).collect();
     Ok(client
         .control()

@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::error::{Failure, Outcome};
 use crate::progress::settled;
 
-pub(super) async fn read(client: &Client) -> Outcome<Cluster> {
+pub(in crate::command) async fn read(client: &Client) -> Outcome<Cluster> {
     let (mut a, mut b, mut c, mut d, mut e) =
         (client.control(), client.control(), client.control(), client.control(), client.control());
     let list = |kind: WireKind| ListDataRequest { kind: kind.into(), all: false };

@@ -70,7 +70,7 @@ fn write(path: &Path, text: &str) -> std::io::Result<()> {
         .write_all(text.as_bytes())
 }
 
-fn export(name: Option<&str>, cluster: &Cluster, is_viewer: bool) -> Outcome<Export> {
+pub(in crate::command) fn export(name: Option<&str>, cluster: &Cluster, is_viewer: bool) -> Outcome<Export> {
     if let Some(export) = name.and_then(|name| export::stack(name, cluster, is_viewer)) {
         return Ok(export);
     }

@@ -1,13 +1,13 @@
 //! `swarmctl stack …`: manages stacks.
 
-mod change;
-mod cluster;
+pub(super) mod change;
+pub(super) mod cluster;
 mod config;
 mod data;
 mod deferred;
 mod deploy;
 mod diff;
-mod export;
+pub(super) mod export;
 mod files;
 mod images;
 mod ls;

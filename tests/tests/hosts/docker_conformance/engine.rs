@@ -9,12 +9,12 @@ use std::sync::mpsc::{Receiver, channel};
 use serde_json::Value;
 use swarm_tests::hosts::PATIENCE;
 
-pub(super) struct Engine {
+pub(crate) struct Engine {
     socket: PathBuf,
 }
 
 impl Engine {
-    pub(super) fn new(socket: PathBuf) -> Engine {
+    pub(crate) fn new(socket: PathBuf) -> Engine {
         Engine { socket }
     }
 
@@ -28,7 +28,7 @@ impl Engine {
     }
 
     /// Returns the body of a request that must succeed.
-    pub(super) fn get(&self, path: &str) -> Value {
+    pub(crate) fn get(&self, path: &str) -> Value {
         let (status, body) = self.call(&format!("GET {path}"), &Value::Null);
         assert_eq!(status, 200, "GET {path}: {body}");
         body

@@ -1,0 +1,305 @@
+//! The Docker swarm as a plan sees it, and the changes of a service's spec that stop and restore it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use swarm_gateway_model::request::service;
+use swarm_stack::NAMESPACE_LABEL;
+use swarm_types::meta::Labels;
+use swarm_types::node::{Availability, Node, NodeState, Role};
+
+use super::docker::{SwarmAnswers, items, text};
+use super::secrets::HELPER;
+use crate::error::{Failure, Outcome};
+
+/// Label of a stopped service, with its [`Record`]. It is written in the same update that stops the service.
+const LABEL: &str = "swarmd.adopted";
+/// Stops a service in any mode, also one that another program scales up, such as swarm-cronjob.
+const NOWHERE: &str = "node.id==adopted-by-swarmd";
+const CONSTRAINTS: &str = "/TaskTemplate/Placement/Constraints";
+
+/// What stopping a service changes or loses.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Record {
+    /// True once the service has run in this cluster, whose data is then the newer.
+    pub(super) is_complete: bool,
+    mode: Value,
+    ports: Vec<Value>,
+    constraints: Vec<Value>,
+    tasks: Vec<Place>,
+    /// Constraints that return its tasks to their data. Docker would start them anywhere, with empty volumes.
+    pub(super) pins: Vec<String>,
+}
+
+/// Slot and node of a running task.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Place {
+    pub(super) slot: u64,
+    pub(super) node: String,
+}
+
+/// A service as it runs in Docker, or as it ran before it was stopped.
+#[derive(Debug, Clone)]
+pub(super) struct OldService {
+    pub(super) id: String,
+    pub(super) name: String,
+    /// Name under which it is adopted: that of its stack, or its own.
+    pub(super) unit: String,
+    /// Includes the published ports that Docker has chosen.
+    pub(super) spec: Value,
+    pub(super) running: Vec<Place>,
+    /// Present while it is stopped.
+    pub(super) record: Option<Record>,
+}
+
+impl OldService {
+    pub(super) fn new(service: &Value, tasks: &[Value]) -> OldService {
+        let (id, mut spec) = (text(service, "/ID").to_owned(), service["Spec"].clone());
+        let name = text(&spec, "/Name").to_owned();
+        let unit = spec["Labels"][NAMESPACE_LABEL].as_str().unwrap_or(&name).to_owned();
+        let record =
+            spec["Labels"][LABEL].as_str().and_then(|text| serde_json::from_str::<Record>(text).ok());
+        let mut running = running(&id, tasks);
+        match &record {
+            Some(record) => {
+                running.clone_from(&record.tasks);
+                undo_stop(&mut spec, record);
+            }
+            None => keep_assigned_ports(&mut spec, items(service, "/Endpoint/Ports")),
+        }
+        OldService { id, name, unit, spec, running, record }
+    }
+
+    pub(super) fn image(&self) -> &str {
+        text(&self.spec, "/TaskTemplate/ContainerSpec/Image")
+    }
+
+    pub(super) fn hosts(&self) -> BTreeSet<String> {
+        self.running.iter().map(|place| place.node.clone()).collect()
+    }
+
+    /// Returns the spec without tasks and published ports. A service without replicas would keep its ports.
+    pub(super) fn stopped(&self, pins: &[String], is_complete: bool) -> Value {
+        let mut spec = self.spec.clone();
+        let (mode, ports) = (spec["Mode"].clone(), items(&spec, "/EndpointSpec/Ports").to_vec());
+        if !ports.is_empty() {
+            spec["EndpointSpec"]["Ports"] = json!([]);
+        }
+        let constraints = items(&spec, CONSTRAINTS).to_vec();
+        let record = Record {
+            is_complete,
+            mode,
+            ports,
+            constraints,
+            tasks: self.running.clone(),
+            pins: pins.to_vec(),
+        };
+        spec["Labels"][LABEL] = json!(record).to_string().into();
+        if let Some(replicas) = spec.pointer_mut("/Mode/Replicated/Replicas") {
+            *replicas = 0.into();
+        }
+        add_constraints(&mut spec, &[NOWHERE.to_owned()]);
+        spec
+    }
+
+    /// True if each slot has its own volume, and they are on several hosts.
+    pub(super) fn has_slot_data(&self) -> bool {
+        let mut mounts = items(&self.spec, "/TaskTemplate/ContainerSpec/Mounts").iter();
+        mounts.any(|mount| text(mount, "/Source").contains(".Task.Slot"))
+            && self.hosts().len() > 1
+            && self.spec["Mode"]["Replicated"].is_object()
+    }
+
+    /// Returns the spec with which the first tasks of a stopped service run again, on their former hosts. Docker cannot place a
+    /// slot, but puts a new one on the allowed node with the fewest tasks, and keeps tasks that still meet the constraints.
+    pub(super) fn partly_restored(&self, slots: usize, swarm: &Swarm) -> Value {
+        let record = self.record.clone().unwrap_or_default();
+        let mut spec = self.stopped(&record.pins, record.is_complete);
+        spec["Mode"]["Replicated"]["Replicas"] = slots.into();
+        spec["TaskTemplate"]["Placement"]["Constraints"] = json!(record.constraints);
+        let others =
+            swarm.nodes.keys().filter(|id| !self.running.iter().take(slots).any(|task| task.node == **id));
+        add_constraints(&mut spec, &Vec::from_iter(others.map(|id| format!("node.id!={id}"))));
+        // Other ports would replace the tasks.
+        spec["EndpointSpec"] = self.spec["EndpointSpec"].clone();
+        spec
+    }
+
+    /// Returns the spec with which a stopped service runs again.
+    pub(super) fn restored(&self) -> Value {
+        let mut spec = self.spec.clone();
+        self.record.iter().for_each(|record| add_constraints(&mut spec, &record.pins));
+        spec
+    }
+
+    /// Returns the networks and named volumes, which tie it to other services.
+    fn shared<'a>(&'a self, swarm: &'a Swarm) -> impl Iterator<Item = String> + 'a {
+        let networks = service::networks(&self.spec).into_iter().filter_map(|id| swarm.network(&id));
+        let networks = networks.filter(|network| network["Driver"] == "overlay");
+        let mounts = items(&self.spec, "/TaskTemplate/ContainerSpec/Mounts").iter();
+        let volumes = mounts.filter(|mount| mount["Type"] == "volume").map(|mount| text(mount, "/Source"));
+        let volumes = volumes.filter(|name| !name.is_empty() && !name.contains(".Service."));
+        let networks = networks.map(|network| format!("network {}", text(network, "/Name")));
+        networks.chain(volumes.map(|name| format!("volume {name}")))
+    }
+}
+
+pub(super) fn running(service: &str, tasks: &[Value]) -> Vec<Place> {
+    let runs = |task: &&Value| {
+        task["ServiceID"] == service
+            && task["DesiredState"] == "running"
+            && task["Status"]["State"] == "running"
+    };
+    let place =
+        |task: &Value| Place { slot: task["Slot"].as_u64().unwrap_or(0), node: text(task, "/NodeID").into() };
+    let mut running: Vec<Place> = tasks.iter().filter(runs).map(place).collect();
+    running.sort();
+    running
+}
+
+fn add_constraints(spec: &mut Value, more: &[String]) {
+    if !more.is_empty() {
+        let all = items(spec, CONSTRAINTS).iter().cloned().chain(more.iter().map(|one| json!(one)));
+        spec["TaskTemplate"]["Placement"]["Constraints"] = all.collect();
+    }
+}
+
+fn undo_stop(spec: &mut Value, record: &Record) {
+    spec["Labels"].as_object_mut().and_then(|labels| labels.remove(LABEL));
+    spec["Mode"] = record.mode.clone();
+    if !record.ports.is_empty() {
+        spec["EndpointSpec"]["Ports"] = json!(record.ports);
+    }
+    if let Some(Value::Array(constraints)) = spec.pointer_mut(CONSTRAINTS) {
+        constraints.clone_from(&record.constraints);
+    }
+}
+
+/// Clients know the ports that Docker has chosen, so those stay the same.
+fn keep_assigned_ports(spec: &mut Value, assigned: &[Value]) {
+    let Some(Value::Array(ports)) = spec.pointer_mut("/EndpointSpec/Ports") else { return };
+    let mut unused = assigned.to_vec();
+    unused.retain(|one| one["PublishedPort"].is_u64() && !ports.contains(one));
+    for port in ports.iter_mut().filter(|port| port["PublishedPort"].as_u64().unwrap_or(0) == 0) {
+        let is_same =
+            |one: &Value| ["Protocol", "TargetPort", "PublishMode"].iter().all(|key| one[key] == port[key]);
+        if let Some(at) = unused.iter().position(is_same) {
+            port["PublishedPort"] = unused.remove(at)["PublishedPort"].take();
+        }
+    }
+}
+
+pub(super) struct Swarm {
+    pub(super) answers: SwarmAnswers,
+    pub(super) services: Vec<OldService>,
+    /// By ID.
+    pub(super) nodes: BTreeMap<String, Node>,
+}
+
+impl Swarm {
+    pub(super) fn new(answers: SwarmAnswers) -> Swarm {
+        let services = answers.services.iter().map(|service| OldService::new(service, &answers.tasks));
+        let mut services: Vec<OldService> = services.filter(|service| service.name != HELPER).collect();
+        services.sort_by(|a, b| a.name.cmp(&b.name));
+        let nodes = answers.nodes.iter().map(|one| (text(one, "/ID").to_owned(), node(one))).collect();
+        Swarm { answers, services, nodes }
+    }
+
+    pub(super) fn network(&self, id: &str) -> Option<&Value> {
+        self.answers.networks.iter().find(|network| network["Id"] == id || network["Name"] == id)
+    }
+
+    pub(super) fn hostname<'a>(&'a self, node: &'a str) -> &'a str {
+        self.nodes.get(node).map_or(node, |node| &node.description.hostname)
+    }
+
+    pub(super) fn hostnames<'a>(&self, nodes: impl IntoIterator<Item = &'a String>) -> String {
+        let mut names: Vec<&str> = nodes.into_iter().map(|node| self.hostname(node)).collect();
+        names.sort_unstable();
+        names.join(", ")
+    }
+
+    pub(super) fn services_of<'a>(&'a self, names: &[String]) -> Vec<&'a OldService> {
+        self.services.iter().filter(|service| names.contains(&service.unit)).collect()
+    }
+
+    pub(super) fn check_names(&self, names: &[String]) -> Outcome {
+        let units: BTreeSet<&str> = self.services.iter().map(|service| service.unit.as_str()).collect();
+        let Some(name) = names.iter().find(|name| !units.contains(name.as_str())) else { return Ok(()) };
+        Err(Failure::Refused(match self.services.iter().find(|service| service.name == *name) {
+            Some(service) => format!("service {name} is part of stack {0}: name {0} instead", service.unit),
+            None => format!(
+                "the Docker swarm has no stack or service {name}: `swarmctl adopt --dry-run` lists them"
+            ),
+        }))
+    }
+
+    /// Returns the networks and volumes that several stacks use, with those stacks.
+    pub(super) fn shared(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for service in &self.services {
+            for object in service.shared(self) {
+                users.entry(object).or_default().insert(service.unit.clone());
+            }
+        }
+        users.retain(|_, units| units.len() > 1);
+        users
+    }
+
+    /// Returns all stacks, in the groups that must move together.
+    pub(super) fn groups(&self) -> Vec<Vec<String>> {
+        let alone = self.services.iter().map(|service| BTreeSet::from([service.unit.clone()]));
+        let mut groups: Vec<BTreeSet<String>> = Vec::new();
+        for mut joined in alone.chain(self.shared().into_values()) {
+            let touching: Vec<_> = groups.extract_if(.., |group| !group.is_disjoint(&joined)).collect();
+            joined.extend(touching.into_iter().flatten());
+            groups.push(joined);
+        }
+        groups.sort();
+        groups.into_iter().map(Vec::from_iter).collect()
+    }
+
+    /// Returns why `names` cannot move without other stacks. `stays`: true for a stack that is not on the other side yet.
+    pub(super) fn separation(&self, names: &[String], stays: impl Fn(&str) -> bool) -> Option<String> {
+        let is_left = |unit: &&String| !names.contains(unit) && stays(unit);
+        let (object, units) = self.shared().into_iter().find(|(_, units)| {
+            units.iter().any(|unit| names.contains(unit)) && units.iter().any(|unit| is_left(&unit))
+        })?;
+        let groups = self.groups().into_iter().filter(|group| group.iter().any(|unit| names.contains(unit)));
+        let missing: Vec<String> = groups.flatten().filter(|unit| is_left(&unit)).collect();
+        let units = Vec::from_iter(units).join(", ");
+        Some(format!("{object} is shared by {units}, which must move together: add {}", missing.join(" ")))
+    }
+}
+
+/// Returns the ID of a container's service; empty for a standalone container.
+pub(super) fn service_of(container: &Value) -> &str {
+    text(container, "/Labels/com.docker.swarm.service.id")
+}
+
+pub(super) fn container_name(container: &Value) -> &str {
+    text(container, "/Names/0").trim_start_matches('/')
+}
+
+pub(super) fn labels(value: &Value) -> Labels {
+    serde_json::from_value(value.clone()).unwrap_or_default()
+}
+
+/// Returns the properties of a node that constraints can refer to.
+fn node(json: &Value) -> Node {
+    let mut node = Node { id: text(json, "/ID").into(), ..Node::default() };
+    node.spec.annotations.labels = labels(&json["Spec"]["Labels"]);
+    node.spec.role = if json["Spec"]["Role"] == "manager" { Role::Manager } else { Role::Worker };
+    let is_active = json["Spec"]["Availability"] == "active";
+    node.spec.availability = if is_active { Availability::Active } else { Availability::Drain };
+    node.status.state = if json["Status"]["State"] == "ready" { NodeState::Ready } else { NodeState::Down };
+    node.status.addr = text(json, "/Status/Addr").into();
+    node.description.hostname = text(json, "/Description/Hostname").into();
+    node.description.engine_labels = labels(&json["Description"]["Engine"]["Labels"]);
+    node.description.platform.os = text(json, "/Description/Platform/OS").into();
+    node.description.platform.architecture = text(json, "/Description/Platform/Architecture").into();
+    node
+}

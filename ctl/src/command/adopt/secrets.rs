@@ -1,0 +1,163 @@
+//! Reads secrets, which Docker's API never returns: a temporary service gets them, and `exec` prints each one.
+//!
+//! They stay in memory, and the service has no log. Its image has only links to the programs of its host, so it needs no registry.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use serde_json::{Value, json};
+use swarm_types::data::{DataKind, DataSpec};
+use swarm_types::node::{Availability, NodeState};
+use tokio::io::AsyncReadExt;
+use tokio::time::{Instant, sleep};
+
+use super::docker::{Docker, text};
+use super::objects::put_data;
+use super::old::Swarm;
+use super::plan::{Plan, PlannedData};
+use super::site::Site;
+use crate::docker_api::{self, Frames, Route};
+use crate::error::{Failure, Outcome};
+use crate::output;
+
+/// Name of the service and of its image.
+pub(super) const HELPER: &str = "swarmd-adopt-secrets";
+const NOBODY: &str = "65534";
+const START_LIMIT: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) async fn copy(swarm: &Swarm, plan: &Plan<'_>, site: &Site<'_>) -> Outcome {
+    let secrets: Vec<&PlannedData> = plan.data.iter().filter(|one| one.kind == DataKind::Secret).collect();
+    if secrets.is_empty() {
+        return Ok(());
+    }
+    let is_active = |id: &String| {
+        let node = swarm.nodes.get(id);
+        node.is_some_and(|node| {
+            node.status.state == NodeState::Ready && node.spec.availability == Availability::Active
+        })
+    };
+    let Some((node, daemon)) = site.daemons.iter().find(|(id, _)| is_active(id)) else {
+        return Err(Failure::Refused(
+            "read the secrets: no active node of the Docker swarm is a node of this cluster".into(),
+        ));
+    };
+    output::note(&format!("Copying secrets, with the temporary Docker service {HELPER} on {}", daemon.host));
+    remove_helper(site.docker).await?;
+    let image = load_image(daemon).await?;
+    let spec = helper(&image, node, &secrets);
+    let created = site.docker.call(site.docker.api.post(Route::new(&["services", "create"]), &spec)).await?;
+    let container = await_container(site.docker, text(&created, "/ID")).await?;
+    for secret in secrets {
+        let content = daemon.call(read(daemon, &container, &secret.docker_id)).await?;
+        put_data(site, DataKind::Secret, &DataSpec { content: content.into(), ..secret.spec.clone() })
+            .await?;
+    }
+    remove_helper(site.docker).await?;
+    // Docker removes the container only some seconds after its service, and refuses to remove the image until then.
+    let _gone = daemon.remove(Route::new(&["containers", &container]).when("force", true)).await;
+    let _unused = daemon.remove(Route::new(&["images", HELPER]).when("force", true)).await;
+    Ok(())
+}
+
+/// Removes the service, also that of a command that was killed.
+pub(super) async fn remove_helper(manager: &Docker) -> Outcome {
+    manager.remove(Route::new(&["services", HELPER])).await
+}
+
+/// Returns the ID of the image, for which Docker contacts no registry.
+async fn load_image(daemon: &Docker) -> Outcome<String> {
+    if let Ok(image) = daemon.get(&["images", HELPER, "json"]).await {
+        return Ok(text(&image, "/Id").to_owned());
+    }
+    let archive = links().map_err(|e| Failure::io("create an image", &e))?;
+    let route = Route::new(&["images", "create"]).with("fromSrc", "-").with("repo", HELPER);
+    let request =
+        docker_api::request(Method::POST, route, docker_api::streamed(futures::stream::iter([archive])));
+    daemon.call(async { docker_api::objects(daemon.api.send(request).await?, |_| Ok(())).await }).await?;
+    Ok(text(&daemon.get(&["images", HELPER, "json"]).await?, "/Id").to_owned())
+}
+
+fn links() -> std::io::Result<Bytes> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for name in ["bin", "lib", "lib64", "usr"] {
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(tar::EntryType::Symlink);
+        header.set_size(0);
+        header.set_mode(0o777);
+        archive.append_link(&mut header, name, format!("host/{name}"))?;
+    }
+    archive.into_inner().map(Bytes::from)
+}
+
+fn helper(image: &str, node: &str, secrets: &[&PlannedData]) -> Value {
+    let reference = |secret: &&PlannedData| {
+        let file = json!({ "Name": secret.docker_id, "UID": NOBODY, "GID": NOBODY, "Mode": 0o400 });
+        json!({ "SecretID": secret.docker_id, "SecretName": secret.spec.annotations.name, "File": file })
+    };
+    json!({
+        "Name": HELPER,
+        "TaskTemplate": {
+            "ContainerSpec": {
+                "Image": image,
+                // It ends even if this command is killed.
+                "Command": ["/bin/sleep", "1800"],
+                "User": format!("{NOBODY}:{NOBODY}"),
+                "StopSignal": "SIGKILL",
+                "CapabilityDrop": ["ALL"],
+                "Privileges": { "NoNewPrivileges": true, "SELinuxContext": { "Disable": true } },
+                "Mounts": [{ "Type": "bind", "Source": "/", "Target": "/host", "ReadOnly": true }],
+                "Secrets": Value::from_iter(secrets.iter().map(reference)),
+            },
+            "LogDriver": { "Name": "none" },
+            "RestartPolicy": { "Condition": "none" },
+            "Placement": { "Constraints": [format!("node.id=={node}")] },
+        },
+    })
+}
+
+async fn await_container(manager: &Docker, service: &str) -> Outcome<String> {
+    let end = Instant::now() + START_LIMIT;
+    loop {
+        let status = manager.tasks_of(&[service]).await?.pop().unwrap_or_default()["Status"].take();
+        let state = text(&status, "/State");
+        if state == "running" {
+            return Ok(text(&status, "/ContainerStatus/ContainerID").to_owned());
+        }
+        if ["failed", "rejected", "complete"].contains(&state) || Instant::now() > end {
+            let why = text(&status, "/Err");
+            return Err(Failure::Refused(format!(
+                "read the secrets: the task of {HELPER} is {state}: {why}"
+            )));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+async fn read(daemon: &Docker, container: &str, id: &str) -> Outcome<Vec<u8>> {
+    let command = json!({ "Cmd": ["/bin/cat", format!("/run/secrets/{id}")], "AttachStdout": true, "AttachStderr": true });
+    let created = daemon.api.post(Route::new(&["containers", container, "exec"]), &command).await?;
+    let exec = text(&created, "/Id");
+    let mut stream = daemon.api.upgrade(Route::new(&["exec", exec, "start"]), &json!({})).await?;
+    let (mut received, mut frames, mut content) = (Vec::new(), Frames::default(), Vec::new());
+    stream.read_to_end(&mut received).await.map_err(|e| Failure::io(format!("read secret {id}"), &e))?;
+    frames.add(&received);
+    let mut framed = 0;
+    while let Some((is_error, piece)) = frames.next() {
+        framed += Frames::HEADER + piece.len();
+        content.extend(if is_error { Vec::new() } else { piece });
+    }
+    loop {
+        let state = daemon.api.get(Route::new(&["exec", exec, "json"])).await?;
+        match state["ExitCode"].as_i64() {
+            Some(0) if framed == received.len() => return Ok(content),
+            Some(code) => {
+                return Err(Failure::Refused(format!(
+                    "read secret {id}: its output is incomplete (exit code {code})"
+                )));
+            }
+            None => sleep(PAUSE).await,
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Stops the services of one cluster, and starts those of the other only when that is confirmed.
+
+mod docker_side;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::Parser;
+use swarm_proto::v1::RemoveServiceRequest;
+use swarm_proto::v1::cluster_change::Change;
+use swarm_types::meta::Annotations;
+use swarm_types::node::{Node, NodeState};
+use swarm_types::service::{Mode, Service};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::{Instant, sleep};
+
+use super::docker::Docker;
+use super::old::{OldService, Swarm};
+use super::plan::{Plan, belongs_to, in_both};
+use super::site::Site;
+use super::volumes::Imports;
+use super::{Args, file, objects, secrets};
+use crate::client::Client;
+use crate::command::service;
+use crate::command::stack::change::apply;
+use crate::error::{Failure, Outcome};
+use crate::output;
+use crate::progress::{self, Followed, Wait, WaitFlags};
+
+/// Time between two checks of tasks.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Time that a task gets to stop, beyond its grace period.
+const STOP_LIMIT: Duration = Duration::from_secs(60);
+/// Time for reading the logs of a failed deploy, which delays the return to Docker.
+const LOG_LIMIT: Duration = Duration::from_secs(5);
+const INTERRUPTED: u8 = 130;
+
+/// Signals that end a command, such as that of a lost SSH connection. They must not leave both sides stopped.
+pub(super) struct Signals([Signal; 3]);
+
+impl Signals {
+    pub(super) fn catch() -> Outcome<Signals> {
+        let catch = |kind| signal(kind).map_err(|e| Failure::io("handle signals", &e));
+        Ok(Signals([
+            catch(SignalKind::interrupt())?,
+            catch(SignalKind::terminate())?,
+            catch(SignalKind::hangup())?,
+        ]))
+    }
+
+    pub(super) async fn unless_received<T>(&mut self, work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+        let [interrupt, terminate, hangup] = &mut self.0;
+        let received = async {
+            tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {}, _ = hangup.recv() => {} }
+        };
+        tokio::select! {
+            biased;
+            () = received => Err(Failure::Program(INTERRUPTED, "the command was interrupted".into())),
+            outcome = work => outcome,
+        }
+    }
+}
+
+/// Stops the old services and starts the new ones. After a failure, also one of the `imports`, the old ones run again.
+pub(super) async fn forward(
+    swarm: &Swarm,
+    plan: &Plan<'_>,
+    site: &Site<'_>,
+    imports: Outcome<Imports>,
+    signals: &mut Signals,
+) -> Outcome {
+    let names: Vec<String> =
+        plan.names.iter().filter(|name| !plan.deployed.contains(name)).cloned().collect();
+    let began = Instant::now();
+    let stop = async {
+        let imports = imports?;
+        output::note("Stopping the services in Docker");
+        // Not interrupted: an update that is under way could follow the restore.
+        docker_side::stop(plan, site.docker).await?;
+        signals.unless_received(docker_side::await_stopped(swarm, plan, site)).await?;
+        signals.unless_received(imports.finish(&site.client)).await
+    };
+    if let Err(failure) = Box::pin(stop).await {
+        return Err(undone(&failure, docker_side::restore(site.docker, &names).await, &names));
+    }
+    output::note(&format!("Deploying the services, {} s after the stop began", began.elapsed().as_secs()));
+    let start = async {
+        site.client.warnings.print(&objects::deploy(plan, &site.client, false).await?.warnings);
+        await_running(&site.client, &swarm.services_of(&names)).await
+    };
+    match signals.unless_received(Box::pin(start)).await {
+        Ok(()) => Ok(()),
+        // They may have accepted writes, which only the user can give up.
+        Err(failure) if failure.exit_code() == INTERRUPTED => {
+            Err(unfinished("the command was interrupted", &names).with_code(INTERRUPTED))
+        }
+        Err(failure) => {
+            let _optional = tokio::time::timeout(LOG_LIMIT, Box::pin(print_logs(plan, &site.client))).await;
+            output::note(
+                "Returning to Docker. Anything that the new services have written stays in this cluster's volumes",
+            );
+            let restore = async {
+                remove(&site.client, &names).await?;
+                docker_side::restore(site.docker, &names).await
+            };
+            Err(undone(&failure, Box::pin(restore).await, &names))
+        }
+    }
+}
+
+/// Prints the last output of the services with failed tasks, because it is deleted with them.
+async fn print_logs(plan: &Plan<'_>, client: &Client) -> Outcome {
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: service::logs::Args,
+    }
+    let tasks = client.tasks(None).await?.tasks;
+    let failed =
+        tasks.iter().filter(|task| !task.is_live()).map(|task| task.service_annotations.name.as_str());
+    for name in failed.filter(|name| plan.has_service(name)).collect::<BTreeSet<_>>() {
+        let line = Line::try_parse_from(["logs", "--tail", "20", name])
+            .map_err(|e| Failure::Usage(e.to_string()))?;
+        service::logs::run(line.args, client).await?;
+    }
+    Ok(())
+}
+
+/// Returns the error of a move, with the state in which it has left the services.
+fn undone(failure: &Failure, restored: Outcome, names: &[String]) -> Failure {
+    let cause = match failure {
+        Failure::Exit(_) => "a service has not started".to_owned(),
+        other => other.to_string(),
+    };
+    let names = names.join(" ");
+    let state = match restored {
+        Ok(()) => "Nothing was adopted, and the services run in Docker.".to_owned(),
+        Err(why) => {
+            format!("The services may not be running in Docker: {why}. Run `swarmctl adopt --back {names}`.")
+        }
+    };
+    Failure::Program(failure.exit_code(), format!("{cause}\n{state}"))
+}
+
+fn unfinished(cause: &str, names: &[String]) -> Failure {
+    let names = names.join(" ");
+    Failure::Refused(format!(
+        "{cause}. The services are stopped in Docker: run `swarmctl adopt {names}` to continue, or `swarmctl adopt --back {names}`"
+    ))
+}
+
+/// Records that the move has ended. The services of an interrupted one are awaited, but never removed: they may have run for days.
+pub(super) async fn complete(plan: &Plan<'_>, site: &Site<'_>) -> Outcome {
+    let swarm = Swarm::new(site.docker.read_swarm().await?);
+    let is_open = |old: &&OldService| old.record.as_ref().is_some_and(|record| !record.is_complete);
+    let resumed: Vec<&OldService> = swarm.services_of(&plan.deployed).into_iter().filter(is_open).collect();
+    if await_running(&site.client, &resumed).await.is_err() {
+        return Err(unfinished("not all services run in this cluster", &plan.names));
+    }
+    secrets::remove_helper(site.docker).await?;
+    for old in swarm.services_of(&plan.names).into_iter().filter(is_open) {
+        docker_side::mark_complete(site.docker, &old.id).await?;
+    }
+    Ok(())
+}
+
+/// Waits for the services that ran completely in Docker.
+async fn await_running(client: &Client, old: &[&OldService]) -> Outcome {
+    let has_run = |service: &Service| {
+        let running = old
+            .iter()
+            .find(|old| old.name == service.spec.annotations.name)
+            .map(|old| old.running.len() as u64);
+        match service.spec.mode {
+            Mode::Replicated { replicas } => running >= Some(replicas.max(1)),
+            Mode::Global => running > Some(0),
+            Mode::ReplicatedJob { .. } | Mode::GlobalJob => false,
+        }
+    };
+    let followed = |service: Service| Followed {
+        id: service.id.to_string(),
+        name: service.spec.annotations.name,
+        depends_on: Vec::new(),
+        wait: Wait { is_new: true, ..Wait::default() },
+    };
+    let services = service::list(client).await?.into_iter().filter(has_run).map(followed).collect();
+    progress::follow_all(client, services, &WaitFlags { detach: false, quiet: false }).await
+}
+
+/// Implements `adopt --back`. `client`: none if the user has stopped the containers of this cluster.
+pub(super) async fn back(args: &Args, swarm: &Swarm, docker: &Docker, client: Option<&Client>) -> Outcome {
+    secrets::remove_helper(docker).await?;
+    let services = match client {
+        Some(client) => service::list(client).await.map_err(|failure| without_cluster(&failure))?,
+        None => Vec::new(),
+    };
+    let is_deployed = |name: &&String| services.iter().any(|one| belongs_to(&one.spec.annotations, name));
+    let is_stopped = |name: &str| swarm.services.iter().any(|old| old.unit == name && old.record.is_some());
+    let (names, others): (Vec<String>, Vec<String>) =
+        args.names.iter().cloned().partition(|name| is_stopped(name));
+    if let Some(name) = others.iter().find(is_deployed) {
+        return Err(Failure::Refused(format!("nothing was changed, because {}", in_both(name))));
+    }
+    if let Some(why) = swarm.separation(&names, is_stopped) {
+        return Err(Failure::Refused(format!("nothing was changed, because {why}")));
+    }
+    others.iter().for_each(|name| output::line(&format!("{name} is not stopped in Docker: nothing to do")));
+    if names.is_empty() {
+        return Ok(());
+    }
+    output::warnings(&[
+        "Docker's volumes have the data from before the move. Later writes stay behind, in the volumes of this cluster".into(),
+    ]);
+    if let Some(client) = client {
+        for name in names.iter().filter(is_deployed) {
+            let (path, _) = file::write(name, "removed", &args.output_dir, swarm, client).await?;
+            output::note(&format!("Saved the current settings of {name} in {}", path.display()));
+        }
+        remove(client, &names).await?;
+    }
+    docker_side::restore(docker, &names).await?;
+    names.iter().for_each(|name| output::line(&format!("{name} runs in Docker again")));
+    Ok(())
+}
+
+pub(super) fn without_cluster(failure: &Failure) -> Failure {
+    Failure::Refused(format!(
+        "{failure}\nThe containers of this cluster may still run. If it cannot be repaired, disable swarmd and reboot each host, then add \
+         --docker-only."
+    ))
+}
+
+/// Removes the services of these stacks from this cluster, and waits until their tasks have stopped.
+async fn remove(client: &Client, names: &[String]) -> Outcome {
+    let is_selected = |service: &Annotations| names.iter().any(|name| belongs_to(service, name));
+    // A task on a lost node may still write, and the managers would forget it with its service.
+    let (nodes, tasks) = (super::site::nodes(client).await?, client.tasks(None).await?.tasks);
+    let is_lost = |node: &&Node| {
+        node.status.state != NodeState::Ready
+            && tasks
+                .iter()
+                .any(|task| task.node == node.id && task.is_live() && is_selected(&task.service_annotations))
+    };
+    if let Some(node) = nodes.iter().find(is_lost) {
+        let name = &node.description.hostname;
+        return Err(Failure::Refused(format!(
+            "node {name} is down, and may still run tasks of these services: start swarmd there, or make sure that they have stopped \
+             and run `swarmctl node rm --force {name}`"
+        )));
+    }
+    output::note("Stopping the services in this cluster");
+    let services =
+        service::list(client).await?.into_iter().filter(|service| is_selected(&service.spec.annotations));
+    let removals: Vec<Change> = services
+        .map(|one| Change::RemoveService(RemoveServiceRequest { reference: one.id.to_string() }))
+        .collect();
+    if !removals.is_empty() {
+        apply(client, removals, false).await?;
+    }
+    await_stopped(client, &is_selected).await
+}
+
+/// Waits until no task of the selected services is left in this cluster.
+pub(super) async fn await_stopped(client: &Client, is_selected: &dyn Fn(&Annotations) -> bool) -> Outcome {
+    let began = Instant::now();
+    loop {
+        let tasks = client.tasks(None).await?.tasks;
+        let live = tasks.iter().filter(|task| task.is_live() && is_selected(&task.service_annotations));
+        let Some(last) = live.max_by_key(|task| task.spec.container.stop_grace_period) else { return Ok(()) };
+        if began.elapsed()
+            > STOP_LIMIT.saturating_add(last.spec.container.stop_grace_period.unwrap_or_default())
+        {
+            return Err(Failure::Refused(format!(
+                "task {} of this cluster has not stopped: see `swarmctl node ls`",
+                last.name()
+            )));
+        }
+        sleep(PAUSE).await;
+    }
+}

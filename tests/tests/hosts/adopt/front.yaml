@@ -1,0 +1,12 @@
+services:
+  proxy:
+    image: demo:1
+    command: [sh, -c, "trap 'exit 0' TERM; httpd -f -p 80 -h /www & wait"]
+    networks: [edge]
+    ports: [{published: 8080, target: 80, mode: host}]
+    volumes: [cache:/cache]
+    deploy: {mode: global}
+networks:
+  edge: {external: true}
+volumes:
+  cache:
