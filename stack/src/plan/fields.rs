@@ -81,7 +81,10 @@ pub(super) fn network(old: &NetworkSpec, new: &NetworkSpec) -> Vec<Difference> {
         fields.put("driver_opts.encrypted", spec.encrypted);
         fields.pairs("driver_opts", &spec.options);
         fields.changed("driver_opts.mtu", spec.mtu);
-        fields.list("ipam.config", spec.subnets.iter().map(|subnet| subnet.subnet));
+        // A file without subnets accepts any, such as those that an adopted network has kept.
+        if !new.subnets.is_empty() {
+            fields.list("ipam.config", spec.subnets.iter().map(|subnet| subnet.subnet));
+        }
         fields
     };
     between(&fields(old), &fields(new))

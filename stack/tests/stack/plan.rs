@@ -356,6 +356,17 @@ fn what_is_external_has_to_be_there() {
 }
 
 #[test]
+fn a_file_without_subnets_accepts_those_of_an_existing_network() {
+    let with = |subnet: &str| {
+        shop(&SHOP.replace("{front: }", &format!("{{front: {{ipam: {{config: [{{subnet: {subnet}}}]}}}}}}")))
+    };
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &with("10.7.0.0/24"));
+    assert_eq!(plan(&shop(SHOP), &cluster, false).unwrap().notes, [""; 0]);
+    assert!(plan(&with("10.8.0.0/24"), &cluster, false).unwrap().notes[0].contains("ipam.config"));
+}
+
+#[test]
 fn networks_that_are_there_stay_as_they_are_and_this_is_said() {
     let mut cluster = Cluster::default();
     deploy(&mut cluster, &shop(SHOP));
