@@ -15,7 +15,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use swarm_tests::hosts::{Hosts, Said, run, until, until_in, words};
+use swarm_tests::hosts::{Hosts, Said as Output, run, until, until_in, words};
 
 use dockerd::{Dockerds, HOSTS};
 use load::Database;
@@ -97,6 +97,7 @@ fn stacks_move_from_docker_and_back() {
     println!("the database paused for {:.1} s", pause.as_secs_f64());
     database.has_all_rows();
     site.the_shop_works();
+    site.the_original_file_still_fits();
     site.data_stays_on_its_hosts();
     site.secrets_arrive_and_leave_no_trace();
     site.the_way_back_needs_no_cluster();
@@ -121,14 +122,14 @@ impl Site<'_> {
         command
     }
 
-    fn adopt(&self, line: &str) -> Said {
+    fn adopt(&self, line: &str) -> Output {
         let result = run(self.command(line), Duration::from_secs(600));
         println!("$ swarmctl adopt {line}\n{result}");
         assert!(SECRETS.iter().all(|(_, secret)| !result.to_string().contains(marker(secret))));
         result
     }
 
-    fn ok(&self, line: &str) -> Said {
+    fn ok(&self, line: &str) -> Output {
         let result = self.adopt(line);
         assert_eq!(result.code, 0);
         result
@@ -139,18 +140,23 @@ impl Site<'_> {
         assert!(result.code == 1 && result.err.contains(why), "not refused with `{why}`");
     }
 
-    /// Sends a signal to the command some time after it has printed the beginning of a step.
-    fn kill_at(&self, line: &str, step: &str, delay_ms: u64, signal: &str) {
+    /// Calls `fault` with the command's process ID when it has printed the beginning of a step. Returns its later messages.
+    fn disturb(&self, line: &str, step: &str, fault: impl FnOnce(u32)) -> String {
         let mut child = self.command(line).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap())
-            .lines()
-            .map(Result::unwrap)
-            .inspect(|line| println!("  {line}"));
+        let lines = BufReader::new(child.stderr.take().unwrap()).lines();
+        let mut lines = lines.map(Result::unwrap).inspect(|line| println!("  {line}"));
         assert!(lines.any(|line| line.starts_with(step)), "adopt {line} ended before `{step}`");
-        std::thread::sleep(Duration::from_millis(delay_ms));
-        assert!(Command::new("kill").args([signal, &child.id().to_string()]).status().unwrap().success());
-        lines.for_each(drop);
-        println!("kill {signal} at `{step}`: {}", child.wait().unwrap());
+        fault(child.id());
+        let rest: Vec<String> = lines.collect();
+        println!("fault at `{step}`: {}", child.wait().unwrap());
+        rest.join("\n")
+    }
+
+    fn kill_at(&self, line: &str, step: &str, delay_ms: u64, signal: &str) {
+        self.disturb(line, step, |pid| {
+            std::thread::sleep(Duration::from_millis(delay_ms));
+            assert!(Command::new("kill").args([signal, &pid.to_string()]).status().unwrap().success());
+        });
     }
 
     fn fill(&self, database: &Database<'_>) {
@@ -277,6 +283,11 @@ impl Site<'_> {
         // An interrupt starts the old services again, and they accept further rows.
         self.kill_at(names, "Stopping the services in Docker", 1500, "-INT");
         assert_eq!(self.docker.containers("shop_db").len(), 1);
+        let output = self
+            .disturb(names, "Copying the last changes", |_| self.hosts.cluster.kill_daemon("w1").unwrap());
+        assert!(output.ends_with("the services run in Docker."));
+        self.hosts.cluster.start("w1").unwrap();
+        until("w1 is back", || self.adopt("--dry-run shop front").code == 0);
         self.kill_at(names, "Stopping the services in Docker", 150, "-KILL");
         self.kill_at(names, "Copying the last changes", 0, "-KILL");
         assert_eq!(self.docker.containers("shop_"), []);
@@ -338,6 +349,12 @@ impl Site<'_> {
             h.ok("m1", &format!("stack deploy --prune -c {} {stack}", file.display()));
             assert_eq!(h.ok("m1", &format!("stack ps -q {stack}")), before, "the file replaces no task");
         }
+    }
+
+    fn the_original_file_still_fits(&self) {
+        let file = self.hosts.scratch().join("front.yaml");
+        let result = self.hosts.ctl("m1", &format!("stack diff -c {} front", file.display()));
+        assert_eq!((result.code, result.out.as_str(), result.err.as_str()), (0, "nothing to change\n", ""));
     }
 
     fn data_stays_on_its_hosts(&self) {

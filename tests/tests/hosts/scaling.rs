@@ -26,8 +26,8 @@ fn empty_list(h: &Hosts) {
 }
 
 fn create_list_remove(h: &Hosts) {
-    let said = h.ok("m1", "service create --name c1 --replicas 3 --update-monitor 100ms demo:1");
-    assert!(said.contains("verify: Service converged"), "{said}");
+    let output = h.ok("m1", "service create --name c1 --replicas 3 --update-monitor 100ms demo:1");
+    assert!(output.contains("verify: Service converged"), "{output}");
     let rows = h.rows("m1", "service ls");
     assert_eq!(rows.len(), 1);
     assert_eq!((&rows[0]["Name"], &rows[0]["Replicas"]), (&"c1".into(), &"3/3".into()));
@@ -62,8 +62,8 @@ fn tasks_are_spread_over_nodes(h: &Hosts) {
 fn scale_up_then_down(h: &Hosts) {
     h.ok("m1", "service create --name c6 --update-monitor 100ms demo:1");
     let one = h.until_running("m1", "c6", 1);
-    let said = h.ok("m1", "service scale c6=5");
-    assert!(said.contains("c6 scaled to 5") && said.contains("verify: Service converged"), "{said}");
+    let output = h.ok("m1", "service scale c6=5");
+    assert!(output.contains("c6 scaled to 5") && output.contains("verify: Service converged"), "{output}");
     let five = h.until_running("m1", "c6", 5);
     assert!(five.contains(&one[0]), "the task that ran is kept");
     h.ok("m1", "service scale c6=2");

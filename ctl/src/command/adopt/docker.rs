@@ -68,8 +68,8 @@ impl Docker {
     }
 
     /// Limits the time of a call, and names the host in errors other than that of a missing object.
-    pub(super) async fn call<T>(&self, call: impl Future<Output = Outcome<T>>) -> Outcome<T> {
-        self.within(LIMIT, call).await
+    pub(super) fn call<T>(&self, call: impl Future<Output = Outcome<T>>) -> impl Future<Output = Outcome<T>> {
+        self.within(LIMIT, Box::pin(call))
     }
 
     async fn within<T>(&self, limit: Duration, call: impl Future<Output = Outcome<T>>) -> Outcome<T> {
@@ -145,7 +145,7 @@ impl Docker {
     pub(super) async fn read_host(&self) -> Outcome<HostAnswers> {
         let (info, containers) = tokio::try_join!(self.get(&["info"]), self.list(&["containers", "json"]))?;
         let usage = self.api.get(Route::new(&["system", "df"]).with("type", "volume"));
-        let measured = self.within(MEASURE_LIMIT, usage).await?;
+        let measured = self.within(MEASURE_LIMIT, Box::pin(usage)).await?;
         // That omits the volumes of plugins, and in some releases those with options.
         let mut volumes = items(&self.get(&["volumes"]).await?, "/Volumes").to_vec();
         for volume in &mut volumes {

@@ -23,7 +23,7 @@ use crate::output;
 
 /// Name of the service and of its image.
 pub(super) const HELPER: &str = "swarmd-adopt-secrets";
-const NOBODY: &str = "65534";
+const USER_ID: &str = "65534";
 const START_LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -93,7 +93,7 @@ fn links() -> std::io::Result<Bytes> {
 
 fn helper(image: &str, node: &str, secrets: &[&PlannedData]) -> Value {
     let reference = |secret: &&PlannedData| {
-        let file = json!({ "Name": secret.docker_id, "UID": NOBODY, "GID": NOBODY, "Mode": 0o400 });
+        let file = json!({ "Name": secret.docker_id, "UID": USER_ID, "GID": USER_ID, "Mode": 0o400 });
         json!({ "SecretID": secret.docker_id, "SecretName": secret.spec.annotations.name, "File": file })
     };
     json!({
@@ -103,7 +103,7 @@ fn helper(image: &str, node: &str, secrets: &[&PlannedData]) -> Value {
                 "Image": image,
                 // It ends even if this command is killed.
                 "Command": ["/bin/sleep", "1800"],
-                "User": format!("{NOBODY}:{NOBODY}"),
+                "User": format!("{USER_ID}:{USER_ID}"),
                 "StopSignal": "SIGKILL",
                 "CapabilityDrop": ["ALL"],
                 "Privileges": { "NoNewPrivileges": true, "SELinuxContext": { "Disable": true } },

@@ -124,8 +124,8 @@ fn the_report_without_a_cluster_lists_what_moves_together() {
     let swarm = Swarm::new(Case::new().answers);
     assert_eq!(swarm.groups(), [&["fragile"][..], &SHOP, &["metrics"], &["tools"]]);
     let mut shop = plan(&swarm, None, &swarm.groups()[1], &Choices::default());
-    // Docker allocates the subnet of the default network.
-    shop.networks[1].subnets.clear();
+    // Docker allocates the subnets of the default networks.
+    shop.networks[1..].iter_mut().for_each(|network| network.subnets.clear());
     let report = Report::new(&swarm, Err(&crate::error::Failure::Refused("no swarmd".into())), vec![shop]);
     expect![[r#"
         front, shop: run `swarmctl adopt front shop`
@@ -134,6 +134,7 @@ fn the_report_without_a_cluster_lists_what_moves_together() {
           service   shop_db         postgres:adopt
           service   shop_web        demo:1
           network   edge            10.77.0.0/24
+          network   front_default
           network   shop_default
           volume    front_cache     on m1, on w1, on w2
           volume    shop_data       on w1
@@ -283,6 +284,17 @@ fn nodes_that_cannot_run_the_tasks_are_refused() {
     );
     case.facts.settings.data_path_port = 4789;
     case.refuses(&["fragile"], "both clusters use UDP port 4789");
+}
+
+#[test]
+fn work_that_has_ended_runs_again_and_a_running_job_is_awaited() {
+    let mut case = Case::new();
+    case.service("metrics")["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
+    case.refuses(&["metrics"], "job metrics is running");
+    case.answers.tasks.clear();
+    assert_eq!(case.accepts(&["metrics"]), "job metrics runs again after the move, and after --back");
+    case.service("fragile")["Spec"]["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
+    assert!(case.accepts(&["fragile"]).starts_with("service fragile has ended, and runs again"));
 }
 
 #[test]

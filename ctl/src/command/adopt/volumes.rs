@@ -16,7 +16,7 @@ use crate::error::{Failure, Outcome};
 use crate::output::{self, human};
 
 /// Interval between progress messages.
-const NEWS: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Longest silence of a node, which reports every second.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Duration of a pass after which another one is not worth it.
@@ -61,7 +61,10 @@ impl Imports {
                     (format!("volume {name} on {}", node.description.hostname), node.id.to_string());
                 output::note(&format!("Copying {subject} ({})", human::size(source.bytes.unwrap_or(0))));
                 let (requests, receiver) = mpsc::unbounded();
-                let responses = site.client.node_api(&node).import_own_volume(receiver).await?.into_inner();
+                let responses = site.client.node_api(&node).import_own_volume(receiver).await;
+                let responses = responses
+                    .map_err(|e| Failure::Refused(format!("copy {subject}: {}", e.message())))?
+                    .into_inner();
                 let (volume, is_per_node) = (name.clone(), planned.is_per_node);
                 all.push(Import { volume, node, subject, is_per_node, requests, responses, settings });
             }
@@ -110,7 +113,7 @@ impl Import {
             let why = match timeout(PATIENCE, self.responses.message()).await {
                 Ok(Ok(Some(response))) if response.done => return Ok(()),
                 Ok(Ok(Some(response))) => {
-                    if reported_at.elapsed() >= NEWS {
+                    if reported_at.elapsed() >= REPORT_INTERVAL {
                         reported_at = Instant::now();
                         output::note(&format!("  {}: {} copied", self.subject, human::size(response.bytes)));
                     }

@@ -6,8 +6,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarm_tests::hosts::{Hosts, Said, poll, run, until, words};
+use swarm_tests::hosts::{Hosts, poll, run, until, words};
 
+use super::Output;
 use crate::docker_conformance::engine::Engine;
 
 pub(super) const HOSTS: [&str; 3] = ["m1", "w1", "w2"];
@@ -72,7 +73,7 @@ impl Dockerds {
         self.directory.join(format!("{host}/data/volumes/{name}/_data"))
     }
 
-    fn run(&self, host: &str, line: &str) -> Said {
+    fn run(&self, host: &str, line: &str) -> Output {
         let mut command = Command::new("docker");
         command
             .arg("-H")

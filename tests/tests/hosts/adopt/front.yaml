@@ -2,7 +2,7 @@ services:
   proxy:
     image: demo:1
     command: [sh, -c, "trap 'exit 0' TERM; httpd -f -p 80 -h /www & wait"]
-    networks: [edge]
+    networks: [default, edge]
     ports: [{published: 8080, target: 80, mode: host}]
     volumes: [cache:/cache]
     deploy: {mode: global}

@@ -7,7 +7,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use swarm_tests::hosts::{Hosts, Said, run, until};
+use swarm_tests::hosts::{Hosts, run, until};
+
+use super::Output;
 
 /// Limit of the whole load, if the test hangs.
 const LIMIT: Duration = Duration::from_secs(1200);
@@ -33,7 +35,7 @@ impl<'a> Database<'a> {
         Database { hosts, password, next: AtomicU64::new(1), confirmed: Mutex::default() }
     }
 
-    fn run(&self, statement: &str, limit: Duration) -> Said {
+    fn run(&self, statement: &str, limit: Duration) -> Output {
         let server =
             format!("postgres://postgres@{}/postgres", self.hosts.address("w1").replace(":2377", ":5432"));
         let psql = super::postgres().join("psql");

@@ -9,6 +9,7 @@ use swarm_types::container::MountKind;
 use swarm_types::defaults::DOCKER_SOCKETS;
 use swarm_types::network::Network;
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::policy::RestartCondition;
 use swarm_types::valid;
 
 use super::super::docker::text;
@@ -49,6 +50,12 @@ pub(super) fn add<'a>(world: World<'a, '_>, old: &'a OldService, plan: &mut Plan
         has_bind_data |= !SYSTEM_PATHS.iter().any(|path| Path::new(&mount.source).starts_with(path));
     }
     match spec.mode {
+        Mode::Replicated { replicas: 1.. }
+            if old.running.is_empty() && spec.task.restart.condition != RestartCondition::Any =>
+        {
+            plan.notes
+                .push(format!("service {name} has ended, and runs again after the move, and after --back"));
+        }
         Mode::Replicated { replicas } if (old.running.len() as u64) < replicas => plan.notes.push(format!(
             "service {name} runs only {} of {replicas} tasks in Docker, so the move does not wait for it",
             old.running.len()
@@ -92,6 +99,10 @@ fn convert(world: World<'_, '_>, old: &OldService) -> Result<(ServiceSpec, Vec<S
     // It refers to objects by Docker's IDs.
     spec.sent.clear();
     let task = Arc::make_mut(&mut spec.task);
+    // It means the same for a job, and stack files have only this form.
+    if spec.mode.is_job() && task.restart.condition == RestartCondition::Any {
+        task.restart.condition = RestartCondition::OnFailure;
+    }
     task.container.data.iter_mut().for_each(|reference| reference.id = Default::default());
     let attached =
         task.networks.iter().filter_map(|one| networks.iter().find(|network| network.id == one.network));
