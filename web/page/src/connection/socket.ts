@@ -192,7 +192,8 @@ function concat(pieces: Uint8Array[]): Uint8Array<ArrayBuffer> {
 function send(kind: number, id: number, ...payload: Uint8Array[]): void {
   const header = new Uint8Array([kind, 0, 0, 0, 0]);
   new DataView(header.buffer).setUint32(1, id);
-  socket?.send(concat([header, ...payload]));
+  // A socket is closing for a while before its `close` event ends the calls.
+  if (socket?.readyState === WebSocket.OPEN) socket.send(concat([header, ...payload]));
 }
 
 /** Runs a call as soon as the socket is open. Fails with the daemon's message, or after `abort`.
