@@ -8,6 +8,7 @@
 #[rustfmt::skip]
 pub mod v1 {
     include!("gen/swarm.v1.rs");
+    pub use crate::networks::Networks;
 }
 
 pub mod byte_stream;
@@ -17,6 +18,7 @@ pub mod convert;
 pub mod docker_route;
 mod image_name;
 pub mod level;
+mod networks;
 pub mod refusal;
 mod released_text;
 pub mod rights;

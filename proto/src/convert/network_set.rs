@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use prost::Message;
 use swarm_types::network::port_source::PortSources;
 use swarm_types::network::set::{
     NetworkChange, NetworkDifference, NetworkPart, NetworkProblem, NetworksMessage, Peer, SelfPart,
@@ -20,23 +22,37 @@ use super::{Malformed, id, required};
 use crate::v1;
 use v1::network_change::Change;
 
-impl From<&NetworksMessage> for v1::Networks {
-    fn from(m: &NetworksMessage) -> Self {
+impl v1::Networks {
+    /// Converts a message. `encode` returns the same as [`v1::Networks::encode_change`].
+    pub fn with_encoder(m: &NetworksMessage, encode: impl FnMut(&NetworkChange) -> Bytes) -> Self {
         v1::Networks {
             applies_to: match m.kind {
                 AssignmentsKind::Complete => None,
                 AssignmentsKind::Incremental { applies_to } => Some(applies_to),
             },
             results_in: m.results_in,
-            changes: m.changes.iter().map(Into::into).collect(),
+            changes: m.changes.iter().map(encode).collect(),
         }
+    }
+
+    /// Returns a change as an element of `changes`.
+    pub fn encode_change(change: &NetworkChange) -> Bytes {
+        v1::NetworkChange::from(change).encode_to_vec().into()
+    }
+}
+
+impl From<&NetworksMessage> for v1::Networks {
+    fn from(m: &NetworksMessage) -> Self {
+        v1::Networks::with_encoder(m, v1::Networks::encode_change)
     }
 }
 
 impl TryFrom<v1::Networks> for NetworksMessage {
     type Error = Malformed;
     fn try_from(m: v1::Networks) -> Result<Self, Malformed> {
-        let changes: Result<_, Malformed> = m.changes.into_iter().map(NetworkChange::try_from).collect();
+        let decode =
+            |bytes| v1::NetworkChange::decode(bytes).map_err(|e| Malformed::new("change", e))?.try_into();
+        let changes: Result<Vec<NetworkChange>, Malformed> = m.changes.into_iter().map(decode).collect();
         Ok(NetworksMessage {
             kind: match m.applies_to {
                 None => AssignmentsKind::Complete,

@@ -20361,7 +20361,7 @@ pub mod session_message {
         #[prost(string, tag = "5")]
         Close(::prost::alloc::string::String),
         #[prost(message, tag = "6")]
-        Networks(super::Networks),
+        Networks(crate::networks::Networks),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -20422,17 +20422,6 @@ pub mod assignment_change {
         #[prost(string, tag = "2")]
         Remove(::prost::alloc::string::String),
     }
-}
-/// What a node is told of the networks.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Networks {
-    /// Absent: a complete set.
-    #[prost(uint64, optional, tag = "1")]
-    pub applies_to: ::core::option::Option<u64>,
-    #[prost(uint64, tag = "2")]
-    pub results_in: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub changes: ::prost::alloc::vec::Vec<NetworkChange>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NetworkChange {

@@ -12,6 +12,7 @@ fn generated_code_is_up_to_date() {
         .out_dir(out.path())
         .bytes(".")
         .btree_map(".")
+        .extern_path(".swarm.v1.Networks", "crate::networks::Networks")
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)
         .expect("code is generated");

@@ -11,7 +11,7 @@ use super::World;
 fn networks(applies_to: Option<u64>, results_in: u64, key_epoch: u64) -> Message {
     let own = v1::SelfPart { node_id: "node1".into(), index: 1, key_epoch, ..v1::SelfPart::default() };
     let change = v1::network_change::Change::PutSelf(own);
-    let changes = vec![v1::NetworkChange { change: Some(change) }];
+    let changes = vec![prost::Message::encode_to_vec(&v1::NetworkChange { change: Some(change) }).into()];
     Message::Networks(v1::Networks { applies_to, results_in, changes })
 }
 
