@@ -27,6 +27,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Only {{ $value }} managers are reachable: one more failure loses quorum"
+      - alert: RaftDiskSlow
+        expr: histogram_quantile(0.99, rate(swarm_raft_fsync_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: writes to the Raft log take up to {{ $value | humanizeDuration }}"
+      - alert: LeaderChangesOften
+        expr: increase(swarm_raft_leader_changes_total[15m]) >= 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has seen many new leaders: check the managers' disks, CPU and network"
       - alert: TaskOutOfMemory
         expr: increase(container_oom_events_total[10m]) > 0
         labels: {severity: warning}

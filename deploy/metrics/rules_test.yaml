@@ -38,6 +38,30 @@ tests:
           - exp_labels: {service: web, severity: warning}
             exp_annotations: {summary: "Service web is running fewer tasks than desired: 2"}
 
+  - name: one manager has a slow disk, and the leader keeps changing
+    interval: 1m
+    input_series:
+      - {series: 'swarm_raft_fsync_duration_seconds_bucket{instance="m1",le="0.5"}', values: '0+0x20'}
+      - {series: 'swarm_raft_fsync_duration_seconds_bucket{instance="m1",le="1"}', values: '0+0x20'}
+      - {series: 'swarm_raft_fsync_duration_seconds_bucket{instance="m1",le="+Inf"}', values: '0+10x20'}
+      - {series: 'swarm_raft_fsync_duration_seconds_bucket{instance="m2",le="0.5"}', values: '0+10x20'}
+      - {series: 'swarm_raft_fsync_duration_seconds_bucket{instance="m2",le="1"}', values: '0+10x20'}
+      - {series: 'swarm_raft_fsync_duration_seconds_bucket{instance="m2",le="+Inf"}', values: '0+10x20'}
+      - {series: 'swarm_raft_leader_changes_total{instance="m1"}', values: '1+1x20'}
+      - {series: 'swarm_raft_leader_changes_total{instance="m2"}', values: '1 2x19'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RaftDiskSlow}
+      - eval_time: 15m
+        alertname: RaftDiskSlow
+        exp_alerts:
+          - exp_labels: {instance: m1, severity: warning}
+            exp_annotations: {summary: "m1: writes to the Raft log take up to 1s"}
+      - eval_time: 15m
+        alertname: LeaderChangesOften
+        exp_alerts:
+          - exp_labels: {instance: m1, severity: warning}
+            exp_annotations: {summary: "m1 has seen many new leaders: check the managers' disks, CPU and network"}
+
   - name: one of three managers is lost
     interval: 1m
     input_series:

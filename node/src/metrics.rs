@@ -1,6 +1,6 @@
 //! `--metrics-addr`: the metrics of this node for Prometheus, and on managers the list of all nodes that have some.
 //!
-//! Each scrape reads the kernel's files and the cluster's state anew; nothing is counted for it in between. A new source
+//! Each scrape reads the kernel's files and the cluster's state anew; only a manager counts in between. A new source
 //! of metrics gets a file with a function that adds its families to a [`Page`], and a line in [`Metrics::page`].
 
 mod cluster;
@@ -191,7 +191,9 @@ mod tests {
             for word in text.split(|letter| !is_part(letter)) {
                 let is_metric =
                     ["swarm_", "node_", "container_", "engine_"].iter().any(|start| word.starts_with(start));
-                if is_metric && !word.starts_with("container_label_") && word != "node_name" {
+                // The ring `cluster` checks those of Raft, which need a running manager.
+                let is_checked = !word.starts_with("container_label_") && !word.starts_with("swarm_raft_");
+                if is_metric && is_checked && word != "node_name" {
                     assert!(known.contains(word), "{} reads {word}", path.display());
                     found += 1;
                 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use arc_swap::ArcSwap;
 use swarm_identity::key_store::Unlocked;
+use swarm_manager_server::call::observe::traced;
 use swarm_manager_server::call::serve::calls;
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::local_node_server::LocalNodeServer;
@@ -131,7 +132,7 @@ pub async fn run(
     let own = Routes::new(LocalNodeServer::new(LocalApi(node.clone())))
         .add_service(StandaloneServer::new(standalone).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(node_api(executor.clone(), task_containers.clone()));
-    let own = Arc::new(calls(own.prepare()));
+    let own = Arc::new(traced(calls(own.prepare())));
     manager_calls.set_own(&own);
     let local = calls(ApiRouter { local: Some(own.as_ref().clone()), manager: manager_calls.clone() });
     let listeners = open_sockets(&settings)?;

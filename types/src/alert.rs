@@ -50,6 +50,8 @@ kinds! {
     DaemonSilent = 4 "daemon-silent",
     /// Many nodes are late, or the leader is, so that failed nodes are replaced later.
     HeartbeatsLate = 633 "heartbeats-late",
+    /// A manager takes long to write the Raft log to its disk.
+    RaftDiskSlow = 1150 "raft-disk-slow",
     /// The disk of a node is almost full.
     DiskFull = 5 "disk-full",
     /// A node cannot free enough disk space, so new tasks avoid it.

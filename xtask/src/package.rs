@@ -83,7 +83,7 @@ pub const TEST_TOOLS: &[Need] = &[
     need("btrfs-progs", "mkfs.btrfs", "formats the disks of tests"),
 ];
 
-/// Servers and large programs of the rings `units` and `hosts`.
+/// Servers and large programs of the rings `units`, `cluster` and `hosts`.
 pub const TEST_SERVERS: &[Need] = &[
     need("openssh-sftp-server", "sftp-server", "stores backups"),
     need("git", "git", "serves the contexts of builds"),

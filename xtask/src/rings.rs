@@ -77,7 +77,7 @@ const RINGS: &[Ring] = &[
         limit_s: 900,
         binaries: &["cluster"],
         tools: &[],
-        servers: &[],
+        servers: &[package::TEST_SERVERS],
     },
     Ring {
         name: "kernel",

@@ -107,6 +107,7 @@ pub struct Leader {
     pause_until: Timestamp,
     wake: Wake,
     timer_at: Option<Timestamp>,
+    passes: u64,
 }
 
 impl Leader {
@@ -138,6 +139,7 @@ impl Leader {
             pause_until: Timestamp::ZERO,
             wake: Wake::Never,
             timer_at: None,
+            passes: 0,
         };
         leader.restore_loops(view);
         leader
@@ -374,6 +376,7 @@ impl Leader {
     /// Runs one pass: each loop plans on top of the loops before it, and all changes are proposed together.
     fn pass(&mut self, view: &View, effects: &mut Vec<Effect>) {
         self.due = false;
+        self.passes += 1;
         let mut plan = Plan::new(view.clone(), self.now).with_room_for(self.most);
         let mut wake = Wake::Never;
         let (parked, ids, now) = (&mut self.parked, &mut self.ids, self.now);
@@ -428,6 +431,10 @@ impl Leader {
     /// Returns the panic messages of the loops that are disabled.
     pub fn parked(&self) -> &BTreeMap<&'static str, String> {
         &self.parked
+    }
+    /// Returns the number of passes so far.
+    pub fn passes(&self) -> u64 {
+        self.passes
     }
     /// Returns the signs of an overload; see [`Sessions::overload`].
     pub fn overload(&self) -> Option<Overload> {

@@ -10,6 +10,7 @@ mod disk;
 mod driver;
 mod handle;
 mod log_writer;
+mod metrics;
 mod snapshotter;
 mod status;
 mod waiters;
@@ -32,6 +33,7 @@ pub use disk::StartError;
 pub use handle::{
     Applied, IncomingSnapshot, ProposeError, RaftHandle, ReadError, ReceiveError, WeakRaftHandle,
 };
+pub use metrics::{LATENCY_BUCKETS, Metrics};
 pub use status::{MemberStatus, Quorum, Status};
 
 /// Result of applying an entry, returned to the caller that proposed it, on the same manager.

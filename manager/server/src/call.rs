@@ -1,6 +1,6 @@
 //! The path of a call to its service: connection, authorization, forwarding to the leader, and errors.
 //!
-//! Files in reading order: `serve.rs`, `peer.rs`, `gate.rs`, `authorize.rs`, `access.rs`, `user_rights.rs`,
+//! Files in reading order: `serve.rs`, `peer.rs`, `gate.rs`, `observe.rs`, `authorize.rs`, `access.rs`, `user_rights.rs`,
 //! `admin_certificate.rs`, `author.rs`, `leadership.rs`, `forward.rs`, `read_barrier.rs`, `level_warning.rs`,
 //! `status.rs`, `streamed.rs`.
 //! In other crates: `proto/src/callers.rs`, `proto/src/rights.rs`.
@@ -13,6 +13,7 @@ pub mod forward;
 pub(crate) mod gate;
 pub mod leadership;
 pub(crate) mod level_warning;
+pub mod observe;
 pub mod peer;
 pub(crate) mod read_barrier;
 pub mod serve;

@@ -8,7 +8,7 @@ use line::LeaderLine;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_manager_core::leader::{Effect, Input, Leader, Proposal};
 use swarm_manager_core::node::dispatcher::{CloseReason, HostAddrs, ManySilent, Overload};
@@ -253,8 +253,12 @@ impl Driver {
         // Heartbeats first: core must know everything that happened before `now`.
         let now = self.shared.now();
         self.core.record_heartbeats(self.shared.leader.take_heartbeats(), now);
+        let (began, passes) = (Instant::now(), self.core.passes());
         for effect in self.core.handle(&view, input, now) {
             self.perform(effect);
+        }
+        if self.core.passes() > passes {
+            self.shared.metrics.pass_duration.observe(began.elapsed().as_secs_f64());
         }
         self.report_parked();
         self.report_overload();
@@ -401,6 +405,7 @@ impl Driver {
                 self.own = None;
             }
             self.shared.passing.settle(&events);
+            self.shared.metrics.record_starts(&events);
             self.notify_nodes(&events);
             crate::address::log_moves(&events, || self.shared.state.view());
             let has_node = events.iter().any(|e| matches!(e.key(), Key::Node(_)));

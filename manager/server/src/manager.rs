@@ -28,6 +28,7 @@ use crate::call::authorize::{Authorize, Membership};
 use crate::call::forward::Forward;
 use crate::call::gate::GateLayer;
 use crate::call::leadership::Leadership;
+use crate::call::observe::Observe;
 use crate::call::serve::{Calls, calls};
 use crate::certificate::ca::CaApi;
 use crate::control_api::ControlApi;
@@ -176,6 +177,7 @@ impl Manager {
             started: Instant::now(),
             backup_trouble: BackupTrouble::default(),
             outages,
+            metrics: Arc::default(),
         });
         match start {
             Start::Found(founding) => found(&shared, *founding).await?,
@@ -263,6 +265,7 @@ impl Manager {
         let membership: Arc<dyn Membership> = shared.clone();
         let leadership: Arc<dyn Leadership> = shared.clone();
         let layered = ServiceBuilder::new()
+            .layer(GateLayer(Observe(shared.metrics.clone())))
             .layer(GateLayer(Authorize { members: membership }))
             .layer(GateLayer(Identify(shared.clone())))
             .layer(GateLayer(Forward { leadership }))
@@ -316,6 +319,11 @@ impl Manager {
     /// Returns the numbers of the cluster's objects, for metrics.
     pub fn counts(&self) -> ClusterCounts {
         ClusterCounts::of(&self.shared)
+    }
+
+    /// Returns the metrics of Raft, calls and control loops. Families may be empty.
+    pub fn metrics(&self) -> Vec<prometheus::proto::MetricFamily> {
+        monitoring::metrics::collect(&self.shared)
     }
 
     /// Returns the nodes whose metrics can be read from other machines.

@@ -30,6 +30,7 @@ use crate::image::Transfers;
 use crate::image::transfer::ImageTransfers;
 use crate::leader::line::LeaderLine;
 use crate::monitoring::alert::outage::Outages;
+use crate::monitoring::metrics::Metrics;
 use crate::monitoring::task_access::PortsInUse;
 use crate::node::calls::NodeCalls;
 use crate::node::commands::CommandHub;
@@ -85,6 +86,7 @@ pub(crate) struct Shared {
     pub(crate) started: Instant,
     pub(crate) backup_trouble: BackupTrouble,
     pub(crate) outages: Arc<Outages>,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 impl Shared {

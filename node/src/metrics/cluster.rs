@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use prometheus::proto::MetricFamily;
 use swarm_manager_server::monitoring::counts::ClusterCounts;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::task_access::{OperationCount, Work};
@@ -60,8 +61,7 @@ fn add_operations(page: &mut Page, name: &str, help: &str, all: &[OperationCount
     let mut family = page.family(name, Kind::Summary, help);
     for one in all {
         let labels = Labels::of(&[("action", one.name)]);
-        family.add_part("_sum", &labels, one.total.as_secs_f64());
-        family.add_part("_count", &labels, one.count);
+        family.add_summary(&labels, one.total.as_secs_f64(), one.count);
     }
 }
 
@@ -78,6 +78,8 @@ pub(crate) struct Membership {
     pub(crate) cert_life: Duration,
     /// Numbers of the cluster, on a manager.
     pub(crate) counts: Option<ClusterCounts>,
+    /// Metrics of its manager.
+    pub(crate) control_plane: Vec<MetricFamily>,
 }
 
 /// Adds the metrics of the node in its cluster and, on the leader, those of the cluster.
@@ -102,6 +104,7 @@ pub(super) fn add(page: &mut Page, member: &Membership) {
     let mut lives = page.family("swarm_certificate_life_seconds", Kind::Gauge, help);
     lives.add(&Labels::of(&[("name", "node")]), member.cert_life.as_secs());
     drop(lives);
+    member.control_plane.iter().for_each(|family| page.add(family));
     let Some(counts) = &member.counts else { return };
     page.single(
         "swarm_manager_leader",
@@ -121,7 +124,7 @@ fn add_counts(page: &mut Page, counts: &ClusterCounts) {
         ("swarm_manager_tasks_total", "Tasks in each state.", &counts.tasks),
     ] {
         let mut family = page.family(name, Kind::Gauge, help);
-        all.iter().for_each(|(state, count)| family.add(&Labels::of(&[("state", state)]), count));
+        all.iter().for_each(|(state, count)| family.add(&Labels::of(&[("state", state)]), *count));
     }
     let services = u64::try_from(counts.services.len()).unwrap_or(u64::MAX);
     let (reachable, managers) = counts.managers;

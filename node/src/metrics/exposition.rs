@@ -1,6 +1,9 @@
-//! Prometheus's text format, version 0.0.4.
+//! A page in Prometheus's text format, of values that are read at each scrape.
 
-use std::fmt::{Display, Write};
+use prometheus::TextEncoder;
+use prometheus::proto::{
+    Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType, Summary,
+};
 
 /// Type of the metrics of a family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,17 +15,21 @@ pub(super) enum Kind {
     Untyped,
 }
 
-impl Kind {
-    fn as_str(self) -> &'static str {
-        match self {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
-            Kind::Summary => "summary",
-            Kind::Untyped => "untyped",
-        }
-    }
+/// Value of a metric. The format has floating-point numbers only.
+pub(super) trait Number {
+    fn to_float(self) -> f64;
 }
+
+macro_rules! numbers {
+    ($($type:ty),+) => {
+        $(impl Number for $type {
+            fn to_float(self) -> f64 {
+                self as f64
+            }
+        })+
+    };
+}
+numbers!(u8, u32, u64, usize, i32, i64, f64);
 
 /// An answer to a scrape.
 #[derive(Debug, Default)]
@@ -30,15 +37,30 @@ pub(super) struct Page(String);
 
 impl Page {
     /// Begins a family. The format allows each name only once.
-    pub(super) fn family<'a>(&'a mut self, name: &'a str, kind: Kind, help: &str) -> Family<'a> {
-        let start = self.0.len();
-        put(&mut self.0, format_args!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.as_str()));
-        Family { empty: self.0.len(), start, page: &mut self.0, name }
+    pub(super) fn family(&mut self, name: &str, kind: Kind, help: &str) -> Family<'_> {
+        let mut family = MetricFamily::default();
+        family.set_name(name.to_owned());
+        family.set_help(help.to_owned());
+        family.set_field_type(match kind {
+            Kind::Counter => MetricType::COUNTER,
+            Kind::Gauge | Kind::Untyped => MetricType::GAUGE,
+            Kind::Histogram => MetricType::HISTOGRAM,
+            Kind::Summary => MetricType::SUMMARY,
+        });
+        Family { page: self, kind, family }
     }
 
     /// Adds a family that has one metric without labels.
-    pub(super) fn single(&mut self, name: &str, kind: Kind, help: &str, value: impl Display) {
+    pub(super) fn single(&mut self, name: &str, kind: Kind, help: &str, value: impl Number) {
         self.family(name, kind, help).add(&Labels::default(), value);
+    }
+
+    /// Adds a complete family, unless it has no metrics.
+    pub(super) fn add(&mut self, family: &MetricFamily) {
+        if !family.get_metric().is_empty() {
+            let encoded = TextEncoder.encode_utf8(std::slice::from_ref(family), &mut self.0);
+            encoded.expect("the family has a name and metrics");
+        }
     }
 
     pub(super) fn into_text(self) -> String {
@@ -46,66 +68,83 @@ impl Page {
     }
 }
 
-/// Metrics of the same name. A family without any is left out.
+/// Metrics of the same name, which are added to the page when this is dropped.
 pub(super) struct Family<'a> {
-    page: &'a mut String,
-    name: &'a str,
-    start: usize,
-    /// Length of the page before the first metric.
-    empty: usize,
+    page: &'a mut Page,
+    kind: Kind,
+    family: MetricFamily,
 }
 
 impl Family<'_> {
-    /// Adds a metric.
-    pub(super) fn add(&mut self, labels: &Labels, value: impl Display) {
-        self.add_part("", labels, value);
+    /// Adds a metric with one value.
+    pub(super) fn add(&mut self, labels: &Labels, value: impl Number) {
+        if self.kind == Kind::Counter {
+            let mut counter = Counter::default();
+            counter.set_value(value.to_float());
+            self.push(labels).set_counter(counter);
+        } else {
+            let mut gauge = Gauge::default();
+            gauge.set_value(value.to_float());
+            self.push(labels).set_gauge(gauge);
+        }
     }
 
-    /// Adds a part of a summary or histogram, whose name has the suffix `_sum`, `_count` or `_bucket`.
-    pub(super) fn add_part(&mut self, suffix: &str, labels: &Labels, value: impl Display) {
-        let (name, labels) = (self.name, &labels.0);
-        match labels.is_empty() {
-            true => put(self.page, format_args!("{name}{suffix} {value}\n")),
-            false => put(self.page, format_args!("{name}{suffix}{{{labels}}} {value}\n")),
-        }
+    /// Adds a summary without quantiles.
+    pub(super) fn add_summary(&mut self, labels: &Labels, sum: f64, count: u64) {
+        let mut summary = Summary::default();
+        summary.set_sample_sum(sum);
+        summary.set_sample_count(count);
+        self.push(labels).set_summary(summary);
+    }
+
+    /// Adds a histogram. `counts`: the observations between each bound and the one before, and then those above all.
+    pub(super) fn add_histogram(&mut self, labels: &Labels, bounds: &[f64], counts: &[u64], sum: f64) {
+        let mut total = 0;
+        let bucket = |(bound, count): (&f64, &u64)| {
+            total += count;
+            let mut bucket = Bucket::default();
+            bucket.set_upper_bound(*bound);
+            bucket.set_cumulative_count(total);
+            bucket
+        };
+        let mut histogram = Histogram::default();
+        histogram.set_bucket(bounds.iter().zip(counts).map(bucket).collect());
+        histogram.set_sample_sum(sum);
+        histogram.set_sample_count(counts.iter().sum());
+        self.push(labels).set_histogram(histogram);
+    }
+
+    fn push(&mut self, labels: &Labels) -> &mut Metric {
+        let metrics = self.family.mut_metric();
+        metrics.push(Metric::from_label(labels.0.clone()));
+        metrics.last_mut().expect("one was added")
     }
 }
 
 impl Drop for Family<'_> {
     fn drop(&mut self) {
-        if self.page.len() == self.empty {
-            self.page.truncate(self.start);
+        let start = self.page.0.len();
+        self.page.add(&self.family);
+        // The encoder lacks this type, which node_exporter has for files with both counters and gauges.
+        if self.kind == Kind::Untyped {
+            let line = |kind| format!("# TYPE {} {kind}\n", self.family.name());
+            let text = self.page.0.split_off(start).replacen(&line("gauge"), &line("untyped"), 1);
+            self.page.0.push_str(&text);
         }
     }
 }
 
-fn put(text: &mut String, new: std::fmt::Arguments<'_>) {
-    text.write_fmt(new).expect("a string takes every text");
-}
-
-/// Labels of a metric, ready for the page: each text is escaped once, not once for each metric.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Labels(String);
+/// Labels of a metric.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Labels(Vec<LabelPair>);
 
 impl Labels {
     /// Returns the labels with one more. The name must be valid, and not among them yet; the value may be any text.
     pub(super) fn with(&self, name: &str, value: &str) -> Labels {
-        let mut all = self.0.clone();
-        if !all.is_empty() {
-            all.push(',');
-        }
-        all.push_str(name);
-        all.push_str("=\"");
-        for letter in value.chars() {
-            match letter {
-                '\\' => all.push_str("\\\\"),
-                '"' => all.push_str("\\\""),
-                '\n' => all.push_str("\\n"),
-                other => all.push(other),
-            }
-        }
-        all.push('"');
-        Labels(all)
+        let mut pair = LabelPair::default();
+        pair.set_name(name.to_owned());
+        pair.set_value(value.to_owned());
+        Labels(self.0.iter().cloned().chain([pair]).collect())
     }
 
     /// Returns labels for these pairs.
@@ -160,7 +199,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn labels_stay_text(values in prop::collection::vec("(?s).{0,12}", 1..5), number: u64) {
+        fn labels_stay_text(values in prop::collection::vec("(?s).{0,12}", 1..5), number: u32) {
             let names: Vec<String> = (0..values.len()).map(|n| format!("l{n}")).collect();
             let pairs: Vec<(&str, &str)> = names.iter().map(String::as_str).zip(values.iter().map(String::as_str)).collect();
             let mut page = Page::default();
@@ -184,12 +223,11 @@ mod tests {
         let mut page = Page::default();
         drop(page.family("none", Kind::Gauge, "Nothing."));
         page.single("one", Kind::Counter, "A number.", 1.5);
-        let mut both = page.family("both", Kind::Summary, "Two parts.");
-        both.add_part("_sum", &Labels::of(&[("a", "b")]), 2);
-        both.add_part("_count", &Labels::of(&[("a", "b")]), 1);
-        drop(both);
+        page.family("both", Kind::Summary, "Two parts.").add_summary(&Labels::of(&[("a", "b")]), 2.0, 1);
+        page.single("any", Kind::Untyped, "A gauge", -1);
         let expected = "# HELP one A number.\n# TYPE one counter\none 1.5\n\
-                        # HELP both Two parts.\n# TYPE both summary\nboth_sum{a=\"b\"} 2\nboth_count{a=\"b\"} 1\n";
+                        # HELP both Two parts.\n# TYPE both summary\nboth_sum{a=\"b\"} 2\nboth_count{a=\"b\"} 1\n\
+                        # HELP any A gauge\n# TYPE any untyped\nany -1\n";
         assert_eq!(page.into_text(), expected);
     }
 }

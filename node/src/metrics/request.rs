@@ -76,18 +76,14 @@ pub(super) fn add(page: &mut Page, counters: &BTreeMap<String, Counters>) {
     drop(sent);
     let help = "Time from a request to its response headers.";
     let mut durations = page.family("swarm_http_request_duration_seconds", Kind::Histogram, help);
+    let bounds = LATENCIES_MS.map(|ms| Duration::from_millis(ms).as_secs_f64());
     for (labels, one) in &all {
-        let mut count = 0;
-        for (index, new) in one.latencies.iter().enumerate() {
-            // The format has the requests up to each bound; the process counts those between two bounds.
-            count += new;
-            let bound =
-                LATENCIES_MS.get(index).map(|ms| Duration::from_millis(*ms).as_secs_f64().to_string());
-            let labels = labels.with("le", bound.as_deref().unwrap_or("+Inf"));
-            durations.add_part("_bucket", &labels, count);
-        }
-        durations.add_part("_sum", labels, Duration::from_micros(one.latency_us).as_secs_f64());
-        durations.add_part("_count", labels, count);
+        durations.add_histogram(
+            labels,
+            &bounds,
+            &one.latencies,
+            Duration::from_micros(one.latency_us).as_secs_f64(),
+        );
     }
 }
 

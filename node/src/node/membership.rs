@@ -20,6 +20,7 @@ impl Node {
             cert_expires: certificate.expires,
             cert_life: certificate.expires.since(certificate.not_before.plus(BACKDATE)),
             counts: active.manager.as_ref().map(|role| role.manager.counts()),
+            control_plane: active.manager.iter().flat_map(|role| role.manager.metrics()).collect(),
         })
     }
 

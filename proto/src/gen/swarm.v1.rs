@@ -23791,6 +23791,9 @@ pub struct StepRequest {
     /// Absent: the sender has a leader, or runs release 0.2.0 or earlier.
     #[prost(message, optional, tag = "630")]
     pub leaderless: ::core::option::Option<Leaderless>,
+    /// Median time of the sender's recent writes to its log. 0: there were too few, or it runs release 0.4.0 or earlier.
+    #[prost(uint64, tag = "1150")]
+    pub log_sync_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Leaderless {

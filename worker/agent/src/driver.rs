@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{Instrument, debug, error, info, warn};
+use tracing::{Instrument, debug, error, info, info_span, warn};
 
 use self::networks::Networks;
 use crate::agent::{Agent, HostShutdown, NETWORKS};
@@ -508,7 +508,7 @@ impl Driver {
     fn operate(&mut self, task: Arc<Task>, op: Op) {
         let cancel = CancellationToken::new();
         self.ops.insert(task.id, cancel.clone());
-        let waits = self.waits_in.clone();
+        let (waits, span) = (self.waits_in.clone(), info_span!("task", id = %task.id, op = op.as_str()));
         let (executor, containers) = (Arc::clone(&self.agent.executor), Arc::clone(&self.agent.containers));
         let work = operation::perform(executor, containers, task, op, cancel, waits);
         self.running.spawn(
@@ -516,7 +516,7 @@ impl Driver {
                 let (task, op, outcome) = work.await;
                 Done::Op(task, op, Box::new(outcome))
             }
-            .in_current_span(),
+            .instrument(span),
         );
     }
 

@@ -71,9 +71,13 @@ pub(crate) async fn serve(context: &Context, id: &str) -> Result<(), Status> {
     });
     // The stream of connections has one element and does not end, because the server would stop at its end.
     let incoming = stream::once(std::future::ready(Ok::<_, std::io::Error>(ours))).chain(stream::pending());
+    let span = |request: &tonic::codegen::http::Request<()>| {
+        tracing::info_span!("call", method = request.uri().path().trim_start_matches("/swarm.v1."))
+    };
+    let mut server = Server::builder().trace_fn(span);
     tokio::select! {
         () = carried => Ok(()),
-        ended = Server::builder().add_service(api).serve_with_incoming(incoming) => {
+        ended = server.add_service(api).serve_with_incoming(incoming) => {
             ended.map_err(|e| Status::unavailable(format!("answer calls: {e}")))
         }
     }

@@ -63,6 +63,8 @@ pub struct Measured {
     pub machines: BTreeMap<NodeId, Machine>,
     /// All managers, each with true if it answers the leader.
     pub managers: BTreeMap<NodeId, bool>,
+    /// Usual duration of the recent writes to the Raft log, for each manager that answers.
+    pub log_syncs: BTreeMap<NodeId, Duration>,
     /// Tasks that are starting, each with the reason why it does not run yet. The store does not contain this state.
     pub starting: BTreeMap<TaskId, String>,
     /// Requests to domains that each node has answered, by the name of the service.

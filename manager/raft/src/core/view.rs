@@ -121,6 +121,12 @@ impl Core {
         self.node.raft.prs().get(id).is_some_and(|p| p.matched == self.last_index())
     }
 
+    /// On the leader: the number of its entries that a manager has not confirmed.
+    pub fn lag(&self, id: u64) -> Option<u64> {
+        let progress = self.node.raft.prs().get(id).filter(|_| self.role() == Role::Leader)?;
+        Some(self.last_index().saturating_sub(progress.matched))
+    }
+
     /// On the leader: the reachable voter with the most complete log, if any.
     pub fn best_successor(&self) -> Option<u64> {
         if self.role() != Role::Leader {

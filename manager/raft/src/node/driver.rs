@@ -23,7 +23,7 @@ use super::handle::{Event, ProposeError, RaftHandle, Shared, Wanted, permits};
 use super::log_writer::LogWriter;
 use super::status::Status;
 use super::waiters::{Proposals, ProposeAnswer, Reads};
-use super::{Response, Settings, SnapshotPolicy, StateMachine};
+use super::{Metrics, Response, Settings, SnapshotPolicy, StateMachine};
 use crate::core::{Core, Entry, EntryKind, Envelope, Lane, Ready, Role, StepError};
 use crate::log::AppendError;
 use crate::members::{Change, Member};
@@ -76,6 +76,7 @@ pub(super) fn start(
         timeout: settings.timeout,
         permits: permits(),
         stopping: AtomicBool::new(false),
+        metrics: Arc::default(),
     });
     let first_read = IdSource::new(settings.core.seed).next_u64();
     let no_thread = |source| StartError::Io { path: dir.to_owned(), source };
@@ -92,6 +93,8 @@ pub(super) fn start(
         ticks: 0,
         status,
         shared: Arc::downgrade(&shared),
+        metrics: Arc::clone(&shared.metrics),
+        counted_term: 0,
         batch: Vec::new(),
         batch_bytes: 0,
         changes: VecDeque::new(),
@@ -127,6 +130,9 @@ struct Driver {
     ticks: u64,
     status: watch::Sender<Status>,
     shared: Weak<Shared>,
+    metrics: Arc<Metrics>,
+    /// Term of the last leader that the metrics have counted.
+    counted_term: u64,
     batch: Vec<(Bytes, ProposeAnswer)>,
     batch_bytes: usize,
     changes: VecDeque<(Wanted, ProposeAnswer)>,
@@ -415,6 +421,9 @@ impl Driver {
             self.contacts.insert(id, now);
         }
         let fresh = self.now();
+        if fresh.leader.is_some() && std::mem::replace(&mut self.counted_term, fresh.term) != fresh.term {
+            self.metrics.leader_changes.inc();
+        }
         self.status.send_if_modified(|status| {
             let differs = fresh.differs(status);
             *status = fresh;

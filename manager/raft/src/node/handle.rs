@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use swarm_types::id::NodeId;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::waiters::{ProposeAnswer, ReadAnswer};
-use super::{Quorum, Response, SnapshotPolicy, Status};
+use super::{Metrics, Quorum, Response, SnapshotPolicy, Status};
 use crate::core::{Core, MAX_PROPOSAL, StepError};
 use crate::log::AppendError;
 use crate::members::{ChangeRefused, Member};
@@ -162,6 +162,7 @@ pub(super) struct Shared {
     pub(super) permits: Semaphore,
     /// True since the first call of [`RaftHandle::stop`].
     pub(super) stopping: AtomicBool,
+    pub(super) metrics: Arc<Metrics>,
 }
 
 /// Controls a running manager. When the last handle is dropped, the driver ends.
@@ -198,7 +199,15 @@ impl RaftHandle {
         if data.is_empty() {
             return Err(ProposeError::Empty);
         }
-        self.ask(|answer| Event::Propose(data, answer)).await
+        let began = Instant::now();
+        let applied = self.ask(|answer| Event::Propose(data, answer)).await?;
+        self.0.metrics.commit.observe(began.elapsed().as_secs_f64());
+        Ok(applied)
+    }
+
+    /// Returns the metrics of this node.
+    pub fn metrics(&self) -> &Metrics {
+        &self.0.metrics
     }
 
     /// Adds a manager as a learner; it becomes a voter automatically once it has caught up. Returns its entry in the

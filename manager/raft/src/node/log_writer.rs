@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Weak;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use super::handle::{Event, Shared};
 use crate::core::{Entry, HardState, Ready};
@@ -136,8 +137,10 @@ fn run(mut log: Log, jobs: &Receiver<Job>, driver: &Weak<Shared>) {
         match job {
             Job::Write(mut write) => {
                 next = gather(&mut write, jobs);
+                let began = Instant::now();
                 let done = log.append(Some(write.hard_state), &write.entries, true);
                 if let Some(driver) = driver.upgrade() {
+                    driver.metrics.record_sync(began.elapsed(), Instant::now());
                     // A driver that has ended needs no answer.
                     let _ended = driver.events.send(Event::Written(done.map(|()| write.number)));
                 }

@@ -15,6 +15,8 @@ pub struct MemberStatus {
     pub reachable: bool,
     /// Time of the last message; `None` if there was none, and for this manager itself.
     pub last_contact: Option<Instant>,
+    /// Number of the leader's entries that the manager has not confirmed; `None` unless this manager leads.
+    pub lag: Option<u64>,
 }
 
 /// Number of managers that answer, and number needed.
@@ -82,6 +84,7 @@ impl Status {
             member: m.clone(),
             reachable: reachable.contains(&m.raft_id),
             last_contact: contacts(m.raft_id),
+            lag: core.lag(m.raft_id),
         };
         Self {
             id: core.id(),

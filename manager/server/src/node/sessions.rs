@@ -60,6 +60,10 @@ impl Sessions {
         self.duplicates.lock().expect("no code panics while it holds the agents")
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.lock().len()
+    }
+
     pub(crate) fn is_connected(&self, node: &NodeId) -> bool {
         self.lock().contains_key(node)
     }

@@ -72,6 +72,7 @@ impl v1::raft_server::Raft for RaftApi {
             }
             self.shared.check_level(&node, batch.level)?;
             self.shared.observe_clock(node, batch.from, batch.clock_ms);
+            self.shared.metrics.record_log_sync(node, std::time::Duration::from_millis(batch.log_sync_ms));
             if let Some(leaderless) = batch.leaderless {
                 self.shared.outages.merge(leaderless);
             }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Instant;
 
 use bytes::Bytes;
 use swarm_manager_raft::{Lane, Member, OutgoingSnapshot, RaftHandle, Transport, WeakRaftHandle};
@@ -135,6 +136,9 @@ impl Transport for GrpcTransport {
         let _runtime = self.raft_runtime.enter();
         let clock_ms = self.clock.now().0;
         let leaderless = self.outages.get().and_then(|outages| outages.to_message());
+        let raft = self.raft.get().and_then(WeakRaftHandle::upgrade);
+        let log_sync =
+            raft.as_ref().map(|raft| raft.metrics().recent_sync(Instant::now())).unwrap_or_default();
         for messages in pieces(messages) {
             let request = v1::StepRequest {
                 from: self.own_id,
@@ -143,9 +147,10 @@ impl Transport for GrpcTransport {
                 clock_ms,
                 level: CURRENT,
                 leaderless,
+                log_sync_ms: log_sync.as_millis().try_into().unwrap_or(u64::MAX),
             };
             if self.queue_to(to, lane).try_send(request).is_err()
-                && let Some(raft) = self.raft.get().and_then(WeakRaftHandle::upgrade)
+                && let Some(raft) = &raft
             {
                 return raft.report_unreachable(to.raft_id);
             }

@@ -29,6 +29,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             AlertKind::DuplicateNode => "on the copy: swarmctl leave --force, then join again".to_owned(),
             AlertKind::MemoryLow => "swarmctl stats shows resource usage".to_owned(),
             AlertKind::HeartbeatsLate => "swarmctl stats shows the load; check the network to the leader".to_owned(),
+            AlertKind::RaftDiskSlow => format!("move other disk load off {name}, or give its state directory an SSD"),
             AlertKind::ClockDiffers => "timedatectl set-ntp true".to_owned(),
             AlertKind::BackupLate => format!("swarmctl volume inspect {name} shows its backups"),
             AlertKind::RunFailed | AlertKind::RunLate | AlertKind::RunsSkipped => {

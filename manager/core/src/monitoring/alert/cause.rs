@@ -55,6 +55,7 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         | AlertKind::QuorumLost
         | AlertKind::ControlLoopFailed
         | AlertKind::HeartbeatsLate
+        | AlertKind::RaftDiskSlow
         | AlertKind::DiskErrors
         | AlertKind::DuplicateNode
         | AlertKind::NodeDown
@@ -124,6 +125,7 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         | AlertKind::QuorumLost
         | AlertKind::ControlLoopFailed
         | AlertKind::HeartbeatsLate
+        | AlertKind::RaftDiskSlow
         | AlertKind::DiskErrors
         | AlertKind::DuplicateNode
         | AlertKind::DiskPressure

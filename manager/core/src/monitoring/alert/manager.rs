@@ -1,6 +1,6 @@
-//! Rules about managers and nodes that are away.
+//! Rules about managers, and about nodes that are away.
 //!
-//! Reads:   nodes, their tasks; which managers answer the leader.
+//! Reads:   nodes, their tasks; which managers answer the leader, and how fast their disks are.
 //! Writes:  nothing.
 //! Never:   warns of a node that has left.
 //! Start:   [`conditions`], [`of_node`].
@@ -19,6 +19,8 @@ use crate::node::dispatcher::Overload;
 use crate::store::View;
 
 const MINUTE: Duration = Duration::from_secs(60);
+/// Duration of a write to the Raft log from which a disk is slow. A sound hard disk takes a twentieth of it.
+const SLOW_SYNC: Duration = Duration::from_millis(500);
 
 /// Adds the conditions about managers.
 pub(super) fn conditions(view: &View, measured: &Measured, found: &mut Found) {
@@ -57,6 +59,21 @@ pub(super) fn of_overload(measured: &Measured) -> Option<(AlertKey, Condition)> 
     );
     let key = AlertKey { kind: AlertKind::HeartbeatsLate, subject: String::new() };
     Some((key, Condition { name: String::new(), text, patience: MINUTE / 2, tasks: 0 }))
+}
+
+/// Returns the conditions about managers with a slow disk.
+pub(super) fn of_disks(view: &View, measured: &Measured) -> Found {
+    let slow = measured.log_syncs.iter().filter(|(id, sync)| **sync >= SLOW_SYNC && view.node(id).is_some());
+    let condition = |(id, sync): (&NodeId, &Duration)| {
+        let text = format!(
+            "a write to the Raft log takes {} ms on this manager: each change of the cluster waits for the disks of most \
+             managers",
+            sync.as_millis()
+        );
+        let key = AlertKey { kind: AlertKind::RaftDiskSlow, subject: id.to_string() };
+        (key, Condition { name: view.node_name(id), text, patience: MINUTE * 2, tasks: 0 })
+    };
+    slow.map(condition).collect()
 }
 
 /// Adds the conditions about a node that is away.

@@ -49,6 +49,7 @@ pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Time
     found.extend(super::admin_certificate::conditions(view, now));
     found.extend(certificate::conditions(view, measured, now));
     found.extend(manager::of_overload(measured));
+    found.extend(manager::of_disks(view, measured));
     manager::conditions(view, measured, &mut found);
     for node in view.nodes() {
         let mut add = |kind, patience, text: String| {
@@ -128,6 +129,7 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
         AlertKind::QuorumAtRisk
         | AlertKind::QuorumLost
         | AlertKind::HeartbeatsLate
+        | AlertKind::RaftDiskSlow
         | AlertKind::DiskErrors
         | AlertKind::DuplicateNode
         | AlertKind::DiskPressure

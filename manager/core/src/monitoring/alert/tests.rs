@@ -592,6 +592,21 @@ fn late_heartbeats_are_an_alert_if_they_last() {
 }
 
 #[test]
+fn a_slow_raft_disk_is_an_alert_if_it_lasts() {
+    let mut trial = Trial::new();
+    let syncs = [("m1", 499), ("m2", 800)].map(|(node, ms)| (node.into(), Duration::from_millis(ms)));
+    trial.measured.log_syncs = syncs.into();
+    trial.pass(PERIOD * 7);
+    assert!(trial.sent().is_empty());
+    trial.pass(PERIOD * 3);
+    let sent = trial.sent();
+    assert!(
+        matches!(&sent[..], [text] if text.starts_with("raft-disk-slow m2") && text.contains("800 ms")),
+        "{sent:?}"
+    );
+}
+
+#[test]
 fn a_node_under_disk_pressure_is_one_alert_and_gets_only_tasks_that_fit_nowhere_else() {
     use swarm_types::task::placement::Subject;
     let mut trial = Trial::new();

@@ -27,6 +27,7 @@ pub(crate) fn known(shared: &Shared, view: &View) -> Measured {
     Measured {
         network_problems: problems.filter(|(_, problems)| !problems.is_empty()).collect(),
         managers: members.iter().map(|member| (member.member.node_id, member.reachable)).collect(),
+        log_syncs: crate::monitoring::metrics::log_syncs(shared),
         starting: shared.passing.starting(),
         backup_error: shared.backup_trouble.text(),
         failed_loops: shared.leader.failed_loops().map(|loops| (shared.node, loops)),
