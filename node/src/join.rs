@@ -6,6 +6,7 @@ use rustls::pki_types::CertificateDer;
 use swarm_identity::credentials::{Credentials, CredentialsError, certs_from_pem, certs_to_pem};
 use swarm_identity::csr::{KeyError, NodeKey};
 use swarm_identity::pin::PinnedClient;
+use swarm_identity::tls::TlsIdentity;
 use swarm_identity::token::{JoinToken, TokenError};
 use swarm_manager_server::Manager;
 use swarm_proto::v1;
@@ -13,6 +14,7 @@ use swarm_sys::error::chain;
 use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::time::Clock;
 use swarm_types::volume::HeldVolume;
+use swarm_worker_agent::Dialer;
 use tonic::Code;
 use tonic::transport::Channel;
 use v1::ca_client::CaClient;
@@ -152,6 +154,25 @@ pub(crate) async fn join(
         credentials,
         managers: answer.manager_addrs,
     })
+}
+
+/// Joins a cluster without a daemon, for the simulated nodes of benchmarks. Returns the id of the new node, the addresses of
+/// the managers, and a dialer with the node's certificate.
+///
+/// # Errors
+/// If the manager at `addr` cannot be reached, or refuses the token.
+pub async fn join_without_daemon(
+    addr: &str,
+    token: &str,
+    hostname: &str,
+    clock: &Arc<dyn Clock>,
+) -> anyhow::Result<(NodeId, Vec<String>, Arc<dyn Dialer>)> {
+    let (token, hostname, key) = (token.to_owned(), hostname.to_owned(), NodeKey::generate()?);
+    let application =
+        Application { token, availability: v1::Availability::Active, hostname, volumes: Vec::new(), key };
+    let joined = join(addr, &application, clock).await?;
+    let identity = TlsIdentity::new(joined.credentials, clock.clone())?;
+    Ok((joined.node, joined.managers, connect::Connector::new(Arc::new(identity), None)))
 }
 
 /// Requests a new certificate, with the current role of the node, from the manager behind `channel`.

@@ -54,6 +54,7 @@ use swarm_worker_runtime::build;
 use swarm_worker_runtime::volume::saved;
 
 pub use clock::SystemClock;
+pub use join::join_without_daemon;
 pub use metrics::Settings as MetricsSettings;
 pub use settings::Settings;
 pub use swarm_sys::build::set as set_build;

@@ -71,8 +71,11 @@ fn softirq_threads() -> Vec<u32> {
 
 /// Returns the memory of a process in MiB: `Rss` or `Pss` of all its mappings.
 pub(crate) fn memory(pid: i32, kind: &str) -> Result<f64> {
-    let file = format!("/proc/{pid}/smaps_rollup");
-    let text = fs::read_to_string(&file).with_context(|| format!("read {file}"))?;
+    mebibytes(&format!("/proc/{pid}/smaps_rollup"), kind)
+}
+
+fn mebibytes(file: &str, kind: &str) -> Result<f64> {
+    let text = fs::read_to_string(file).with_context(|| format!("read {file}"))?;
     let line = text.lines().find_map(|line| line.strip_prefix(kind)?.strip_prefix(':'));
     let kib: f64 = line
         .and_then(|rest| rest.trim().trim_end_matches(" kB").parse().ok())
@@ -83,4 +86,14 @@ pub(crate) fn memory(pid: i32, kind: &str) -> Result<f64> {
 /// Returns the program name of a process.
 pub(crate) fn program(pid: i32) -> String {
     fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default().trim().to_owned()
+}
+
+/// Returns the resident memory of a process in MiB, without the walk over its mappings that [`memory`] takes.
+pub(crate) fn resident_memory(pid: i32) -> Result<f64> {
+    mebibytes(&format!("/proc/{pid}/status"), "VmRSS")
+}
+
+/// Returns the memory in MiB that programs can still get.
+pub(crate) fn available_memory() -> Result<f64> {
+    mebibytes("/proc/meminfo", "MemAvailable")
 }

@@ -64,7 +64,13 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     ])
 }
 
-async fn gap(rig: &Rig, leader: &str, round: usize, act: impl FnOnce() -> Result<()>) -> Result<Duration> {
+/// Returns the longest time without an accepted write around `act`.
+pub(crate) async fn gap(
+    rig: &Rig,
+    leader: &str,
+    round: usize,
+    act: impl FnOnce() -> Result<()>,
+) -> Result<Duration> {
     let others = rig.managers().into_iter().filter(|host| host != leader);
     let apis: Vec<Api> = others.map(|host| rig.api(&host)).collect();
     let accepted: Arc<Mutex<Vec<Instant>>> = Arc::default();

@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout, reason = "prints a table for people")]
 
 mod address;
+mod agents;
 mod api;
 mod client;
 mod cluster;
@@ -63,6 +64,9 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   deploy     100 web servers on four hosts until all answer, in each kind of network and as a stack, against Docker Swarm
   gap        time for which a service is unreachable in a deploy of 200, against alone; that deploy without a change
   hosts      400 tasks on one overlay network: 100 hosts (30 with --quick) against 10
+  agents     500, 2 000 and 5 000 agents (500 with --quick) with 30 simulated tasks each: a deploy, rest, the loss of the
+             leader and of a tenth of them. SWARM_BENCH_AGENTS=N,N… sets other sizes
+  ports      the same with 500 agents and a published port for each service
   restart    container killed -> its replacement runs, delay 0
   rate       services created a second, 1 and 8 clients
   failover   leader killed -> next write accepted; clean hand-over
@@ -136,6 +140,8 @@ const BENCHES: &[(&str, Bench)] = &[
     ("network", |order| Box::pin(network::deaths(order))),
     ("gap", |order| Box::pin(large::stack(order))),
     ("hosts", |order| Box::pin(large::hosts(order))),
+    ("agents", |order| Box::pin(agents::run(order))),
+    ("ports", |order| Box::pin(agents::with_ports(order))),
 ];
 
 fn main() -> ExitCode {
@@ -156,6 +162,11 @@ fn run(words: &[String]) -> Result<()> {
         && first == member::WORD
     {
         return runtime.block_on(member::run(rest));
+    }
+    if let [first, rest @ ..] = words
+        && first == agents::WORD
+    {
+        return runtime.block_on(agents::serve(rest));
     }
     if let [first, rest @ ..] = words
         && first == start::WORD

@@ -284,7 +284,10 @@ impl Session {
                     AssignmentsMessage::try_from(wire).map_err(|e| self.malformed(e.to_string()))?;
                 self.tell(Event::Assigned(live.session, message)).await
             }
-            Some(Message::Networks(wire)) => {
+            Some(Message::Networks(mut wire)) => {
+                if self.executor.networks().discards_sets() {
+                    wire.changes.clear();
+                }
                 let message = NetworksMessage::try_from(wire).map_err(|e| self.malformed(e.to_string()))?;
                 self.tell(Event::Networks(live.session, message)).await
             }

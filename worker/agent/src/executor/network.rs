@@ -37,6 +37,10 @@ pub trait NetworkService: Send + Sync {
     /// [`NetworkService::status`] lists what failed. A later call replaces an earlier one, which then
     /// resolves together with it. The networks stay when the daemon stops.
     fn apply(&self, set: Arc<NetworkSet>) -> BoxFuture<'_, ()>;
+    /// True for a simulated node that confirms sets without reading them: one machine cannot hold those of thousands.
+    fn discards_sets(&self) -> bool {
+        false
+    }
     /// Lists the differences between the set and the state of the kernel, on one network or on all of them
     /// and the host. Repairs nothing.
     fn check(&self, network: Option<NetworkId>) -> BoxFuture<'_, Result<Vec<NetworkDifference>, ExecError>>;

@@ -2,6 +2,7 @@
 //! alone can be created, but running containers cannot join them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::{BoxFuture, FutureExt};
 use swarm_types::id::NetworkId;
@@ -22,6 +23,7 @@ pub struct FakeNetworks {
     stuck: watch::Sender<bool>,
     differences: watch::Sender<Vec<NetworkDifference>>,
     own: watch::Sender<Arc<NodeNetworks>>,
+    discards_sets: AtomicBool,
 }
 
 impl FakeNetworks {
@@ -40,6 +42,11 @@ impl FakeNetworks {
         self.stuck.send_replace(stuck);
     }
 
+    /// Makes the agent confirm sets without reading them.
+    pub fn discard_sets(&self) {
+        self.discards_sets.store(true, Ordering::Relaxed);
+    }
+
     /// Sets the differences that a check returns.
     pub fn differ(&self, differences: Vec<NetworkDifference>) {
         self.differences.send_replace(differences);
@@ -54,6 +61,9 @@ impl NetworkService for FakeNetworks {
             self.set.send_replace(set);
         }
         .boxed()
+    }
+    fn discards_sets(&self) -> bool {
+        self.discards_sets.load(Ordering::Relaxed)
     }
     fn check(&self, _network: Option<NetworkId>) -> BoxFuture<'_, Result<Vec<NetworkDifference>, ExecError>> {
         std::future::ready(Ok(self.differences.borrow().clone())).boxed()
