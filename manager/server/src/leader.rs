@@ -2,6 +2,7 @@
 //! Each term starts with a new value made from the store.
 
 pub(crate) mod line;
+mod network_encoder;
 mod supervision;
 
 use line::LeaderLine;
@@ -31,6 +32,7 @@ use crate::node::{self, host_probe};
 use crate::raft::state::{Applied, Rejected, Verdict};
 use crate::shared::Shared;
 use crate::{codec, volume};
+use network_encoder::NetworkEncoder;
 use supervision::Supervised;
 
 /// Most inputs that are handled in one go, so that the next event or proposal does not wait for long.
@@ -112,6 +114,7 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     let driver = Driver {
         shared: shared.clone(),
         core,
+        encoder: NetworkEncoder::default(),
         proposals: JoinSet::new(),
         steps: Supervised::new(shared),
         probes: Supervised::new(shared),
@@ -181,6 +184,7 @@ type Outcome = (u64, Result<Verdict, ProposeError>);
 struct Driver {
     shared: Arc<Shared>,
     core: Leader,
+    encoder: NetworkEncoder,
     /// Proposals of core: at most one at a time.
     proposals: JoinSet<Outcome>,
     /// Changes of a node's role or membership: at most one at a time.
@@ -282,7 +286,7 @@ impl Driver {
                 self.shared.sessions.send(&node, &session, Message::Assignments((&message).into()));
             }
             Effect::SendNetworks(node, session, message) => {
-                self.shared.sessions.send(&node, &session, Message::Networks((&message).into()));
+                self.shared.sessions.send(&node, &session, Message::Networks(self.encoder.encode(&message)));
             }
             Effect::NetworkProblems(node, problems) => self.network_problems(node, problems),
             Effect::Close(node, session, reason) => {

@@ -35,15 +35,17 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Time limit for a connection of one call: longer than a node tries to dial while many others do.
 const OWN_PATIENCE: Duration = Duration::from_secs(8);
 
-/// The open connections of nodes, by the id of the command that requested each.
+/// Connections by their node, and the id of the command that requested each.
+type Connections = BTreeMap<(NodeId, String), Connection>;
+
+/// The open connections of nodes.
 #[derive(Default)]
 pub(crate) struct NodeCalls {
-    by_command: Mutex<BTreeMap<String, Connection>>,
+    connections: Mutex<Connections>,
 }
 
 /// A connection of a node. Dropping it closes the connection and ends all its calls.
 struct Connection {
-    node: NodeId,
     /// False if it is for one call only.
     is_shared: bool,
     channel: watch::Sender<Option<Channel>>,
@@ -51,8 +53,8 @@ struct Connection {
 }
 
 impl NodeCalls {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Connection>> {
-        self.by_command.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Connections> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closes all connections, because this manager no longer leads.
@@ -64,15 +66,21 @@ impl NodeCalls {
     /// Nodes of release 207b6d1 do not name the command, and have only a shared connection.
     fn connected(&self, node: NodeId, command: Option<&str>, channel: Channel) -> Option<Open> {
         let connections = self.lock();
-        let mut of_node = connections.iter().filter(|(_, connection)| connection.node == node);
-        let (id, connection) = of_node.find(|(id, _)| command.is_none_or(|command| command == *id))?;
+        let (id, connection) =
+            of_node(&connections, node).find(|(id, _)| command.is_none_or(|command| command == *id))?;
         connection.channel.send_replace(Some(channel));
         Some(Open { id: id.clone(), channel: connection.channel.subscribe() })
     }
 
-    fn forget(&self, id: &str) {
-        self.lock().remove(id);
+    fn forget(&self, node: NodeId, id: &str) {
+        self.lock().remove(&(node, id.to_owned()));
     }
+}
+
+/// Returns the connections of a node with the ids of their commands.
+fn of_node(connections: &Connections, node: NodeId) -> impl Iterator<Item = (&String, &Connection)> {
+    let from = connections.range((node, String::new())..);
+    from.map_while(move |((other, id), connection)| (*other == node).then_some((id, connection)))
 }
 
 /// A connection, for the stream that carries its bytes.
@@ -114,13 +122,14 @@ impl Shared {
             };
             Status::unavailable(format!("node {name} is {state}"))
         })?;
-        let closed = (!is_shared).then(|| Closed { calls: Arc::downgrade(&self.node_calls), id: id.clone() });
+        let closed =
+            (!is_shared).then(|| Closed { calls: Arc::downgrade(&self.node_calls), node, id: id.clone() });
         let patience = if is_shared { PATIENCE } else { OWN_PATIENCE };
         let opened = tokio::time::timeout(patience, channel.wait_for(Option::is_some)).await;
         match opened {
             Ok(Ok(channel)) => Ok((channel.clone().expect("it was waited for"), closed)),
             Ok(Err(_)) | Err(_) => {
-                self.node_calls.forget(&id);
+                self.node_calls.forget(node, &id);
                 Err(Status::unavailable(format!("node {name} is not responding")))
             }
         }
@@ -128,8 +137,7 @@ impl Shared {
 
     fn request_connection(&self, node: NodeId, is_shared: bool) -> Result<Open, NotConnected> {
         let mut connections = self.node_calls.lock();
-        let mut shared = connections.iter().filter(|(_, open)| open.node == node && open.is_shared);
-        if is_shared && let Some((id, open)) = shared.next() {
+        if is_shared && let Some((id, open)) = of_node(&connections, node).find(|(_, open)| open.is_shared) {
             return Ok(Open { id: id.clone(), channel: open.channel.subscribe() });
         }
         let command = self.commands.run(node, Command::OpenCalls(v1::OpenCalls {}))?;
@@ -138,9 +146,9 @@ impl Shared {
         let close = CancellationToken::new();
         // The task ends when the connection is removed from `node_calls`.
         #[allow(clippy::disallowed_methods)]
-        tokio::spawn(attend(Arc::downgrade(&self.node_calls), command, close.clone()));
-        let connection = Connection { node, is_shared, channel, _close: close.drop_guard() };
-        connections.insert(id.clone(), connection);
+        tokio::spawn(attend(Arc::downgrade(&self.node_calls), node, command, close.clone()));
+        let connection = Connection { is_shared, channel, _close: close.drop_guard() };
+        connections.insert((node, id.clone()), connection);
         Ok(Open { id, channel: receiver })
     }
 
@@ -156,7 +164,7 @@ impl Shared {
         else {
             return Box::pin(futures::stream::empty());
         };
-        let closed = Closed { calls: Arc::downgrade(&self.node_calls), id };
+        let closed = Closed { calls: Arc::downgrade(&self.node_calls), node, id };
         let to_node = byte_stream::carry(wire, from);
         Box::pin(async_stream::stream! {
             let _closed = closed;
@@ -177,12 +185,12 @@ impl Shared {
 
 /// Waits until the node's session ends or the node reports that it cannot serve calls. That is the only sign of a node
 /// that was cut off.
-async fn attend(calls: Weak<NodeCalls>, mut command: Running, close: CancellationToken) {
+async fn attend(calls: Weak<NodeCalls>, node: NodeId, mut command: Running, close: CancellationToken) {
     tokio::select! {
         // Dropping the command makes the node close the connection.
         () = close.cancelled() => {}
         _ = command.next() => if let Some(calls) = calls.upgrade() {
-            calls.forget(command.id());
+            calls.forget(node, command.id());
         },
     }
 }
@@ -190,13 +198,14 @@ async fn attend(calls: Weak<NodeCalls>, mut command: Running, close: Cancellatio
 /// Removes a node's connection when it is dropped: at the end of its stream, or of the only call on it.
 pub(crate) struct Closed {
     calls: Weak<NodeCalls>,
+    node: NodeId,
     id: String,
 }
 
 impl Drop for Closed {
     fn drop(&mut self) {
         if let Some(calls) = self.calls.upgrade() {
-            calls.forget(&self.id);
+            calls.forget(self.node, &self.id);
         }
     }
 }

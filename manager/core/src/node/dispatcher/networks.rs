@@ -11,7 +11,9 @@
 mod batch;
 mod domains;
 mod keys;
+mod membership;
 mod part;
+mod peers;
 mod standalone;
 mod superseded;
 mod topology;
@@ -33,7 +35,8 @@ use swarm_types::time::Timestamp;
 use crate::domain::certificate;
 use crate::store::{Event, Object, View};
 use batch::Batches;
-use keys::Keys;
+use keys::{Keys, Unconfirmed};
+use peers::PeerSet;
 use topology::{Topology, TopologyChange};
 use withdrawal::Withdrawals;
 
@@ -48,15 +51,16 @@ pub struct NetworksDelivery {
     pub message: NetworksMessage,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct Stream {
     session: SessionId,
     sent: u64,
     applied: u64,
     own: Option<Arc<SelfPart>>,
     networks: BTreeSet<NetworkId>,
-    /// Other nodes, as last sent to this one.
-    peers: BTreeMap<NodeId, Arc<swarm_types::network::set::Peer>>,
+    /// Other nodes that this one was sent.
+    peers: PeerSet,
+    unconfirmed: Unconfirmed,
 }
 
 /// Network configuration of each node with a session.
@@ -67,6 +71,8 @@ pub struct Networks {
     batches: Batches,
     withdrawals: Withdrawals,
     keys: BTreeMap<NodeId, Keys>,
+    /// Nodes whose new keys all others have.
+    known_keys: BTreeSet<NodeId>,
     problems: BTreeMap<NodeId, Vec<NetworkProblem>>,
     certificates: DomainCertificates,
     /// True if an event may have changed the certificates.
@@ -78,11 +84,10 @@ impl Networks {
     pub fn new(view: &View, now: Timestamp) -> Networks {
         let (topology, certificates) = (Topology::restore(view), certificate::for_nodes(view));
         let mut networks = Networks { topology, certificates, ..Networks::default() };
-        let ready: Vec<NodeId> = withdrawal::ready_nodes(view).collect();
         let stopping = view.tasks().filter(|task| withdrawal::is_stopping(task));
         let exposed: Vec<_> = stopping.filter(|task| networks.is_exposed(task)).collect();
         for task in exposed {
-            let waiting = ready.iter().map(|node| (*node, u64::MAX)).collect();
+            let waiting = networks.waiting_for(view, &task.id, &TopologyChange::default());
             networks.withdrawals.hold(task.id, waiting, networks.settle_of(&task.id), now);
         }
         for node in view.nodes() {
@@ -109,20 +114,12 @@ impl Networks {
 
     /// Begins a session: returns the complete set, which has number 1.
     pub fn register(&mut self, view: &View, node: NodeId, session: SessionId) -> NetworksDelivery {
-        let stream = Stream {
-            session,
-            sent: 0,
-            applied: 0,
-            own: None,
-            networks: BTreeSet::new(),
-            peers: BTreeMap::new(),
-        };
-        self.streams.insert(node, stream);
+        let former = self.streams.remove(&node).unwrap_or_default();
+        let unconfirmed = former.unconfirmed.into_iter().map(|(_, owner)| (1, owner)).collect();
+        self.streams.insert(node, Stream { session, sent: 1, unconfirmed, ..Stream::default() });
         self.batches.remove(&node);
-        let changes = self.catch_up(view, node);
-        let stream = self.streams.get_mut(&node).expect("inserted above");
-        stream.sent = 1;
-        self.withdrawals.registered(&node, stream.sent);
+        let changes = self.catch_up(view, node, &PeerSet::default());
+        self.withdrawals.registered(&node, 1);
         let message = NetworksMessage { kind: AssignmentsKind::Complete, results_in: 1, changes };
         NetworksDelivery { node, session, message }
     }
@@ -130,12 +127,10 @@ impl Networks {
     /// Ends a session: the node cannot acknowledge changes any more.
     pub fn ended(&mut self, node: &NodeId, session: SessionId) {
         if self.streams.get(node).is_some_and(|stream| stream.session == session) {
+            self.keys_applied(node, u64::MAX);
             self.streams.remove(node);
             self.batches.remove(node);
             self.withdrawals.gone(node);
-            for keys in self.keys.values_mut() {
-                keys.waiting.remove(node);
-            }
         }
     }
 
@@ -155,11 +150,9 @@ impl Networks {
         stream.applied = stream.applied.max(applied.min(stream.sent));
         self.withdrawals.applied(node, stream.applied);
         if stream.applied == stream.sent {
-            self.batches.applied(*node, now);
+            self.batches.applied(*node, self.streams.len(), now);
         }
-        for keys in self.keys.values_mut() {
-            keys.waiting.retain(|waited, version| waited != node || *version > applied);
-        }
+        self.keys_applied(node, applied);
         let before = match problems.is_empty() {
             true => self.problems.remove(node).unwrap_or_default(),
             false => self.problems.insert(*node, problems.clone()).unwrap_or_default(),
@@ -181,7 +174,7 @@ impl Networks {
         self.spread(&delta, &mut out);
         let mut urgent = self.concerned(&delta);
         for node in self.others(&delta) {
-            let changes = self.catch_up(view, node);
+            let changes = self.catch_up(view, node, &delta.peers);
             if !changes.is_empty() {
                 out.entry(node).or_default().extend(changes);
                 urgent.insert(node);
@@ -194,10 +187,10 @@ impl Networks {
             }
         }
         for task in &delta.withdrawn {
-            let waiting = self.waiting_for(view, task);
+            let waiting = self.waiting_for(view, task, &delta);
             self.withdrawals.hold(*task, waiting, self.settle_of(task), now);
         }
-        self.withdrawals.settle(view);
+        self.withdrawals.settle(view, &delta.tasks, &delta.nodes);
         self.watch_keys(&delta);
         deliveries
     }
@@ -215,7 +208,7 @@ impl Networks {
     fn concerned(&self, delta: &TopologyChange) -> BTreeSet<NodeId> {
         let mut nodes: BTreeSet<NodeId> =
             delta.urgent.iter().flat_map(|id| self.subscribers_of(id)).collect();
-        for (_, change) in &delta.changes {
+        for change in delta.changes.values().flatten() {
             if let NetworkChange::PutEndpoint(_, endpoint) = change {
                 nodes.insert(endpoint.node);
             }
@@ -225,11 +218,9 @@ impl Networks {
 
     /// Adds the changes on a network to the messages for its nodes.
     fn spread(&self, delta: &TopologyChange, out: &mut BTreeMap<NodeId, Vec<NetworkChange>>) {
-        let mut recipients: BTreeMap<NetworkId, Vec<NodeId>> = BTreeMap::new();
-        for (network, change) in &delta.changes {
-            let nodes = recipients.entry(*network).or_insert_with(|| self.subscribers_of(network));
-            for node in nodes.iter() {
-                out.entry(*node).or_default().push(change.clone());
+        for (network, changes) in &delta.changes {
+            for node in self.subscribers_of(network) {
+                out.entry(node).or_default().extend_from_slice(changes);
             }
         }
     }
@@ -246,33 +237,21 @@ impl Networks {
         if delta.settings {
             return self.streams.keys().copied().collect();
         }
-        let mut nodes = BTreeSet::new();
-        for network in delta.moved.iter().chain(&delta.gone) {
-            nodes.extend(self.topology.participants(network));
-            nodes.extend(self.streams.iter().filter(|(_, s)| s.networks.contains(network)).map(|(n, _)| *n));
-        }
-        for changed in &delta.nodes {
-            nodes.insert(*changed);
-            let knows = |s: &Stream| s.peers.contains_key(changed);
-            nodes.extend(self.streams.iter().filter(|(_, s)| knows(s)).map(|(node, _)| *node));
-            // The neighbours of a node must learn its new number or address.
-            let shared = self.topology.networks_of(changed);
-            nodes.extend(shared.iter().flat_map(|network| self.topology.participants(network)));
+        let mut nodes: BTreeSet<NodeId> = delta.nodes.union(&delta.left).copied().collect();
+        nodes.extend(delta.moved.iter().flat_map(|network| self.topology.participants(network)));
+        if !delta.nodes.is_empty() {
+            let knowing = self.streams.iter().filter(|(_, stream)| stream.peers.overlaps(&delta.peers));
+            nodes.extend(knowing.map(|(node, _)| *node));
         }
         nodes.retain(|node| self.streams.contains_key(node));
         nodes
     }
 
-    /// Returns the changes that a node needs for its own settings, its networks and its peers. Changes within networks
-    /// that it knows already are added by [`Networks::spread`].
-    fn catch_up(&mut self, view: &View, node: NodeId) -> Vec<NetworkChange> {
+    /// Returns the changes that a node needs for its own settings, its networks and its peers, of which the `updated` ones
+    /// have new data. Changes within networks that it knows already are added by [`Networks::spread`].
+    fn catch_up(&mut self, view: &View, node: NodeId, updated: &PeerSet) -> Vec<NetworkChange> {
         let own = self.own(view, &node).map(Arc::new);
-        let wanted = self.topology.networks_of(&node);
-        let peers: BTreeSet<NodeId> = wanted
-            .iter()
-            .flat_map(|network| self.topology.participants(network))
-            .filter(|n| *n != node)
-            .collect();
+        let (wanted, peers) = (self.topology.networks_of(&node), self.topology.peers_of(&node));
         let Some(stream) = self.streams.get_mut(&node) else { return Vec::new() };
         let mut changes = Vec::new();
         if let Some(own) = own.filter(|own| stream.own.as_ref() != Some(own)) {
@@ -280,12 +259,10 @@ impl Networks {
             changes.push(NetworkChange::PutSelf(own));
         }
         changes.extend(stream.networks.difference(&wanted).map(|id| NetworkChange::RemoveNetwork(*id)));
-        let peer = |id: &NodeId| Some((*id, self.topology.nodes.get(id)?.clone()?));
-        let peers: BTreeMap<_, _> = peers.iter().filter_map(peer).collect();
-        let gone = stream.peers.keys().filter(|id| !peers.contains_key(*id));
-        changes.extend(gone.map(|id| NetworkChange::RemovePeer(*id)));
-        let new = peers.iter().filter(|(id, peer)| stream.peers.get(*id) != Some(*peer));
-        changes.extend(new.map(|(_, peer)| NetworkChange::PutPeer(peer.clone())));
+        let peer = |position| self.topology.peers.at(position);
+        changes.extend(stream.peers.difference(&peers).map(|at| NetworkChange::RemovePeer(peer(at).node)));
+        stream.peers.remove_all(updated);
+        changes.extend(peers.difference(&stream.peers).map(|at| NetworkChange::PutPeer(peer(at).clone())));
         stream.peers = peers;
         for id in wanted.difference(&stream.networks) {
             let Some(net) = self.topology.networks.get(id) else { continue };
@@ -372,10 +349,16 @@ impl Networks {
 
     /// Returns the nodes that may send connections to the task, each with the number of the set that ends this. A Ready
     /// node without a session gets the change when it registers. One that has confirmed all its sets did not get a new one,
-    /// and would never confirm again: it only shares the ingress network with a task that publishes no port.
-    fn waiting_for(&self, view: &View, task: &TaskId) -> BTreeMap<NodeId, u64> {
-        let networks = self.topology.networks_of_task(task);
-        let here = networks.iter().flat_map(|network| self.topology.participants(network));
+    /// and would never confirm again.
+    fn waiting_for(&self, view: &View, task: &TaskId, delta: &TopologyChange) -> BTreeMap<NodeId, u64> {
+        // Most tasks are on the ingress network only for outbound access, and so are most nodes.
+        let is_known_on = |id: &&NetworkId| {
+            let has_task =
+                self.topology.networks.get(*id).is_some_and(|net| net.endpoints.contains_key(task));
+            has_task || delta.removed.contains(&(**id, *task))
+        };
+        let networks = self.topology.networks_of_task(task).iter().filter(is_known_on);
+        let here = networks.flat_map(|network| self.topology.participants(network));
         let answers: BTreeSet<NodeId> = here.filter(|node| withdrawal::is_ready(view, node)).collect();
         let version = |node: &NodeId| match self.streams.get(node) {
             Some(stream) => (stream.applied < stream.sent).then_some(stream.sent),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{StreamExt, stream};
 use swarm_identity::server_certificate::ServerCertificate;
 use swarm_manager_core::monitoring::alert::{Answers, Machine, Measured, OwnCertificate, Pool, Served};
 use swarm_manager_core::store::View;
@@ -19,6 +19,8 @@ use crate::shared::Shared;
 
 /// Time limit for the answer of a node.
 const NODE_LIMIT: Duration = Duration::from_secs(3);
+/// Most nodes that are called at a time, so that heartbeats do not wait behind thousands of answers.
+const AT_ONCE: usize = 128;
 
 /// Returns what the leader knows without calling a node or reading a certificate.
 pub(crate) fn known(shared: &Shared, view: &View) -> Measured {
@@ -64,7 +66,9 @@ type Answer = (v1::GetMachineStateResponse, Machine);
 async fn machines(shared: &Arc<Shared>) -> BTreeMap<NodeId, Answer> {
     let view = shared.state.view();
     let ready = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| node.id);
-    let answers = join_all(ready.map(|node| async move { Some((node, machine(shared, node).await?)) })).await;
+    let calls = stream::iter(ready.collect::<Vec<_>>())
+        .map(|node| async move { Some((node, machine(shared, node).await?)) });
+    let answers: Vec<_> = calls.buffer_unordered(AT_ONCE).collect().await;
     answers.into_iter().flatten().collect()
 }
 

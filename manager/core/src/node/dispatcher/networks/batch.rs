@@ -6,7 +6,7 @@
 //! Start:   [`Batches::add`].
 //!
 //! Each message costs a pass on its node, and the start of a task concerns all nodes of its networks. A node that
-//! applies a message in a few milliseconds waits no longer than a few times that.
+//! applies a message in a few milliseconds waits no longer than a few times that, except in a large cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,8 +19,14 @@ use swarm_types::time::Timestamp;
 const SPACING: u32 = 4;
 /// Longest time between two messages: this much for each node beyond [`FEW_NODES`], and at most [`LONGEST`].
 const PER_NODE: Duration = Duration::from_millis(10);
+/// Shortest time, in the same way: the leader sends and confirms the messages of all nodes.
+const LEAST_PER_NODE: Duration = Duration::from_micros(200);
 const FEW_NODES: usize = 4;
 const LONGEST: Duration = Duration::from_secs(1);
+
+fn beyond_few(nodes: usize) -> u32 {
+    u32::try_from(nodes.saturating_sub(FEW_NODES)).unwrap_or(u32::MAX)
+}
 
 #[derive(Debug, Clone, Default)]
 struct Batch {
@@ -49,18 +55,18 @@ impl Batches {
 
     /// Returns the changes of a node, which are sent now. `nodes`: number of nodes with a session.
     pub(super) fn take(&mut self, node: NodeId, nodes: usize, now: Timestamp) -> Vec<NetworkChange> {
-        let others = u32::try_from(nodes.saturating_sub(FEW_NODES)).unwrap_or(u32::MAX);
-        let due = now.plus((PER_NODE * others).min(LONGEST));
+        let due = now.plus((PER_NODE * beyond_few(nodes)).min(LONGEST));
         let batch = self.remove(&node);
         self.nodes.insert(node, Batch { changes: Vec::new(), sent_at: now, due });
         batch
     }
 
     /// Records that a node has applied all messages.
-    pub(super) fn applied(&mut self, node: NodeId, now: Timestamp) {
+    pub(super) fn applied(&mut self, node: NodeId, nodes: usize, now: Timestamp) {
         let Some(batch) = self.nodes.get_mut(&node) else { return };
         let was_queued = self.queue.remove(&(batch.due, node));
-        batch.due = batch.due.min(batch.sent_at.plus(now.since(batch.sent_at) * SPACING));
+        let spacing = (now.since(batch.sent_at) * SPACING).max(LEAST_PER_NODE * beyond_few(nodes));
+        batch.due = batch.due.min(batch.sent_at.plus(spacing));
         self.queue.extend(was_queued.then_some((batch.due, node)));
     }
 

@@ -13,7 +13,7 @@ use swarm_types::network::set::{ServiceEndpoint, TaskEndpoint};
 use swarm_types::node::NodeState;
 use swarm_types::standalone::StandalonePlace;
 
-use super::topology::{Topology, TopologyChange, arrive, put_endpoint, put_service};
+use super::topology::{Topology, TopologyChange, put_endpoint, put_service};
 use crate::store::View;
 
 impl Topology {
@@ -35,8 +35,8 @@ impl Topology {
         }
         let up = node.is_some_and(|node| node.status.state != NodeState::Down);
         for (container, place) in places {
+            self.arrive(place.network, *id, container, delta);
             let Some(net) = self.networks.get_mut(&place.network) else { continue };
-            arrive(net, place.network, *id, container, delta);
             let (task, service) = as_service(*id, container, place);
             put_endpoint(net, place.network, container, Some(task).filter(|_| up), delta);
             put_service(net, place.network, service.service, Some(service), delta);

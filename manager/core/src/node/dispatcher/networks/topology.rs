@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
-use swarm_types::network::set::{NetworkChange, NetworkPart, Peer, ServiceEndpoint, TaskEndpoint};
+use swarm_types::network::set::{NetworkChange, NetworkPart, ServiceEndpoint, TaskEndpoint};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::domains::Domains;
 use super::part::{is_placed, peer};
+use super::peers::{PeerChange, PeerSet, Peers};
 use super::superseded::{self, Superseded};
 use crate::control::port_source;
 use crate::store::{Event, Object, View};
@@ -27,19 +28,24 @@ pub(super) struct Net {
     pub(super) endpoints: BTreeMap<TaskId, Arc<TaskEndpoint>>,
     pub(super) services: BTreeMap<ServiceId, Arc<ServiceEndpoint>>,
     /// Nodes with tasks on the network, and those tasks.
-    local: BTreeMap<NodeId, BTreeSet<TaskId>>,
+    pub(super) local: BTreeMap<NodeId, BTreeSet<TaskId>>,
+    /// The same nodes as peers.
+    pub(super) peers: PeerSet,
 }
 
 /// Networks, services, tasks and nodes from the store.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Topology {
     pub(super) networks: BTreeMap<NetworkId, Net>,
-    pub(super) nodes: BTreeMap<NodeId, Option<Arc<Peer>>>,
+    pub(super) nodes: BTreeSet<NodeId>,
+    pub(super) peers: Peers,
+    /// Networks that have each node in [`Net::local`].
+    pub(super) joined: BTreeMap<NodeId, BTreeSet<NetworkId>>,
     /// Largest packet size of each node that reports one.
     mtus: BTreeMap<NodeId, u32>,
     /// Smallest of these sizes; 0 if no node reports one.
     pub(super) mtu: u32,
-    ingress: Option<NetworkId>,
+    pub(super) ingress: Option<NetworkId>,
     /// Node and networks of each task that is on a node and has not ended.
     places: BTreeMap<TaskId, (NodeId, Vec<NetworkId>)>,
     /// Networks of the standalone containers of each node.
@@ -64,13 +70,19 @@ struct Dirty {
 #[derive(Debug, Default)]
 pub(super) struct TopologyChange {
     /// Changes by network, in an order in which they can be applied.
-    pub(super) changes: Vec<(NetworkId, NetworkChange)>,
+    pub(super) changes: BTreeMap<NetworkId, Vec<NetworkChange>>,
     /// Networks whose participants may have changed.
     pub(super) moved: BTreeSet<NetworkId>,
     /// Networks with changes that their nodes must apply at once.
     pub(super) urgent: BTreeSet<NetworkId>,
-    /// Networks that were removed.
-    pub(super) gone: BTreeSet<NetworkId>,
+    /// Nodes that have left a network.
+    pub(super) left: BTreeSet<NodeId>,
+    /// Peers whose data has changed.
+    pub(super) peers: PeerSet,
+    /// Endpoints that were removed.
+    pub(super) removed: BTreeSet<(NetworkId, TaskId)>,
+    /// Tasks that may have changed.
+    pub(super) tasks: BTreeSet<TaskId>,
     /// Nodes whose data for others, or own settings, may have changed.
     pub(super) nodes: BTreeSet<NodeId>,
     /// True if settings that all nodes have in common have changed, such as [`Topology::mtu`].
@@ -99,7 +111,7 @@ impl Topology {
                 // Alerts and orders of certificates change the cluster often, and no network depends on them.
                 let is_same = |old: &Cluster| old.spec == cluster.spec && old.key_epoch == cluster.key_epoch;
                 if !matches!(event.before(), Some(Object::Cluster(old)) if is_same(old)) {
-                    self.dirty.nodes.extend(self.nodes.keys());
+                    self.dirty.nodes.extend(&self.nodes);
                 }
                 if let Some(Object::Cluster(old)) = event.before() {
                     self.dirty.addresses |= old.addresses != cluster.addresses;
@@ -118,33 +130,6 @@ impl Topology {
         }
     }
 
-    /// Returns the ingress network if it is in use, so that all nodes take part in it: if a service has a port there,
-    /// or had one and still has live tasks.
-    fn published(&self) -> Option<NetworkId> {
-        let used = |net: &Net| !net.services.is_empty() || !net.endpoints.is_empty();
-        self.ingress.filter(|id| self.networks.get(id).is_some_and(used))
-    }
-
-    /// Returns the nodes that take part in a network.
-    pub(super) fn participants(&self, network: &NetworkId) -> Vec<NodeId> {
-        match self.networks.get(network) {
-            Some(_) if self.published() == Some(*network) => self.nodes.keys().copied().collect(),
-            Some(net) => net.local.keys().copied().collect(),
-            None => Vec::new(),
-        }
-    }
-
-    /// True if a node takes part in a network.
-    pub(super) fn takes_part(&self, node: &NodeId, network: &NetworkId) -> bool {
-        let local = |net: &Net| net.local.contains_key(node);
-        self.published() == Some(*network) || self.networks.get(network).is_some_and(local)
-    }
-
-    /// Returns the networks that a node takes part in.
-    pub(super) fn networks_of(&self, node: &NodeId) -> BTreeSet<NetworkId> {
-        self.networks.keys().filter(|id| self.takes_part(node, id)).copied().collect()
-    }
-
     /// Returns the networks on which a task receives connections, or has received them.
     pub(super) fn networks_of_task(&self, task: &TaskId) -> &[NetworkId] {
         self.places.get(task).map_or(&[], |(_, networks)| networks)
@@ -160,8 +145,9 @@ impl Topology {
     pub(super) fn refresh(&mut self, view: &View) -> TopologyChange {
         let mut dirty = std::mem::take(&mut self.dirty);
         let mut delta = TopologyChange::default();
-        self.ingress = view.ingress_network().map(|network| network.id);
         let published = self.published();
+        self.ingress = view.ingress_network().map(|network| network.id);
+        self.peers.reuse_removed();
         for id in &dirty.nodes {
             self.refresh_node(view, id, &mut dirty.tasks, &mut delta);
         }
@@ -191,9 +177,13 @@ impl Topology {
         for id in &dirty.nodes {
             self.refresh_standalone(view, id, &mut delta);
         }
-        if self.published() != published {
-            delta.moved.extend(self.ingress.into_iter().chain(published));
+        for id in &delta.moved {
+            if let Some(net) = self.networks.get_mut(id) {
+                net.peers = self.peers.set_of(net.local.keys());
+            }
         }
+        delta.settings |= self.published() != published;
+        delta.tasks = dirty.tasks;
         delta
     }
 
@@ -205,24 +195,21 @@ impl Topology {
         delta: &mut TopologyChange,
     ) {
         let node = view.node(id);
-        let here = self.networks.values().filter_map(|net| net.local.get(id)).flatten();
-        tasks.extend(here);
+        let joined = || self.joined.get(id).into_iter().flatten();
+        tasks.extend(joined().filter_map(|network| self.networks.get(network)?.local.get(id)).flatten());
         delta.nodes.insert(*id);
         match node.map_or(0, |node| node.description.network.mtu) {
             0 => self.mtus.remove(id),
             mtu => self.mtus.insert(*id, mtu),
         };
         match node {
-            None => {
-                self.nodes.remove(id);
-                delta.moved.extend(self.published());
-            }
-            Some(node) => {
-                let new = self.nodes.insert(*id, peer(node).map(Arc::new)).is_none();
-                if new {
-                    delta.moved.extend(self.published());
-                }
-            }
+            Some(_) => self.nodes.insert(*id),
+            None => self.nodes.remove(id),
+        };
+        match self.peers.put(*id, node.and_then(|node| peer(node))) {
+            PeerChange::None => {}
+            PeerChange::Updated(position) => delta.peers.set(position, true),
+            PeerChange::AddedOrRemoved => delta.moved.extend(joined().copied().chain(self.published())),
         }
     }
 
@@ -234,8 +221,8 @@ impl Topology {
         delta: &mut TopologyChange,
     ) {
         let Some(network) = view.network(id) else {
-            if self.networks.remove(id).is_some() {
-                delta.gone.insert(*id);
+            for node in self.networks.remove(id).into_iter().flat_map(|net| net.local.into_keys()) {
+                self.end_membership(*id, node, delta);
             }
             return;
         };
@@ -245,11 +232,12 @@ impl Topology {
             Some(net) => {
                 net.part = part.clone();
                 delta.urgent.insert(*id);
-                delta.changes.push((*id, NetworkChange::PutNetwork(part)));
+                delta.changes.entry(*id).or_default().push(NetworkChange::PutNetwork(part));
             }
             None => {
-                let (endpoints, services) = (BTreeMap::new(), BTreeMap::new());
-                self.networks.insert(*id, Net { part, endpoints, services, local: BTreeMap::new() });
+                let (endpoints, services, local) = Default::default();
+                self.networks
+                    .insert(*id, Net { part, endpoints, services, local, peers: PeerSet::default() });
                 // When a store is restored, services may have been handled before their network.
                 dirty
                     .services
@@ -298,8 +286,8 @@ impl Topology {
             }
         }
         for network in now {
+            self.arrive(network, node, *id, delta);
             let Some(net) = self.networks.get_mut(&network) else { continue };
-            arrive(net, network, node, *id, delta);
             let endpoint = task.zip(view.network(&network)).and_then(|(task, network)| {
                 let node = view.node(&task.node).map(|n| &**n);
                 let service = view.service(&task.service).map(|s| &**s);
@@ -317,39 +305,6 @@ impl Topology {
             delta.withdrawn.insert(*id);
         }
     }
-
-    pub(super) fn leave(
-        &mut self,
-        network: NetworkId,
-        node: &NodeId,
-        task: &TaskId,
-        delta: &mut TopologyChange,
-    ) {
-        let Some(net) = self.networks.get_mut(&network) else { return };
-        put_endpoint(net, network, *task, None, delta);
-        if let Some(local) = net.local.get_mut(node) {
-            local.remove(task);
-            if local.is_empty() {
-                net.local.remove(node);
-                delta.moved.insert(network);
-            }
-        }
-    }
-}
-
-/// Records that a node has this task or container on a network.
-pub(super) fn arrive(
-    net: &mut Net,
-    network: NetworkId,
-    node: NodeId,
-    id: TaskId,
-    delta: &mut TopologyChange,
-) {
-    let local = net.local.entry(node).or_default();
-    if local.is_empty() {
-        delta.moved.insert(network);
-    }
-    local.insert(id);
 }
 
 pub(super) fn put_service(
@@ -364,12 +319,12 @@ pub(super) fn put_service(
             let now = Arc::new(now);
             net.services.insert(id, now.clone());
             delta.urgent.insert(network);
-            delta.changes.push((network, NetworkChange::PutService(network, now)));
+            delta.changes.entry(network).or_default().push(NetworkChange::PutService(network, now));
         }
         (None, Some(_)) => {
             net.services.remove(&id);
             delta.urgent.insert(network);
-            delta.changes.push((network, NetworkChange::RemoveService(network, id)));
+            delta.changes.entry(network).or_default().push(NetworkChange::RemoveService(network, id));
         }
         _ => {}
     }
@@ -389,11 +344,12 @@ pub(super) fn put_endpoint(
         (Some(now), before) if before.is_none_or(|before| **before != now) => {
             let now = Arc::new(now);
             net.endpoints.insert(id, now.clone());
-            delta.changes.push((network, NetworkChange::PutEndpoint(network, now)));
+            delta.changes.entry(network).or_default().push(NetworkChange::PutEndpoint(network, now));
         }
         (None, Some(_)) => {
             net.endpoints.remove(&id);
-            delta.changes.push((network, NetworkChange::RemoveEndpoint(network, id)));
+            delta.removed.insert((network, id));
+            delta.changes.entry(network).or_default().push(NetworkChange::RemoveEndpoint(network, id));
         }
         _ => {}
     }

@@ -6,7 +6,7 @@
 //! Never:   waits longer than [`defaults::WITHDRAW_TIMEOUT`] for a node, nor for one that is Down.
 //! Start:   [`Withdrawals::hold`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,16 +35,30 @@ struct Held {
 }
 
 impl Held {
-    /// Returns the end of the wait for confirmations. A node with a session is probably only busy, and will confirm.
-    fn deadline(&self) -> Timestamp {
-        let has_session = self.waiting.values().any(|version| *version != u64::MAX);
-        self.since.plus(if has_session { defaults::WITHDRAW_TIMEOUT } else { defaults::WITHDRAW_PATIENCE })
+    /// Returns the time of the next step: the release, or else the end of the wait for confirmations. A node with a session is
+    /// probably only busy, and will confirm.
+    fn due(&self) -> Timestamp {
+        match self.settled {
+            _ if self.ended => Timestamp::ZERO,
+            Some(at) => at,
+            None if self.waiting.is_empty() => Timestamp::ZERO,
+            None if self.waiting.values().all(|version| *version == u64::MAX) => {
+                self.since.plus(defaults::WITHDRAW_PATIENCE)
+            }
+            None => self.since.plus(defaults::WITHDRAW_TIMEOUT),
+        }
     }
 }
 
 /// Tasks that are being withdrawn.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Withdrawals(BTreeMap<TaskId, Held>);
+pub(super) struct Withdrawals {
+    held: BTreeMap<TaskId, Held>,
+    /// Tasks that wait for each node.
+    by_node: BTreeMap<NodeId, BTreeSet<TaskId>>,
+    /// All tasks by [`Held::due`].
+    queue: BTreeSet<(Timestamp, TaskId)>,
+}
 
 /// True if the task runs and is requested to stop.
 pub(super) fn is_stopping(task: &Task) -> bool {
@@ -56,10 +70,6 @@ pub(super) fn is_ready(view: &View, node: &NodeId) -> bool {
     view.node(node).is_some_and(|node| node.status.state == NodeState::Ready)
 }
 
-pub(super) fn ready_nodes(view: &View) -> impl Iterator<Item = NodeId> + '_ {
-    view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| node.id)
-}
-
 impl Withdrawals {
     pub(super) fn hold(
         &mut self,
@@ -68,48 +78,55 @@ impl Withdrawals {
         settle: Duration,
         now: Timestamp,
     ) {
+        if self.is_held(&task) {
+            return;
+        }
+        for node in waiting.keys() {
+            self.by_node.entry(*node).or_default().insert(task);
+        }
         let held = Held { task: None, waiting, since: now, ended: false, settle, settled: None };
-        self.0.entry(task).or_insert(held);
+        self.queue.insert((held.due(), task));
+        self.held.insert(task, held);
     }
 
     pub(super) fn is_held(&self, task: &TaskId) -> bool {
-        self.0.contains_key(task)
+        self.held.contains_key(task)
     }
 
     pub(super) fn keep_back(&mut self, task: &Arc<Task>) -> bool {
-        match self.0.get_mut(&task.id) {
-            Some(held) => {
-                held.task = Some(task.clone());
-                true
-            }
-            None => false,
-        }
+        self.held.get_mut(&task.id).map(|held| held.task = Some(task.clone())).is_some()
     }
 
-    /// Stops waiting for tasks that have ended by themselves, and for nodes that are not Ready.
-    pub(super) fn settle(&mut self, view: &View) {
-        self.0.retain(|id, _| view.task(id).is_some());
-        for (id, held) in &mut self.0 {
-            if !view.task(id).is_some_and(|task| is_stopping(task)) {
-                held.ended = true;
+    /// Stops waiting for those of the changed `tasks` that have ended by themselves, and for `nodes` that are not Ready.
+    pub(super) fn settle(&mut self, view: &View, tasks: &BTreeSet<TaskId>, nodes: &BTreeSet<NodeId>) {
+        for id in tasks {
+            match view.task(id) {
+                None => drop(self.remove(id)),
+                Some(task) => self.change(*id, |held| held.ended |= !is_stopping(task)),
             }
-            held.waiting.retain(|node, _| is_ready(view, node));
+        }
+        for node in nodes.iter().filter(|node| !is_ready(view, node)) {
+            self.applied(node, u64::MAX);
         }
     }
 
     /// Sets the number of the set with which the node confirms all removals, after its session began or ended.
     pub(super) fn registered(&mut self, node: &NodeId, version: u64) {
-        for held in self.0.values_mut() {
-            if let Some(waited) = held.waiting.get_mut(node) {
-                *waited = version;
-            }
+        for task in self.by_node.get(node).cloned().unwrap_or_default() {
+            self.change(task, |held| held.waiting.insert(*node, version));
         }
     }
 
     pub(super) fn applied(&mut self, node: &NodeId, version: u64) {
-        for held in self.0.values_mut() {
-            held.waiting.retain(|waited, wanted| waited != node || *wanted > version);
-        }
+        let Some(mut tasks) = self.by_node.remove(node) else { return };
+        tasks.retain(|task| {
+            let is_awaited = self.held.get(task).and_then(|held| held.waiting.get(node)) > Some(&version);
+            if !is_awaited {
+                self.change(*task, |held| held.waiting.remove(node));
+            }
+            is_awaited
+        });
+        self.by_node.extend((!tasks.is_empty()).then_some((*node, tasks)));
     }
 
     /// Handles the end of a session: the node keeps its rules, and gets the changes when it returns.
@@ -118,17 +135,40 @@ impl Withdrawals {
     }
 
     pub(super) fn take_released(&mut self, now: Timestamp) -> Vec<Arc<Task>> {
-        for held in self.0.values_mut() {
-            if held.settled.is_none() && (held.waiting.is_empty() || held.deadline() <= now) {
-                held.settled = Some(now.plus(held.settle));
+        let mut released = Vec::new();
+        while let Some(&(_, id)) = self.queue.first().filter(|(at, _)| *at <= now) {
+            match self.held.get(&id).is_some_and(|held| held.ended || held.settled.is_some()) {
+                true => released.extend(self.remove(&id)),
+                false => self.change(id, |held| held.settled = Some(now.plus(held.settle))),
             }
         }
-        let done = |held: &Held| held.ended || held.settled.is_some_and(|at| at <= now);
-        let ids: Vec<TaskId> = self.0.iter().filter(|(_, held)| done(held)).map(|(id, _)| *id).collect();
-        ids.iter().filter_map(|id| self.0.remove(id)?.task).collect()
+        released
     }
 
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
-        self.0.values().map(|held| held.settled.unwrap_or_else(|| held.deadline())).min()
+        self.queue.first().map(|(at, _)| *at)
+    }
+
+    /// Changes a task, if it is held, and moves it in the queue.
+    fn change<T>(&mut self, id: TaskId, change: impl FnOnce(&mut Held) -> T) {
+        let Some(held) = self.held.get_mut(&id) else { return };
+        let before = held.due();
+        change(held);
+        if held.due() != before {
+            self.queue.remove(&(before, id));
+            self.queue.insert((held.due(), id));
+        }
+    }
+
+    /// Forgets a task, and returns the version that was kept back.
+    fn remove(&mut self, id: &TaskId) -> Option<Arc<Task>> {
+        let held = self.held.remove(id)?;
+        self.queue.remove(&(held.due(), *id));
+        for node in held.waiting.keys() {
+            if self.by_node.get_mut(node).is_some_and(|tasks| tasks.remove(id) && tasks.is_empty()) {
+                self.by_node.remove(node);
+            }
+        }
+        held.task
     }
 }
