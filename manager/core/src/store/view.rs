@@ -33,6 +33,7 @@ pub struct View {
     nodes: Table<NodeId, Arc<Node>>,
     networks: Table<NetworkId, Arc<Network>>,
     network_names: Table<String, NetworkId>,
+    ingress_networks: Table<NetworkId, ()>,
     services: Table<ServiceId, ServiceRow>,
     /// Services by name in lower case.
     names: Table<String, ServiceId>,
@@ -72,6 +73,10 @@ impl View {
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> + use<'_> {
         self.nodes.values()
     }
+    /// Number of nodes.
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
     /// The network with this id.
     pub fn network(&self, id: &NetworkId) -> Option<&Arc<Network>> {
         self.networks.get(id)
@@ -91,7 +96,7 @@ impl View {
     }
     /// The ingress network, if there is one.
     pub fn ingress_network(&self) -> Option<&Arc<Network>> {
-        self.networks().find(|network| network.spec.ingress)
+        self.network(self.ingress_networks.keys().next()?)
     }
     /// The service with this id.
     pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {
@@ -239,6 +244,7 @@ impl View {
             nodes: self.nodes.clone(),
             networks: self.networks.clone(),
             network_names: self.network_names.clone(),
+            ingress_networks: self.ingress_networks.clone(),
             services: self.services.clone(),
             names: self.names.clone(),
             tasks: Index::default(),
@@ -296,6 +302,10 @@ impl View {
 
     fn put_network(&mut self, network: Arc<Network>) {
         self.network_names.insert(network.spec.annotations.name.clone(), network.id);
+        match network.spec.ingress {
+            true => self.ingress_networks.insert(network.id, ()),
+            false => self.ingress_networks.remove(&network.id),
+        };
         self.networks.insert(network.id, network);
     }
 
@@ -328,6 +338,7 @@ impl View {
                 // Networks cannot be renamed: the name is still that of the insertion.
                 if let Some(network) = self.networks.remove(id) {
                     self.network_names.remove(&network.spec.annotations.name);
+                    self.ingress_networks.remove(id);
                 }
             }
             Key::Service(id) => {
