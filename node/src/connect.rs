@@ -33,6 +33,10 @@ const KEEPALIVE: Duration = Duration::from_secs(2);
 /// network.
 const BULK_PATIENCE: Duration = Duration::from_secs(15);
 
+/// Time limit for connecting, interval of pings and time limit for their answers in the session of a large cluster. Pings every
+/// two seconds would be most of the leader's work, and a busy leader would lose all sessions.
+const LARGE_SESSION: Duration = Duration::from_secs(30);
+
 /// A manager's address, its expected node id, and the kind of traffic.
 type Use = (String, Option<NodeId>, Traffic);
 
@@ -71,24 +75,29 @@ impl Connector {
 }
 
 fn endpoint(addr: &str, traffic: Traffic) -> Endpoint {
-    let patience = match traffic {
-        Traffic::Calls | Traffic::Raft => KEEPALIVE,
-        Traffic::Entries | Traffic::Bulk => BULK_PATIENCE,
+    let (interval, patience) = match traffic {
+        Traffic::Calls | Traffic::Raft => (KEEPALIVE, KEEPALIVE),
+        Traffic::Entries | Traffic::Bulk => (KEEPALIVE, BULK_PATIENCE),
+        Traffic::LargeSession => (LARGE_SESSION, LARGE_SESSION),
     };
     let uri = format!("http://{addr}");
     let endpoint =
         Endpoint::from_shared(uri).unwrap_or_else(|_| Endpoint::from_static("http://invalid.invalid"));
     endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEPALIVE)
+        .connect_timeout(connect_timeout(traffic))
+        .http2_keep_alive_interval(interval)
         .keep_alive_timeout(patience)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)
 }
 
-async fn tcp(addr: &str) -> io::Result<TcpStream> {
-    let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await;
+fn connect_timeout(traffic: Traffic) -> Duration {
+    if traffic == Traffic::LargeSession { LARGE_SESSION } else { CONNECT_TIMEOUT }
+}
+
+async fn tcp(addr: &str, limit: Duration) -> io::Result<TcpStream> {
+    let connected = tokio::time::timeout(limit, TcpStream::connect(addr)).await;
     let stream = connected
         .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, format!("{addr} is not responding")))??;
     stream.set_nodelay(true)?;
@@ -101,12 +110,13 @@ async fn open(
     expected: Option<NodeId>,
     traffic: Traffic,
 ) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
-    let stream = tcp(addr).await?;
+    let limit = connect_timeout(traffic);
+    let stream = tcp(addr, limit).await?;
     let opened = match traffic {
-        Traffic::Raft | Traffic::Entries => {
-            handshake::connect_for_raft(stream, identity, CONNECT_TIMEOUT).await
+        Traffic::Raft | Traffic::Entries => handshake::connect_for_raft(stream, identity, limit).await,
+        Traffic::Calls | Traffic::LargeSession | Traffic::Bulk => {
+            handshake::connect(stream, identity, limit).await
         }
-        Traffic::Calls | Traffic::Bulk => handshake::connect(stream, identity, CONNECT_TIMEOUT).await,
     };
     let (stream, peer) = opened.map_err(io::Error::other)?;
     match expected.filter(|node| *node != peer.node) {
@@ -194,7 +204,7 @@ async fn any_node(
     let connector = service_fn(move |_| {
         let (identity, target) = (identity.clone(), target.clone());
         async move {
-            let stream = tcp(&target).await?;
+            let stream = tcp(&target, CONNECT_TIMEOUT).await?;
             let opened = handshake::connect_to_any(stream, &identity, CONNECT_TIMEOUT).await;
             let (stream, peer) = opened.map_err(io::Error::other)?;
             match expected.filter(|node| *node != peer.node) {
@@ -242,7 +252,7 @@ pub(crate) async fn pinned(addr: &str, pin: Arc<PinnedClient>) -> Result<Channel
     let connector = service_fn(move |_| {
         let (pin, target) = (pin.clone(), target.clone());
         async move {
-            let stream = tcp(&target).await?;
+            let stream = tcp(&target, CONNECT_TIMEOUT).await?;
             let (stream, _) =
                 handshake::connect_pinned(stream, &pin, CONNECT_TIMEOUT).await.map_err(io::Error::other)?;
             Ok::<_, io::Error>(TokioIo::new(stream))

@@ -30,6 +30,11 @@ impl<T: Send + 'static> ConnectionLimit<T> {
         self.oldest_first.push_back(self.tasks.spawn(task));
     }
 
+    /// True if the next task would cancel another one, unless that has ended meanwhile.
+    pub(crate) fn is_full(&self) -> bool {
+        self.tasks.len() >= self.limit
+    }
+
     /// Returns the result of the next task that ends; `None` if there is no task.
     pub(crate) async fn next(&mut self) -> Option<Result<T, JoinError>> {
         self.tasks.join_next().await

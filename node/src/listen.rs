@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{Backlog, listen, setsockopt, sockopt};
 use swarm_gateway::HasUnread;
 use swarm_identity::handshake;
 use swarm_identity::tls::TlsIdentity;
@@ -25,7 +25,9 @@ use swarm_sys::file::remove_if_exists;
 use swarm_sys::unix_socket;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::runtime::{Handle, Runtime};
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +39,9 @@ use crate::revocation::Client;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Most connections in the TLS handshake.
 const MAX_HANDSHAKES: usize = 256;
+/// While they are that many, others wait in the kernel's queue for this long after a client has shown a certificate. Thousands
+/// of nodes would otherwise cancel each other's handshakes after an election.
+const HANDSHAKE_PROGRESS: Duration = Duration::from_millis(500);
 /// Most connections without a client certificate: they may only request to join.
 const MAX_STRANGERS: usize = 64;
 /// Time limit for such a connection: longer than a join waits for an election.
@@ -68,6 +73,7 @@ impl ClusterListener {
     ) -> io::Result<ClusterListener> {
         let addr: SocketAddr = addr.parse().map_err(io::Error::other)?;
         let listener = TcpListener::bind(addr).await?;
+        listen(&listener, Backlog::MAXALLOWABLE).map_err(io::Error::from)?;
         setsockopt(&listener, sockopt::TcpMaxSeg, &SEGMENT).map_err(io::Error::from)?;
         let stop = CancellationToken::new();
         // The task belongs to the `ClusterListener`, which waits for it.
@@ -169,16 +175,21 @@ async fn serve_remote(
     let mut handshakes: ConnectionLimit<Option<(TlsStream<TcpStream>, Peer)>> =
         ConnectionLimit::new(MAX_HANDSHAKES);
     let mut strangers = ConnectionLimit::new(MAX_STRANGERS);
-    let mut connections = JoinSet::new();
+    let (mut connections, mut queues_until) = (JoinSet::new(), Instant::now());
     loop {
+        let queues = handshakes.is_full() && Instant::now() < queues_until;
         tokio::select! {
             () = stop.cancelled() => return,
+            () = tokio::time::sleep_until(queues_until), if queues => {}
             Some(_) = connections.join_next() => {}
             Some(_) = strangers.next() => {}
             Some(known) = handshakes.next() => {
                 // The handshake failed, or was cancelled because there were too many.
                 let Ok(Some((stream, peer))) = known else { continue };
                 let calls = calls.load().as_ref().clone();
+                if matches!(peer.caller, Caller::Worker | Caller::Manager) {
+                    queues_until = Instant::now() + HANDSHAKE_PROGRESS;
+                }
                 if peer.caller == Caller::Anyone {
                     strangers.push(short_connection(stream, peer, calls));
                 } else if peer.caller == Caller::Expired {
@@ -189,19 +200,31 @@ async fn serve_remote(
                     connections.spawn(client.serve_while_valid(async move { docker.serve(stream, peer).await }));
                 } else if peer.caller == Caller::Manager && handshake::is_for_raft(&stream) {
                     let client = Client::of(&stream, &peer, &identity, &manager);
-                    let serve = client.serve_while_valid(raft_connection(stream, peer, calls));
+                    let serve = client.serve_while_valid(moved_connection(stream, peer, calls));
                     connections.spawn_on(serve, &raft_runtime());
+                } else if peer.caller == Caller::Worker && manager.members().is_some_and(|members| members.is_large()) {
+                    let client = Client::of(&stream, &peer, &identity, &manager);
+                    let serve = client.serve_while_valid(moved_connection(stream, peer, calls));
+                    connections.spawn_on(serve, &worker_runtime());
                 } else {
                     let client = Client::of(&stream, &peer, &identity, &manager);
                     connections.spawn(client.serve_while_valid(connection(stream, peer, calls)));
                 }
             }
-            accepted = listener.accept() => match accepted {
+            accepted = listener.accept(), if !queues => match accepted {
                 Ok((stream, addr)) => handshakes.push(greet(stream, addr, identity.clone())),
                 Err(e) => pause(&e).await,
             },
         }
     }
+}
+
+/// Returns the runtime for the workers of a large cluster, or the current one if no thread can be started. On the runtime of
+/// the API, the call of a user would wait behind those of thousands of nodes.
+fn worker_runtime() -> Handle {
+    static RUNTIME: OnceLock<anyhow::Result<Runtime>> = OnceLock::new();
+    let runtime = RUNTIME.get_or_init(|| crate::run::runtime("swarmd-workers"));
+    runtime.as_ref().map_or_else(|_| Handle::current(), |runtime| runtime.handle().clone())
 }
 
 /// Performs the TLS handshake and returns the identity of the client.
@@ -239,11 +262,11 @@ async fn connection(stream: TlsStream<TcpStream>, peer: Peer, calls: Calls) {
 
 /// Serves a connection that another runtime has accepted. The events of a socket come from the runtime at which it was
 /// registered, so a copy of it is registered at this one.
-async fn raft_connection(mut stream: TlsStream<TcpStream>, peer: Peer, calls: Calls) {
+async fn moved_connection(mut stream: TlsStream<TcpStream>, peer: Peer, calls: Calls) {
     let socket = stream.get_mut().0;
     match socket.as_fd().try_clone_to_owned().and_then(|copy| TcpStream::from_std(copy.into())) {
         Ok(copy) => *socket = copy,
-        Err(e) => tracing::debug!(error = %e, "raft socket remains on the API runtime"),
+        Err(e) => tracing::debug!(error = %e, "socket remains on the API runtime"),
     }
     connection(stream, peer, calls).await;
 }

@@ -18,6 +18,8 @@ use crate::api_router::ManagerCalls;
 
 /// Interval in which the certificate of an open connection is checked. The lists are in this manager's memory.
 const PERIOD: Duration = Duration::from_secs(1);
+/// The same for the workers of a large cluster. The leader closes the session of a removed node at once, and refuses its calls.
+const LARGE_PERIOD: Duration = Duration::from_secs(10);
 /// Time in which the client gets the reason. If it connects again, it gets it once more.
 const FAREWELL: Duration = Duration::from_secs(2);
 
@@ -85,7 +87,9 @@ impl Client {
                      `swarmctl admin-cert` on a manager",
                 );
             }
-            tokio::time::sleep(PERIOD).await;
+            let is_one_of_many = self.peer.caller == Caller::Worker
+                && self.manager.members().is_some_and(|members| members.is_large());
+            tokio::time::sleep(if is_one_of_many { LARGE_PERIOD } else { PERIOD }).await;
         }
     }
 }

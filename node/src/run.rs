@@ -83,7 +83,7 @@ pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
     ended
 }
 
-fn runtime(thread_name: &str) -> anyhow::Result<Runtime> {
+pub(crate) fn runtime(thread_name: &str) -> anyhow::Result<Runtime> {
     let threads = std::thread::available_parallelism().map_or(2, |n| n.get().clamp(2, 8));
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(threads).thread_name(thread_name).enable_all().build().context("start the runtime")

@@ -31,6 +31,8 @@ pub mod snapshot;
 pub enum Traffic {
     /// Calls and messages with an immediate response.
     Calls,
+    /// The session of a node in a large cluster, whose heartbeats detect a lost connection.
+    LargeSession,
     /// Raft's heartbeats and votes.
     Raft,
     /// Entries of the Raft log: mostly short, but many for a manager that was away.

@@ -14,6 +14,7 @@ pub mod status;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::defaults::HEARTBEAT_GRACE;
@@ -28,9 +29,13 @@ pub fn all(view: &View) -> impl Iterator<Item = (IpAddr, &FloatingAddress)> {
 }
 
 /// Returns the addresses as a node receives them.
-pub(crate) fn for_node(cluster: &Cluster, node: &NodeId) -> BTreeMap<IpAddr, FloatingPart> {
+pub(crate) fn for_node(
+    cluster: &Cluster,
+    heartbeat_period: Duration,
+    node: &NodeId,
+) -> BTreeMap<IpAddr, FloatingPart> {
     // The address of a dead daemon expires just after its node is Down: a short overlap does less harm than a gap.
-    let margin = cluster.spec.heartbeat_period * HEARTBEAT_GRACE + RENEW_EVERY * 3 / 2;
+    let margin = heartbeat_period * HEARTBEAT_GRACE + RENEW_EVERY * 3 / 2;
     let lifetime = cluster.spec.node_down_grace.saturating_add(margin);
     let part = |address: &FloatingAddress| {
         let role = match () {

@@ -261,6 +261,7 @@ impl Leader {
             self.statuses.observe(event);
             self.networks.observe(event);
         }
+        self.sessions.follow_size(view, self.now);
         // A node gets the network configuration of a task before the task itself, and the other nodes stop using a task
         // before it is stopped.
         effects.extend(self.networks.flush(view, self.now).into_iter().map(send_networks));

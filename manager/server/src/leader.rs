@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarm_manager_core::leader::{Effect, Input, Leader, Proposal};
-use swarm_manager_core::node::dispatcher::{CloseReason, HostAddrs, ManySilent, Overload};
+use swarm_manager_core::node::dispatcher::{CloseReason, HostAddrs, ManySilent, Overload, size};
 use swarm_manager_core::reason::Reason;
 use swarm_manager_core::store::{Event, Key, Object, Transaction};
 use swarm_manager_raft::node::ProposeError;
@@ -109,12 +109,14 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
     let inputs = shared.leader.open(term);
     shared.begin_time();
     let core = Leader::new(&view, shared.now(), shared.new_seed()).after(former(shared));
+    let spread = size::spread(&view);
     drop(view);
     let _loops = start_loops(shared);
     let driver = Driver {
         shared: shared.clone(),
         core,
         encoder: NetworkEncoder::default(),
+        spread,
         proposals: JoinSet::new(),
         steps: Supervised::new(shared),
         probes: Supervised::new(shared),
@@ -185,6 +187,8 @@ struct Driver {
     shared: Arc<Shared>,
     core: Leader,
     encoder: NetworkEncoder,
+    /// Timing for the size of the cluster, as the nodes know it.
+    spread: Duration,
     /// Proposals of core: at most one at a time.
     proposals: JoinSet<Outcome>,
     /// Changes of a node's role or membership: at most one at a time.
@@ -416,6 +420,11 @@ impl Driver {
             (self.roles_due, self.removals_due) = (self.roles_due || has_node, self.removals_due || has_node);
             self.handle(Input::Committed { events, own });
         }
+        let shared = &self.shared;
+        let spread = size::spread(&shared.state.view());
+        if std::mem::replace(&mut self.spread, spread) != spread {
+            shared.sessions.send_to_all(|node| Message::ClusterChanged(shared.cluster_changed(node)));
+        }
     }
 
     /// Notifies nodes of changes that concern them.
@@ -447,6 +456,10 @@ impl Driver {
             return;
         }
         let view = self.shared.state.view();
+        if node::promotion::next(&self.shared, &view, true).is_none() {
+            self.roles_due = false;
+            return;
+        }
         let all_here = !self.core.misses_a_node(&view);
         // Some steps wait until all nodes have registered: check again after each event.
         self.roles_due = !all_here;

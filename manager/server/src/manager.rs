@@ -271,6 +271,7 @@ impl Manager {
             .layer(GateLayer(Forward { leadership }))
             .layer(GateLayer(crate::call::level_warning::WarnOfLevel))
             .layer(GateLayer(crate::call::user_rights::Confine { members: self.members() }))
+            .map_response(crate::node::session_body::insert)
             .service(routes);
         calls(layered)
     }

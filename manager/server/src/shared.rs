@@ -9,6 +9,7 @@ use swarm_identity::peer::PeerIdentity;
 use swarm_manager_core::cluster_clock::ClusterClock;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::{self, Denied};
+use swarm_manager_core::node::dispatcher::size;
 use swarm_manager_core::store::{Draft, Refused, View};
 use swarm_manager_raft::RaftHandle;
 use swarm_manager_raft::node::ProposeError;
@@ -227,9 +228,7 @@ impl Shared {
     }
 
     pub(crate) fn heartbeat_period_ms(&self) -> u64 {
-        let view = self.state.view();
-        let period = view.cluster().map(|c| c.spec.heartbeat_period);
-        let period = period.unwrap_or(swarm_types::defaults::HEARTBEAT_PERIOD);
+        let period = size::heartbeat_period(&self.state.view());
         u64::try_from(period.as_millis()).unwrap_or(u64::MAX)
     }
 
@@ -250,6 +249,7 @@ impl Shared {
             heartbeat_period_ms: self.heartbeat_period_ms(),
             root_cert_pem: view.cluster().map(|c| c.trusted_roots()).unwrap_or_default(),
             user_namespaces: view.cluster().is_some_and(|c| c.has_user_namespaces()),
+            spread_ms: size::spread(&view).as_millis().try_into().unwrap_or(u64::MAX),
         }
     }
 

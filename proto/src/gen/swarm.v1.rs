@@ -20390,6 +20390,10 @@ pub struct ClusterChanged {
     /// New standalone containers and builds of the node get user namespaces.
     #[prost(bool, tag = "155")]
     pub user_namespaces: bool,
+    /// Set in a large cluster: the time over which its nodes spread their reconnects. They also delay reports by a tenth of it,
+    /// wait longer for the leader, and send no HTTP/2 pings between heartbeats.
+    #[prost(uint64, tag = "1150")]
+    pub spread_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Assignments {

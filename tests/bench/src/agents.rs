@@ -26,7 +26,7 @@ const STEPS: [usize; 3] = [500, 2000, 5000];
 const STEPS_VARIABLE: &str = "SWARM_BENCH_AGENTS";
 /// Two rounds of the alerts, which call every node.
 const REST: Duration = Duration::from_secs(30);
-/// Time after the return of the last agent in which no node may be given up.
+/// Time for the cluster to settle. Twice that is more than four heartbeats of the largest one.
 const AFTERMATH: Duration = Duration::from_secs(15);
 const LIMIT: Duration = Duration::from_secs(400);
 /// Memory in MiB that a run leaves to the machine.
@@ -159,7 +159,7 @@ impl Step {
         self.add("leader killed -> writes resume", Unit::Seconds, gap.as_secs_f64(), Some(3.0));
         self.until_connected(&addr).await?;
         self.add("leader killed -> all agents connected", Unit::Seconds, began.elapsed().as_secs_f64(), None);
-        sleep(AFTERMATH).await;
+        sleep(AFTERMATH * 2).await;
         let changed = states(&api).await?.difference(&nodes).count();
         self.add("leader killed -> living nodes given up", Unit::Count, changed as f64, Some(0.0));
         let new = self.workload.task_ids(&api).await?.difference(&tasks).count();
@@ -167,7 +167,8 @@ impl Step {
         let memory = cpu::memory(self.pid(&self.leader().await?.0)?, "Rss")?;
         self.add("leader killed -> memory of the next one", Unit::MiB, memory, None);
         self.rig.cluster.start(&leader).with_context(|| format!("start {leader}"))?;
-        sleep(AFTERMATH).await;
+        // Nodes that were late for the new leader count as an overload for 16 heartbeats, in which others are given up slowly.
+        sleep(AFTERMATH + Duration::from_millis(16 * self.agents as u64)).await;
         self.workload.until_running(&api).await
     }
 

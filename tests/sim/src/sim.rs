@@ -100,6 +100,8 @@ pub struct Sim {
     pub user: user::User,
     /// Log entries between two snapshots.
     pub snapshot_every: u64,
+    /// Unless zero, agents are paced as in a large cluster, with this spread.
+    pub spread_ms: u64,
     /// Number of plans that leaders proposed.
     pub proposals: u64,
     /// Number of times that an agent requested a complete set, because it had missed a message.
@@ -140,6 +142,7 @@ impl Sim {
             broken: None,
             user: user::User::default(),
             snapshot_every: 1000,
+            spread_ms: 0,
             proposals: 0,
             with_secrets: 0,
             waits_for_volume: 0,

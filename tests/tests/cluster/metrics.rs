@@ -65,7 +65,8 @@ async fn managers_show_raft_calls_and_starts() {
         (&leader, r#"swarm_manager_request_duration_seconds_count{method="Control/GetService"}"#, 1.0),
     ] {
         eventually(series, || async {
-            value(&cluster, host, series).await.filter(|found| *found == expected)
+            let found = value(&cluster, host, series).await;
+            if found == Some(expected) { Ok(()) } else { Err(format!("{host} has {found:?}")) }
         })
         .await;
     }
@@ -83,7 +84,8 @@ async fn managers_show_raft_calls_and_starts() {
     let lag = format!(r#"swarm_raft_follower_lag_entries{{follower_id="{id}",follower_name="{leader}"}}"#);
     assert!(value(&cluster, &next, &lag).await > Some(0.0));
     let counted = || async {
-        value(&cluster, &follower, "swarm_raft_leader_changes_total").await.filter(|now| Some(*now) > changes)
+        let now = value(&cluster, &follower, "swarm_raft_leader_changes_total").await;
+        if now > changes { Ok(()) } else { Err(format!("{now:?}")) }
     };
     eventually("the next leader to be counted", counted).await;
 }

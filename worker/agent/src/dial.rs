@@ -19,6 +19,8 @@ pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// connection. If several managers are down, waiting for each in turn would take so long that this node
 /// itself would be marked as down.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(250);
+/// Timeout in a large cluster. Thousands of nodes wait for a new leader there, and each abandoned attempt adds to its load.
+const LARGE_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Opens connections to managers.
 pub trait Dialer: Send + Sync + 'static {
@@ -68,16 +70,21 @@ pub(crate) async fn first_to_answer(
     dialer: &dyn Dialer,
     first: &str,
     (head_start, others): (Duration, Vec<String>),
+    is_large: bool,
 ) -> Result<(String, Channel), SessionError> {
+    let (limit, head_start, traffic) = match is_large {
+        true => (LARGE_DIAL_TIMEOUT, LARGE_DIAL_TIMEOUT / 2, Traffic::LargeSession),
+        false => (DIAL_TIMEOUT, head_start, Traffic::Calls),
+    };
     let dial = |addr: String| async {
-        let answer = timeout(DIAL_TIMEOUT, dialer.dial(addr.clone(), Traffic::Calls)).await;
+        let answer = timeout(limit, dialer.dial(addr.clone(), traffic)).await;
         (addr, answer)
     };
     let mut dialled = FuturesUnordered::from_iter([dial(first.to_owned())]);
     let mut others = others.into_iter();
     let mut failure = None;
     loop {
-        let patience = if others.len() == 0 { DIAL_TIMEOUT } else { head_start };
+        let patience = if others.len() == 0 { limit } else { head_start };
         let failed = match timeout(patience, dialled.next()).await {
             Ok(Some((addr, Ok(Ok(channel))))) => return Ok((addr, channel)),
             Ok(Some((addr, Ok(Err(source @ DialError::Elsewhere(_)))))) => {
@@ -121,7 +128,7 @@ mod tests {
     async fn found(first: &str, others: &[&str]) -> (Result<String, String>, Duration) {
         let began = tokio::time::Instant::now();
         let others = others.iter().map(ToString::to_string).collect();
-        let found = first_to_answer(&Managers, first, (HEAD_START, others)).await;
+        let found = first_to_answer(&Managers, first, (HEAD_START, others), false).await;
         (found.map(|(addr, _)| addr).map_err(|e| e.to_string()), began.elapsed())
     }
 

@@ -82,6 +82,7 @@ pub(crate) struct Driver {
     /// Value of `is_shutting_down` with which the current session registers.
     registers_shutdown: bool,
     goodbye_by: Option<Instant>,
+    is_large: bool,
 }
 
 impl Driver {
@@ -120,6 +121,7 @@ impl Driver {
             is_shutting_down: false,
             registers_shutdown: false,
             goodbye_by: None,
+            is_large: false,
         }
     }
 
@@ -246,6 +248,15 @@ impl Driver {
         }
     }
 
+    /// The pings of a connection cannot be changed, so a node that finds its cluster to be large opens another one.
+    fn follow_size(&mut self, spread: Duration) {
+        self.handle(Input::Spread(spread));
+        let was_large = std::mem::replace(&mut self.is_large, !spread.is_zero());
+        if self.is_large && !was_large && !self.leaving {
+            self.register_again();
+        }
+    }
+
     fn follow_election(&mut self) {
         let (term, leader) = self.agent.elected.borrow().clone();
         if self.core.is_superseded(term) {
@@ -280,6 +291,7 @@ impl Driver {
                 }
             }
             Event::Cluster(view) => {
+                let spread = view.spread;
                 if let Err(e) =
                     crate::user_namespaces::store(&self.agent.settings.state_dir, view.user_namespaces)
                 {
@@ -296,6 +308,7 @@ impl Driver {
                         status.root_cert_pem = view.root_cert_pem;
                     }
                 });
+                self.follow_size(spread);
             }
             Event::Assigned(session, message) => self.handle(Input::Assigned(session, message)),
             Event::Networks(session, message) => self.handle(Input::Networks(session, message)),
@@ -357,7 +370,7 @@ impl Driver {
                         status.managers.insert(0, leader.to_owned());
                     }
                 });
-                LostReason::Redirected
+                if was_connected { LostReason::HandedOver } else { LostReason::Redirected }
             }
             None if self.is_copy => LostReason::Duplicate,
             None if matches!(error, SessionError::CallTimeout { .. }) => LostReason::TimedOut,
@@ -491,6 +504,7 @@ impl Driver {
             patient_until: self.patient_until.subscribe(),
             extension: self.agent.extension.clone(),
             is_shutting_down: self.is_shutting_down,
+            is_large: self.is_large,
             layers: Some(self.agent.layers.clone()),
             containers: Some(Arc::clone(&self.agent.containers)),
             others: self.managers.others(&addr),

@@ -39,6 +39,7 @@ pub async fn say_goodbye(
         let session = Session {
             patient_until: watch::channel(tokio::time::Instant::now()).1,
             is_shutting_down: false,
+            is_large: false,
             node: settings.node,
             instance: (seed.0, false),
             dialer: Arc::clone(&dialer),

@@ -4,34 +4,37 @@
 //! renews leases, and runs the manager's commands. All its tasks end with it.
 
 mod call;
+mod error;
 mod lease;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_proto::{MAX_MESSAGE_BYTES, REMOVED_METADATA, v1};
+use swarm_proto::{MAX_MESSAGE_BYTES, v1};
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network::set::{NetworkReport, NetworksMessage};
 use swarm_types::node::Node;
 use swarm_types::task::TaskStatus;
 use swarm_types::task::assignment::AssignmentsMessage;
 use swarm_types::task::state::TaskState;
+use swarm_worker_core::backoff::PATIENCE;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 use tracing::{debug, info, warn};
 use v1::command::Command;
 use v1::dispatcher_client::DispatcherClient;
 use v1::session_message::Message;
 
 use self::call::{heart, limit, period, refused, report, report_networks};
+pub(crate) use self::error::SessionError;
 pub(crate) use self::lease::Extension;
 use self::lease::Renewals;
 use crate::commands;
-use crate::dial::{DIAL_TIMEOUT, DialError, Dialer, first_to_answer};
+use crate::dial::{Dialer, first_to_answer};
 use crate::executor::Executor;
 use crate::layer_api::LayerApi;
 use crate::task_states::TaskStates;
@@ -53,6 +56,8 @@ pub(crate) struct Session {
     pub(crate) patient_until: watch::Receiver<Instant>,
     /// True if the host shuts down, which the session announces to the manager.
     pub(crate) is_shutting_down: bool,
+    /// True if the cluster is large, so that its leader gets more time and no pings.
+    pub(crate) is_large: bool,
     /// `None`: the node offers no layers.
     pub(crate) layers: Option<LayerApi>,
     /// `None` for a session that only says goodbye.
@@ -94,64 +99,8 @@ pub(crate) struct ClusterView {
     pub(crate) managers: Vec<String>,
     pub(crate) root_cert_pem: String,
     pub(crate) user_namespaces: bool,
-}
-
-/// Reason for the end of a session.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SessionError {
-    #[error("dial manager {addr}: {source}")]
-    Dial { addr: String, source: DialError },
-    #[error("dial manager {0}: timed out after {DIAL_TIMEOUT:?}")]
-    DialTimeout(String),
-    #[error("{call} at manager {addr}: {} ({:?})", .status.message(), .status.code())]
-    Call { call: &'static str, addr: String, status: Box<Status> },
-    #[error("{call} at manager {addr}: timed out")]
-    CallTimeout { call: &'static str, addr: String },
-    #[error("manager {addr} is not the leader, {leader} is")]
-    Redirected { addr: String, leader: String },
-    #[error("manager {addr} ended the session: {reason}")]
-    Closed { addr: String, reason: String, leader: Option<String> },
-    #[error("message from manager {addr}: {problem}")]
-    Malformed { addr: String, problem: String },
-    #[error("the agent ended the session")]
-    Ended,
-}
-
-impl SessionError {
-    /// Returns the address of the leader, if the manager named another one.
-    pub(crate) fn leader(&self) -> Option<&str> {
-        match self {
-            SessionError::Redirected { leader, .. } => Some(leader),
-            SessionError::Closed { leader, .. } => leader.as_deref(),
-            SessionError::Dial { source: DialError::Elsewhere(leader), .. } => Some(leader),
-            SessionError::Dial { source: DialError::Failed(_), .. }
-            | SessionError::DialTimeout(_)
-            | SessionError::Call { .. }
-            | SessionError::CallTimeout { .. }
-            | SessionError::Malformed { .. }
-            | SessionError::Ended => None,
-        }
-    }
-}
-
-impl SessionError {
-    /// True if the manager rejected the content of a message: another attempt would fail as well.
-    pub(crate) fn is_refusal(&self) -> bool {
-        let is_about_content =
-            |status: &Status| matches!(status.code(), Code::ResourceExhausted | Code::InvalidArgument);
-        matches!(self, SessionError::Call { status, .. } if is_about_content(status))
-    }
-
-    /// True if another machine with this node's identity is connected.
-    pub(crate) fn is_duplicate(&self) -> bool {
-        matches!(self, SessionError::Call { status, .. } if status.code() == Code::AlreadyExists)
-    }
-
-    /// True if the node was removed from the cluster. This is final.
-    pub(crate) fn is_removal(&self) -> bool {
-        let refusal = |status: &Status| status.metadata().contains_key(REMOVED_METADATA);
-        matches!(self, SessionError::Call { status, .. } if refusal(status))
-    }
+    /// Zero unless the cluster is large.
+    pub(crate) spread: Duration,
 }
 
 /// Result of an async task of the session.
@@ -176,7 +125,7 @@ impl Session {
     async fn try_run(mut self) -> Result<std::convert::Infallible, SessionError> {
         let others = std::mem::take(&mut self.others);
         let dialer = Arc::clone(&self.dialer);
-        let (addr, channel) = first_to_answer(&*dialer, &self.addr, others).await?;
+        let (addr, channel) = first_to_answer(&*dialer, &self.addr, others, self.is_large).await?;
         self.addr = addr;
         let client = DispatcherClient::new(channel)
             // No limit: the first message contains all tasks of this node with their specs. If it were
@@ -231,7 +180,7 @@ impl Session {
             Ok((first, stream))
         };
         let call = "register";
-        let (first, stream) = match timeout(CALL_TIMEOUT, opened).await {
+        let (first, stream) = match timeout(self.call_timeout(), opened).await {
             Ok(Ok(opened)) => opened,
             Ok(Err(status)) => return Err(self.refused(call, status)),
             Err(_) => return Err(SessionError::CallTimeout { call, addr: self.addr.clone() }),
@@ -342,6 +291,7 @@ impl Session {
             managers: wire.manager_addrs,
             root_cert_pem: wire.root_cert_pem,
             user_namespaces: wire.user_namespaces,
+            spread: Duration::from_millis(wire.spread_ms),
         };
         self.tell(Event::Cluster(Box::new(view))).await
     }
@@ -349,7 +299,7 @@ impl Session {
     fn order(&self, live: &mut Live, order: Order) {
         let mut client = live.client.clone();
         let (session_id, addr) = (live.session.to_string(), self.addr.clone());
-        let limit = limit(CALL_TIMEOUT, &self.patient_until);
+        let limit = limit(self.call_timeout(), &self.patient_until);
         match order {
             Order::Report(statuses) => {
                 live.parts.spawn(async move {
@@ -369,6 +319,10 @@ impl Session {
                 });
             }
         }
+    }
+
+    fn call_timeout(&self) -> Duration {
+        if self.is_large { CALL_TIMEOUT * PATIENCE } else { CALL_TIMEOUT }
     }
 
     async fn tell(&self, event: Event) -> Result<(), SessionError> {

@@ -22,6 +22,7 @@ use crate::backoff::{Backoff, CALM, PATIENT_FOR};
 use crate::entry::Entry;
 use crate::networks::{Gap, NetworkStatus, Networks};
 use crate::observed::Found;
+use crate::pace::Pace;
 use crate::reporter::Reporter;
 use crate::step::{Next, Op, Outcome};
 use crate::writer;
@@ -42,6 +43,8 @@ pub enum Input {
     Connected(SessionId, u64),
     /// The session has ended, or there is none because dialling or registering failed.
     Lost(LostReason),
+    /// The time over which the nodes of a large cluster spread their reconnects; zero in any other cluster.
+    Spread(Duration),
     /// Message of this session's assignment stream.
     Assigned(SessionId, AssignmentsMessage),
     /// Message of this session's network stream.
@@ -69,6 +72,8 @@ pub enum Input {
 pub enum LostReason {
     /// The manager is not the leader and named the leader: dial that one without delay.
     Redirected,
+    /// The leader ended the session and named its successor, as it does for all nodes at once.
+    HandedOver,
     /// The manager did not answer a call in time.
     TimedOut,
     /// Another machine with this node's identity is connected: this one is a copy of it.
@@ -131,6 +136,7 @@ pub struct Agent {
     reporter: Reporter,
     networks: Networks,
     backoff: Backoff,
+    pace: Pace,
     wakes: BTreeMap<TaskId, Timestamp>,
     wake_at: Option<Timestamp>,
     /// Tasks that wait until an earlier one has ceased to write to their volume.
@@ -152,6 +158,7 @@ impl Agent {
             reporter: Reporter::default(),
             networks: Networks::default(),
             backoff: Backoff::new(seed),
+            pace: Pace::new(Seed(!seed.0)),
             wakes: BTreeMap::new(),
             wake_at: None,
             held: BTreeSet::new(),
@@ -198,6 +205,10 @@ impl Agent {
             }
             Input::NetworksReported => {
                 self.networks.taken();
+                BTreeSet::new()
+            }
+            Input::Spread(spread) => {
+                self.pace.spread = spread;
                 BTreeSet::new()
             }
             Input::Leave => self.leave(now, &mut out),
@@ -335,7 +346,10 @@ impl Agent {
         }
         let after = match reason {
             LostReason::Redirected => self.backoff.redirected(),
-            LostReason::TimedOut | LostReason::Duplicate | LostReason::Broken => self.backoff.failed(),
+            LostReason::TimedOut | LostReason::Duplicate | LostReason::Broken => {
+                self.backoff.failed() + self.pace.reconnect_delay()
+            }
+            LostReason::HandedOver => self.backoff.redirected() + self.pace.reconnect_delay(),
         };
         out.push(Effect::Connect { after });
         BTreeSet::new()
@@ -548,21 +562,17 @@ impl Agent {
     }
 
     fn report(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
-        if self.session.is_some()
-            && let Some(statuses) = self.reporter.next_call()
-        {
-            out.push(Effect::Report(statuses));
-        }
-        if self.session.is_some()
-            && let Some(report) = self.networks.next_report(now)
-        {
-            out.push(Effect::ReportNetworks(Box::new(report)));
+        let has_any =
+            || self.session.is_some() && (self.reporter.has_call() || self.networks.has_report(now));
+        if self.pace.may_report(has_any, now) && self.session.is_some() {
+            out.extend(self.reporter.next_call().map(Effect::Report));
+            out.extend(self.networks.next_report(now).map(|report| Effect::ReportNetworks(Box::new(report))));
         }
     }
 
     fn plan_wake(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         let of_networks = self.session.and_then(|_| self.networks.wake_at(now));
-        let next = self.wakes.values().copied().chain(of_networks).min();
+        let next = self.wakes.values().copied().chain(of_networks).chain(self.pace.wake_at()).min();
         if let Some(at) = next
             && self.wake_at != Some(at)
         {

@@ -26,6 +26,7 @@ pub mod health;
 pub mod image_collection;
 pub mod image_config;
 pub mod layer_offer;
+mod pace;
 pub mod pool;
 pub mod standalone;
 pub mod template;

@@ -139,6 +139,18 @@ impl Networks {
 
     /// Returns the next report; `None` if nothing changed or a report is in progress.
     pub fn next_report(&mut self, now: Timestamp) -> Option<NetworkReport> {
+        let (report, is_described) = self.unreported(now)?;
+        self.under_way = Some(report.clone());
+        Some(NetworkReport { description: report.description.filter(|_| !is_described), ..report })
+    }
+
+    /// True if [`Networks::next_report`] would return a report.
+    pub fn has_report(&self, now: Timestamp) -> bool {
+        self.unreported(now).is_some()
+    }
+
+    /// Returns the complete report if one is due, and true if the dispatcher has its description.
+    fn unreported(&self, now: Timestamp) -> Option<(NetworkReport, bool)> {
         if self.under_way.is_some() {
             return None;
         }
@@ -151,12 +163,8 @@ impl Networks {
         let nothing =
             NetworkReport { description: Some(NetworkDescription::default()), ..Default::default() };
         let theirs = self.taken.as_ref().unwrap_or(&nothing);
-        if *theirs == now {
-            return None;
-        }
-        let known = theirs.description == now.description;
-        self.under_way = Some(now.clone());
-        Some(NetworkReport { description: now.description.filter(|_| !known), ..now })
+        let is_described = theirs.description == now.description;
+        (*theirs != now).then_some((now, is_described))
     }
 
     fn wanted(&mut self, set: NetworkSet) -> (u64, Arc<NetworkSet>) {

@@ -59,9 +59,14 @@ impl Reporter {
         }
     }
 
+    /// True if [`Reporter::next_call`] would return a call.
+    pub fn has_call(&self) -> bool {
+        !self.under_way && !self.owed.is_empty()
+    }
+
     /// Returns the statuses for the next call; `None` if there are none or a call is in progress.
     pub fn next_call(&mut self) -> Option<Vec<(TaskId, TaskStatus)>> {
-        if self.under_way || self.owed.is_empty() {
+        if !self.has_call() {
             return None;
         }
         self.under_way = true;

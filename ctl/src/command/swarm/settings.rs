@@ -20,7 +20,7 @@ pub(crate) struct Settings {
     /// Number of terminated tasks to keep in each slot; -1 keeps all [default: 5]
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     task_history_limit: Option<i64>,
-    /// Interval between the heartbeats of a node [default: 1s]
+    /// Interval between the heartbeats of a node [default: 1s, longer above 200 nodes]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     dispatcher_heartbeat: Option<Duration>,
     /// Time after which the tasks of a node are replaced when its daemon does not respond but its host does; 0s replaces them

@@ -184,7 +184,12 @@ fn a_former_holder_keeps_the_address_until_the_hook_has_succeeded_for_the_new_on
         world
             .write(|draft| control::record_hook(draft, ADDR, (address.holder, address.generation), &result))
             .unwrap();
-        (for_node(world.store.view().cluster().unwrap(), &"w1".into())[&ADDR].role, world.status())
+        (
+            for_node(world.store.view().cluster().unwrap(), std::time::Duration::from_secs(1), &"w1".into())
+                [&ADDR]
+                .role,
+            world.status(),
+        )
     };
     let first = world.address();
     world.change("w1", drain);

@@ -11,6 +11,7 @@ pub mod limits;
 mod networks;
 mod pace;
 mod sessions;
+pub mod size;
 mod status;
 mod writer_order;
 

@@ -46,6 +46,10 @@ pub trait Membership: Send + Sync + 'static {
     fn role(&self, node: &NodeId) -> Option<Role>;
     /// The state of the cluster on this manager.
     fn view(&self) -> View;
+    /// True if the cluster has so many nodes that their connections would delay others.
+    fn is_large(&self) -> bool {
+        swarm_manager_core::node::dispatcher::size::is_large(&self.view())
+    }
     /// Called with the certificate of an admin whose call is accepted.
     fn used(&self, certificate: &PeerIdentity);
     /// Waits until a manager that has just started has the changes that were made while it was away. Gives up after a few

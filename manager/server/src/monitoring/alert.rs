@@ -27,7 +27,7 @@ use tonic::Status;
 
 use crate::shared::Shared;
 use delivery::{Failure, deliver, send_all};
-use measure::measure;
+use measure::{Machines, measure};
 pub(crate) use measure::{known, served};
 use message::Text;
 use pauses::Pauses;
@@ -51,23 +51,23 @@ pub(crate) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 
 /// Checks the conditions of alerts whenever this manager leads. Never returns.
 async fn watch(shared: &Arc<Shared>) {
-    let (mut watcher, mut pauses) = (Watcher::default(), Pauses::default());
+    let (mut watcher, mut pauses, mut machines) = Default::default();
     let mut leads = false;
     loop {
         tokio::time::sleep(PERIOD).await;
         let led = std::mem::replace(&mut leads, shared.raft.status().is_leader());
         // A new leader waits for a period: the one before it may be sending its last message.
         if !leads || !led {
-            (watcher, pauses) = (Watcher::default(), Pauses::default());
+            (watcher, pauses, machines) = Default::default();
             swarm_sys::lock(&shared.calming_alerts).clear();
             continue;
         }
-        look(shared, &mut watcher, &mut pauses).await;
+        look(shared, &mut watcher, &mut pauses, &mut machines).await;
     }
 }
 
-async fn look(shared: &Arc<Shared>, watcher: &mut Watcher, pauses: &mut Pauses) {
-    let measured = measure(shared).await;
+async fn look(shared: &Arc<Shared>, watcher: &mut Watcher, pauses: &mut Pauses, machines: &mut Machines) {
+    let measured = measure(shared, machines).await;
     let (view, now, mut moved) = (shared.state.view(), shared.now(), std::mem::take(watcher));
     // The remedies in new alerts try all nodes, which must not hold up the calls and sessions on this thread.
     let looking = tokio::task::spawn_blocking(move || {

@@ -24,6 +24,7 @@ use crate::call::status::malformed;
 use crate::image::relay::ArchiveStream;
 use crate::image::{self, build_step};
 use crate::node::commands::Answer;
+use crate::node::session_body::SessionBody;
 use crate::node::sessions::{SessionSender, send};
 use crate::shared::Shared;
 
@@ -160,16 +161,18 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         self.shared.leader.send(Input::Session(node, registered));
         tracing::debug!(node.id = %node, session.id = %session, "agent registered");
         let stream = UnboundedReceiverStream::new(messages);
-        Ok(Response::new(Box::pin(async_stream::stream! {
+        let mut response = Response::<SessionStream>::new(Box::pin(futures::stream::empty()));
+        response.extensions_mut().insert(SessionBody::new(async_stream::stream! {
             let _registration = registration;
             for await message in stream {
                 let last = matches!(message.message, Some(Message::Close(_)));
-                yield Ok(message);
+                yield message;
                 if last {
                     return;
                 }
             }
-        })))
+        }));
+        Ok(response)
     }
 
     async fn heartbeat(

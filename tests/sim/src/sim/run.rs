@@ -53,6 +53,7 @@ pub struct Outcome {
 pub fn run(seed: u64, is_told: bool) -> Outcome {
     let mut sim = Sim::new(seed);
     sim.is_told = is_told;
+    sim.spread_ms = if seed.is_multiple_of(3) { 200 } else { 0 };
     play(&mut sim);
     if sim.broken.is_some() && is_told {
         tell_state(&mut sim);

@@ -331,6 +331,7 @@ impl Sim {
         let Some(running) = self.working(host) else { return };
         running.conn = Some(Conn { session: Some(session), term, ..current });
         self.agent_in(host, Input::Connected(session, term));
+        self.agent_in(host, Input::Spread(std::time::Duration::from_millis(self.spread_ms)));
         self.after(BEAT_MS, What::Beat { host, life, conn });
     }
 

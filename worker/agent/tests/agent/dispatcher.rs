@@ -27,6 +27,7 @@ type Out = mpsc::UnboundedSender<Result<v1::SessionMessage, Status>>;
 pub(crate) struct State {
     pub(crate) leader: Option<String>,
     pub(crate) manager_addrs: Vec<String>,
+    pub(crate) spread_ms: u64,
     pub(crate) wanted: BTreeMap<TaskId, Task>,
     pub(crate) seen: BTreeMap<TaskId, Vec<TaskStatus>>,
     pub(crate) refuse_statuses: bool,
@@ -173,6 +174,7 @@ impl State {
         v1::ClusterChanged {
             manager_addrs: self.manager_addrs.clone(),
             root_cert_pem: "ROOT".into(),
+            spread_ms: self.spread_ms,
             ..v1::ClusterChanged::default()
         }
     }

@@ -245,6 +245,20 @@ async fn the_leader_is_followed_and_remembered() {
 }
 
 #[tokio::test]
+async fn a_node_connects_again_once_when_its_cluster_is_large() {
+    let world = World::new().await;
+    let _node = world.node();
+    world.session(1).await;
+    world.manager.state().spread_ms = 100;
+    let large = v1::ClusterChanged { spread_ms: 100, ..Default::default() };
+    world.manager.send(v1::session_message::Message::ClusterChanged(large));
+    world.session(2).await;
+    let before = world.manager.state().heartbeats;
+    world.manager.until("heartbeats", |s| (s.heartbeats > before + 3).then_some(())).await;
+    assert_eq!(world.manager.state().sessions, 2);
+}
+
+#[tokio::test]
 async fn a_manager_that_does_not_answer_heartbeats_is_left() {
     let world = World::new().await;
     let _node = world.node();

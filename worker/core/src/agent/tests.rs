@@ -534,3 +534,35 @@ fn a_task_starts_when_the_earlier_one_has_ceased_to_write_to_its_volume() {
     b.finished("a", Op::Shutdown, ended(0));
     assert_eq!((reason(&b), b.state("b")), (TaskReason::Other, TaskState::Ready));
 }
+
+#[test]
+fn a_node_of_a_large_cluster_reports_a_start_in_one_call() {
+    let mut bench = Bench::new().connected();
+    bench.does(Input::Spread(Duration::from_secs(5)));
+    let mut effects = bench.assigned(set(1, &[task("a", TaskState::Running)]));
+    effects += &bench.finished("a", Op::Prepare, Outcome::Done);
+    effects += &bench.finished("a", Op::Start, Outcome::Started(ContainerStatus::default()));
+    assert!(effects.contains("wake +500") && !effects.contains("report"), "{effects}");
+    bench.now = NOW.plus(Duration::from_millis(500));
+    assert_eq!(bench.does(Input::Tick), "report a=running");
+    assert_eq!(bench.taken("a", TaskState::Running), "");
+}
+
+#[test]
+fn nodes_of_a_large_cluster_do_not_reconnect_at_once() {
+    let latest = |spread: u64, reason: LostReason| {
+        let delay = |seed| {
+            let mut agent = Agent::new(Seed(seed));
+            agent.handle(Input::Spread(Duration::from_secs(spread)), NOW);
+            match agent.handle(Input::Lost(reason), NOW)[..] {
+                [Effect::Connect { after }] => after.as_millis(),
+                ref other => panic!("{other:?}"),
+            }
+        };
+        (0..100).map(delay).max().unwrap()
+    };
+    for reason in [LostReason::HandedOver, LostReason::TimedOut, LostReason::Broken] {
+        assert!((4000..=5050).contains(&latest(5, reason)), "{reason:?}");
+    }
+    assert_eq!([latest(0, LostReason::HandedOver), latest(5, LostReason::Redirected)], [0, 0]);
+}

@@ -33,6 +33,7 @@ use swarm_types::task::assignment::AssignmentsKind;
 use swarm_types::time::Timestamp;
 
 use crate::domain::certificate;
+use crate::node::dispatcher::size;
 use crate::store::{Event, Object, View};
 use batch::Batches;
 use keys::{Keys, Unconfirmed};
@@ -289,7 +290,7 @@ impl Networks {
             keys: self.keys.get(id).map(|keys| keys.confirmed.clone()).unwrap_or_default(),
             standalone: node.standalone.clone(),
             trusted_proxies: cluster.spec.trusted_proxies.clone(),
-            floating: crate::address::for_node(cluster, id),
+            floating: crate::address::for_node(cluster, size::heartbeat_period(view), id),
         })
     }
 
@@ -368,5 +369,7 @@ impl Networks {
     }
 }
 
+#[cfg(test)]
+mod churn_tests;
 #[cfg(test)]
 mod tests;

@@ -36,6 +36,7 @@ use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::node::absence::{LEFT, SHUT_DOWN};
 use crate::node::dispatcher::pace::Pace;
+use crate::node::dispatcher::size;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::store::{Event, Object, View};
@@ -124,6 +125,7 @@ pub struct Sessions {
     pace: Pace,
     closes: Vec<Close>,
     period: Duration,
+    is_large: bool,
     node_down_grace: Duration,
     awake: Awake,
     /// Time of the last check.
@@ -300,7 +302,8 @@ impl ControlLoop for Sessions {
             dirty: BTreeSet::new(),
             pace: Pace::default(),
             closes: Vec::new(),
-            period: view.cluster().map_or(defaults::HEARTBEAT_PERIOD, |c| c.spec.heartbeat_period),
+            period: size::heartbeat_period(view),
+            is_large: size::is_large(view),
             node_down_grace: view.cluster().map_or(defaults::NODE_DOWN_GRACE, |c| c.spec.node_down_grace),
             awake: Awake::default(),
             now: Timestamp::ZERO,
@@ -317,7 +320,9 @@ impl ControlLoop for Sessions {
     fn observe(&mut self, event: &Event) {
         match (event, event.latest()) {
             (Event::Created(_) | Event::Updated { .. }, Object::Cluster(cluster)) => {
-                self.set_period(cluster.spec.heartbeat_period, cluster.meta.updated_at);
+                if !self.is_large {
+                    self.set_period(cluster.spec.heartbeat_period, cluster.meta.updated_at);
+                }
                 self.set_node_down_grace(cluster.spec.node_down_grace);
             }
             (Event::Created(_), Object::Node(node)) => {

@@ -1,6 +1,7 @@
 //! Measures what the leader needs for alerts beside the store: machines, certificates, backups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,9 @@ use crate::shared::Shared;
 /// Time limit for the answer of a node.
 const NODE_LIMIT: Duration = Duration::from_secs(3);
 /// Most nodes that are called at a time, so that heartbeats do not wait behind thousands of answers.
-const AT_ONCE: usize = 128;
+const AT_ONCE: usize = 200;
+/// Most nodes that are called for one look at the alerts.
+const PER_ROUND: usize = 500;
 
 /// Returns what the leader knows without calling a node or reading a certificate.
 pub(crate) fn known(shared: &Shared, view: &View) -> Measured {
@@ -39,15 +42,37 @@ pub(crate) fn known(shared: &Shared, view: &View) -> Measured {
     }
 }
 
-pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
+/// The last answer of each node that is ready. A large cluster takes several rounds to renew all of them.
+#[derive(Default)]
+pub(super) struct Machines {
+    answers: BTreeMap<NodeId, Answer>,
+    /// Last node of the previous round.
+    last: NodeId,
+}
+
+impl Machines {
+    /// Returns the nodes to call now, in turn, and forgets their answers and those of nodes that are not among the `ready` ones.
+    fn next_round(&mut self, ready: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let later = ready.range((Bound::Excluded(self.last), Bound::Unbounded));
+        let round: Vec<NodeId> = later.chain(ready.range(..=self.last)).take(PER_ROUND).copied().collect();
+        self.last = round.last().copied().unwrap_or_default();
+        let round = BTreeSet::from_iter(round);
+        self.answers.retain(|node, _| ready.contains(node) && !round.contains(node));
+        round
+    }
+}
+
+pub(super) async fn measure(shared: &Arc<Shared>, machines: &mut Machines) -> Measured {
     let view = shared.state.view();
     let mut measured =
         Measured { own_certificates: own_certificates(&view, shared.now()), ..known(shared, &view) };
-    for (node, (answer, machine)) in machines(shared).await {
-        measured.machines.insert(node, machine);
-        measured.requests.insert(node, requests(&answer));
-        measured.served.insert(node, certificates(&answer));
-        if let Some(v1::PoolState { used_bytes, free_bytes, error }) = answer.pool {
+    let round = machines.next_round(&ready(&view));
+    machines.answers.extend(call(shared, round).await);
+    for (&node, (answer, machine)) in &machines.answers {
+        measured.machines.insert(node, *machine);
+        measured.requests.insert(node, requests(answer));
+        measured.served.insert(node, certificates(answer));
+        if let Some(v1::PoolState { used_bytes, free_bytes, error }) = answer.pool.clone() {
             measured.pools.insert(node, Pool { used_bytes, free_bytes, error });
         }
     }
@@ -56,18 +81,19 @@ pub(super) async fn measure(shared: &Arc<Shared>) -> Measured {
 
 /// Returns the certificates with which nodes serve domains now, by the name of the domain.
 pub(crate) async fn served(shared: &Arc<Shared>) -> BTreeMap<NodeId, BTreeMap<String, Served>> {
-    let answers = machines(shared).await.into_iter();
+    let answers = call(shared, ready(&shared.state.view())).await.into_iter();
     answers.map(|(node, (answer, _))| (node, certificates(&answer))).collect()
 }
 
 type Answer = (v1::GetMachineStateResponse, Machine);
 
-/// Returns the answers of all nodes that are ready.
-async fn machines(shared: &Arc<Shared>) -> BTreeMap<NodeId, Answer> {
-    let view = shared.state.view();
-    let ready = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| node.id);
-    let calls = stream::iter(ready.collect::<Vec<_>>())
-        .map(|node| async move { Some((node, machine(shared, node).await?)) });
+fn ready(view: &View) -> BTreeSet<NodeId> {
+    view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| node.id).collect()
+}
+
+/// Returns the answers of those of the nodes that answer.
+async fn call(shared: &Arc<Shared>, nodes: BTreeSet<NodeId>) -> BTreeMap<NodeId, Answer> {
+    let calls = stream::iter(nodes).map(|node| async move { Some((node, machine(shared, node).await?)) });
     let answers: Vec<_> = calls.buffer_unordered(AT_ONCE).collect().await;
     answers.into_iter().flatten().collect()
 }
@@ -139,6 +165,21 @@ fn own_certificates(view: &View, now: Timestamp) -> BTreeMap<String, OwnCertific
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_nodes_of_a_large_cluster_are_called_in_turn() {
+        let all: BTreeSet<NodeId> = (0..PER_ROUND * 2 + 1).map(|n| NodeId::new(format!("n{n}"))).collect();
+        let mut machines = Machines::default();
+        for _ in 0..3 {
+            let round = machines.next_round(&all);
+            assert_eq!(round.len(), PER_ROUND);
+            machines.answers.extend(round.into_iter().map(|node| (node, Answer::default())));
+        }
+        assert!(machines.answers.keys().eq(&all));
+        let few: BTreeSet<NodeId> = all.iter().take(3).copied().collect();
+        assert_eq!(machines.next_round(&few), few);
+        assert!(machines.answers.is_empty(), "a node that does not answer now has no measurement");
+    }
 
     #[test]
     fn the_time_of_an_answer_is_no_difference_of_clocks() {

@@ -42,8 +42,20 @@ impl Topology {
         if self.published().is_some() {
             peers.add_all(&self.peers.all);
         } else {
-            let nets = self.joined.get(node).into_iter().flatten().filter_map(|id| self.networks.get(id));
-            nets.for_each(|net| peers.add_all(&net.peers));
+            // Without published ports, no packet goes between nodes on the ingress network, but nearly every node is on it.
+            // The leader still needs a tunnel to each, to probe its host.
+            let only_managers = !self.spread.is_zero() && !self.managers.contains(node);
+            for (id, net) in
+                self.joined.get(node).into_iter().flatten().filter_map(|id| self.networks.get_key_value(id))
+            {
+                if only_managers && self.ingress == Some(*id) {
+                    peers.add_all(
+                        &self.peers.set_of(self.managers.iter().filter(|id| net.local.contains_key(*id))),
+                    );
+                } else {
+                    peers.add_all(&net.peers);
+                }
+            }
         }
         self.peers.position(node).into_iter().for_each(|own| peers.set(own, false));
         peers

@@ -7,10 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_types::network::set::{NetworkChange, NetworkPart, ServiceEndpoint, TaskEndpoint};
+use swarm_types::node::Role;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
@@ -19,6 +21,7 @@ use super::part::{is_placed, peer};
 use super::peers::{PeerChange, PeerSet, Peers};
 use super::superseded::{self, Superseded};
 use crate::control::port_source;
+use crate::node::dispatcher::size;
 use crate::store::{Event, Object, View};
 
 /// One network as nodes see it.
@@ -39,6 +42,9 @@ pub(super) struct Topology {
     pub(super) networks: BTreeMap<NetworkId, Net>,
     pub(super) nodes: BTreeSet<NodeId>,
     pub(super) peers: Peers,
+    pub(super) managers: BTreeSet<NodeId>,
+    /// See [`size::spread`]: zero unless the cluster is large.
+    pub(super) spread: Duration,
     /// Networks that have each node in [`Net::local`].
     pub(super) joined: BTreeMap<NodeId, BTreeSet<NetworkId>>,
     /// Largest packet size of each node that reports one.
@@ -182,7 +188,8 @@ impl Topology {
                 net.peers = self.peers.set_of(net.local.keys());
             }
         }
-        delta.settings |= self.published() != published;
+        let spread = std::mem::replace(&mut self.spread, size::spread(view));
+        delta.settings |= self.published() != published || self.spread != spread;
         delta.tasks = dirty.tasks;
         delta
     }
@@ -206,6 +213,11 @@ impl Topology {
             Some(_) => self.nodes.insert(*id),
             None => self.nodes.remove(id),
         };
+        let has_other_role = match node.is_some_and(|node| node.role == Role::Manager) {
+            true => self.managers.insert(*id),
+            false => self.managers.remove(id),
+        };
+        delta.moved.extend(self.ingress.filter(|_| has_other_role));
         match self.peers.put(*id, node.and_then(|node| peer(node))) {
             PeerChange::None => {}
             PeerChange::Updated(position) => delta.peers.set(position, true),

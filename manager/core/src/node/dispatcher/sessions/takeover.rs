@@ -14,6 +14,7 @@ use swarm_types::time::Timestamp;
 use super::Sessions;
 use super::awake::Awake;
 use crate::control_loop::ControlLoop;
+use crate::node::dispatcher::size;
 use crate::store::View;
 
 /// Time that nodes get to find a new leader, on top of the usual grace period.
@@ -24,12 +25,15 @@ const LEAST_TO_FIND: Duration = Duration::from_secs(5);
 const GREETING_PAUSE: Duration = Duration::from_millis(250);
 /// … but for no longer than this after the election.
 const LONGEST_GREETING: Duration = Duration::from_secs(30);
+/// In a large cluster the pause is a heartbeat period, and the longest time is this many grace periods.
+const LARGE_GREETING: u32 = 6;
 
 impl Sessions {
     /// Creates the sessions of a new leader: no node has responded yet, and all get time to do so.
     pub fn new(view: &View, now: Timestamp) -> Sessions {
         let mut sessions = Sessions::restore(view);
-        sessions.greets_until = now.plus(LONGEST_GREETING);
+        let longest = if sessions.is_large { sessions.grace() * LARGE_GREETING } else { Duration::ZERO };
+        sessions.greets_until = now.plus(longest.max(LONGEST_GREETING));
         (sessions.awake, sessions.now) = (Awake::since(now), now);
         sessions.watch = now.plus(sessions.period);
         let until = now.plus((sessions.grace() + FIND_LEADER).max(LEAST_TO_FIND));
@@ -65,10 +69,18 @@ impl Sessions {
         }
     }
 
+    /// Adjusts the heartbeat period to the number of nodes. Must be called after each commit.
+    pub fn follow_size(&mut self, view: &View, now: Timestamp) {
+        let was_large = std::mem::replace(&mut self.is_large, size::is_large(view));
+        if was_large || self.is_large {
+            self.set_period(size::heartbeat_period(view), now);
+        }
+    }
+
     /// Records that an awaited node has returned: thousands of them do not all return at once.
     pub(super) fn greet(&mut self, now: Timestamp) {
         if now < self.greets_until {
-            self.greeted_until = now.plus(GREETING_PAUSE);
+            self.greeted_until = now.plus(if self.is_large { self.period } else { GREETING_PAUSE });
         }
     }
 }

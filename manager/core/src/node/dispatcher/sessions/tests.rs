@@ -1,3 +1,4 @@
+mod large;
 mod overload;
 
 use super::*;
