@@ -108,7 +108,7 @@ impl Step {
             self.workload.create(&api).await?;
             self.workload.until_running(&api).await
         };
-        let latencies = workload::probe_during(&api, all_run).await?;
+        let latencies = workload::probe_during(&api, Box::pin(all_run)).await?;
         let (seconds, tasks) = (began.elapsed().as_secs_f64(), self.workload.tasks());
         let (managers, usage) = (self.managers_cpu()? - managers, self.usage().await?);
         self.add(&format!("until {tasks} tasks run"), Unit::Seconds, seconds, Some(120.0));
