@@ -296,7 +296,7 @@ impl Networks {
 
     /// Returns a message with the batch of a node.
     fn deliver(&mut self, node: NodeId, now: Timestamp) -> Option<NetworksDelivery> {
-        let changes = self.batches.take(node, self.streams.len(), now);
+        let changes = self.batches.take(node, self.streams.len(), self.topology.spread, now);
         let stream = self.streams.get_mut(&node)?;
         let kind = AssignmentsKind::Incremental { applies_to: stream.sent };
         stream.sent += 1;

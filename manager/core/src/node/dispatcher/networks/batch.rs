@@ -2,7 +2,7 @@
 //!
 //! Reads:   the time that each node took to apply its last message.
 //! Writes:  nothing in the store.
-//! Never:   reorders changes; delays one for longer than [`LONGEST`].
+//! Never:   reorders changes; delays one for longer than [`LONGEST`], or the spread of a large cluster.
 //! Start:   [`Batches::add`].
 //!
 //! Each message costs a pass on its node, and the start of a task concerns all nodes of its networks. A node that
@@ -53,9 +53,16 @@ impl Batches {
         batch.due <= now
     }
 
-    /// Returns the changes of a node, which are sent now. `nodes`: number of nodes with a session.
-    pub(super) fn take(&mut self, node: NodeId, nodes: usize, now: Timestamp) -> Vec<NetworkChange> {
-        let due = now.plus((PER_NODE * beyond_few(nodes)).min(LONGEST));
+    /// Returns the changes of a node, which are sent now. `nodes`: number of nodes with a session. `spread`: that of a large
+    /// cluster, in which a message a second for each node would saturate the leader.
+    pub(super) fn take(
+        &mut self,
+        node: NodeId,
+        nodes: usize,
+        spread: Duration,
+        now: Timestamp,
+    ) -> Vec<NetworkChange> {
+        let due = now.plus((PER_NODE * beyond_few(nodes)).min(LONGEST.max(spread)));
         let batch = self.remove(&node);
         self.nodes.insert(node, Batch { changes: Vec::new(), sent_at: now, due });
         batch
@@ -80,5 +87,26 @@ impl Batches {
     /// Returns the node whose changes are due first, and that time.
     pub(super) fn first(&self) -> Option<(Timestamp, NodeId)> {
         self.queue.first().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the milliseconds between two messages to a node that confirms the first one after `took_ms`.
+    fn spacing_ms(nodes: usize, spread_s: u64, took_ms: u64) -> u64 {
+        let (mut batches, node) = (Batches::default(), NodeId::from("n"));
+        batches.take(node, nodes, Duration::from_secs(spread_s), Timestamp::ZERO);
+        batches.add(node, vec![NetworkChange::RemovePeer("other".into())], Timestamp::ZERO);
+        batches.applied(node, nodes, Timestamp(took_ms));
+        batches.first().unwrap().0.0
+    }
+
+    #[test]
+    fn a_slow_node_waits_for_at_most_a_second_or_the_spread() {
+        assert_eq!([5, 3000].map(|took_ms| spacing_ms(3, 0, took_ms)), [0, 0]);
+        assert_eq!([50, 3000].map(|took_ms| spacing_ms(200, 0, took_ms)), [200, 1000]);
+        assert_eq!([50, 600, 3000].map(|took_ms| spacing_ms(5004, 5, took_ms)), [1000, 2400, 5000]);
     }
 }
