@@ -5,6 +5,7 @@
 
 mod call;
 mod error;
+mod heartbeat;
 mod lease;
 
 use std::collections::BTreeMap;
@@ -29,8 +30,9 @@ use v1::command::Command;
 use v1::dispatcher_client::DispatcherClient;
 use v1::session_message::Message;
 
-use self::call::{heart, limit, period, refused, report, report_networks};
+use self::call::{limit, period, refused, report, report_networks};
 pub(crate) use self::error::SessionError;
+use self::heartbeat::{Activity, Schedule};
 pub(crate) use self::lease::Extension;
 use self::lease::Renewals;
 use crate::commands;
@@ -141,20 +143,22 @@ impl Session {
         let (term, addr) = (registered.term, self.addr.clone());
         self.tell(Event::Connected { session, term, addr, client: Box::new(client.clone()) }).await?;
         let (beat, period) = watch::channel(period(registered.heartbeat_period_ms));
-        let mut live =
-            Live { client, session, parts: JoinSet::new(), commands: BTreeMap::new(), beat, leader: None };
+        let mut live = Live {
+            client,
+            session,
+            parts: JoinSet::new(),
+            commands: BTreeMap::new(),
+            beat,
+            activity: watch::Sender::default(),
+            leader: None,
+        };
         if let Some(cluster) = registered.cluster {
             self.cluster_changed(&mut live, cluster).await?;
         }
-        let heart = heart(
-            live.client.clone(),
-            session,
-            self.addr.clone(),
-            period,
-            self.patient_until.clone(),
-            pressure,
-        );
-        live.parts.spawn(async move { Part::Heart(heart.await) });
+        let schedule = Schedule::new(period, pressure, live.activity.subscribe());
+        let (client, addr) = (live.client.clone(), self.addr.clone());
+        let heartbeats = heartbeat::run(client, session, addr, schedule, self.patient_until.clone());
+        live.parts.spawn(async move { Part::Heart(heartbeats.await) });
         let (addr, extension) = (self.addr.clone(), self.extension.clone());
         let renewals = Renewals { client: live.client.clone(), session, addr, extension };
         let executor = Arc::clone(&self.executor);
@@ -211,9 +215,13 @@ impl Session {
                 },
                 Some(part) = live.parts.join_next() => match part {
                     Ok(Part::Heart(e) | Part::Renewals(e)) => return Err(e),
-                    Ok(Part::Report(states)) => self.tell(Event::Reported(states?)).await?,
+                    Ok(Part::Report(states)) => {
+                        self.record(&live, |activity| &mut activity.received_at);
+                        self.tell(Event::Reported(states?)).await?;
+                    }
                     Ok(Part::ReportNetworks(taken)) => {
                         taken?;
+                        self.record(&live, |activity| &mut activity.received_at);
                         self.tell(Event::NetworksReported).await?;
                     }
                     Ok(Part::Goodbye) => self.tell(Event::SaidGoodbye).await?,
@@ -227,6 +235,7 @@ impl Session {
     }
 
     async fn message(&self, live: &mut Live, message: v1::SessionMessage) -> Result<(), SessionError> {
+        self.record(live, |activity| &mut activity.received_at);
         match message.message {
             Some(Message::Assignments(wire)) => {
                 let message =
@@ -300,6 +309,7 @@ impl Session {
         let mut client = live.client.clone();
         let (session_id, addr) = (live.session.to_string(), self.addr.clone());
         let limit = limit(self.call_timeout(), &self.patient_until);
+        self.record(live, |activity| &mut activity.reported_at);
         match order {
             Order::Report(statuses) => {
                 live.parts.spawn(async move {
@@ -318,6 +328,13 @@ impl Session {
                     Part::Goodbye
                 });
             }
+        }
+    }
+
+    /// Sets a time of the session's activity to now, if the cluster is large.
+    fn record(&self, live: &Live, time: fn(&mut Activity) -> &mut Option<Instant>) {
+        if self.is_large {
+            live.activity.send_modify(|activity| *time(activity) = Some(Instant::now()));
         }
     }
 
@@ -349,6 +366,7 @@ struct Live {
     parts: JoinSet<Part>,
     commands: BTreeMap<String, AbortHandle>,
     beat: watch::Sender<Duration>,
+    activity: watch::Sender<Activity>,
     /// Address of the leader, if it is another manager.
     leader: Option<String>,
 }

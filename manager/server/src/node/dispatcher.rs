@@ -52,6 +52,13 @@ impl DispatcherApi {
         }
     }
 
+    /// Like [`Self::session_of`], for a call that shows that the node is alive. In a large cluster, reports replace heartbeats.
+    fn live_session_of<T>(&self, request: &Request<T>, session: &str) -> Result<(NodeId, SessionId), Status> {
+        let (node, session) = self.session_of(request, session)?;
+        self.shared.leader.record_heartbeat(node, session, self.shared.now());
+        Ok((node, session))
+    }
+
     /// Fails if another machine with the identity of the node is connected, and responds.
     async fn admit(&self, node: NodeId, claim: &Claim) -> Result<(), Status> {
         let (sessions, mut probe) = (&self.shared.sessions, None);
@@ -179,8 +186,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         &self,
         request: Request<v1::HeartbeatRequest>,
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
-        let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
-        self.shared.leader.record_heartbeat(node, session, self.shared.now());
+        let (node, session) = self.live_session_of(&request, &request.get_ref().session_id)?;
         self.shared.sessions.duplicates().record_heartbeat(&node);
         if let Some(text) = request.into_inner().disk_pressure {
             limits::disk_pressure(&text).map_err(|e| too_large("heartbeat", &e))?;
@@ -203,7 +209,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         &self,
         request: Request<v1::UpdateTaskStatusRequest>,
     ) -> Result<Response<v1::UpdateTaskStatusResponse>, Status> {
-        let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
+        let (node, session) = self.live_session_of(&request, &request.get_ref().session_id)?;
         let updates = request.into_inner().updates.into_iter().map(status_in);
         let statuses = updates.collect::<Result<Vec<_>, Status>>()?;
         self.shared.passing.note(&self.shared.state.view(), &node, &statuses);
@@ -215,7 +221,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         &self,
         request: Request<v1::UpdateNetworkStatusRequest>,
     ) -> Result<Response<v1::UpdateNetworkStatusResponse>, Status> {
-        let (node, session) = self.session_of(&request, &request.get_ref().session_id)?;
+        let (node, session) = self.live_session_of(&request, &request.get_ref().session_id)?;
         let v1::UpdateNetworkStatusRequest { applied, problems, description, .. } = request.into_inner();
         let report = NetworkReport {
             applied,
