@@ -103,6 +103,7 @@ impl Step {
 
     async fn deploy(&mut self) -> Result<f64> {
         let api = self.rig.api(&self.leader().await?.0);
+        let nodes = states(&api).await?;
         let (managers, agents, began) = (self.managers_cpu()?, self.usage().await?.cpu_s, Instant::now());
         let all_run = async {
             self.workload.create(&api).await?;
@@ -117,6 +118,8 @@ impl Step {
                 Row::new(self.name(&format!("{name} one service meanwhile, p99")), Unit::Seconds, sample);
             self.push(row.p99().target(Target::AtMost(1.0)));
         }
+        let changed = states(&api).await?.difference(&nodes).count();
+        self.add("living nodes given up meanwhile", Unit::Count, changed as f64, Some(0.0));
         self.add("CPU of the three managers meanwhile", Unit::CpuSeconds, managers, None);
         self.add("CPU of all agents meanwhile", Unit::CpuSeconds, usage.cpu_s - agents, None);
         self.add("memory of all agents", Unit::MiB, usage.memory_mib, None);

@@ -1,6 +1,6 @@
 //! The services of the benchmark, and the user who works with another one meanwhile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -90,15 +90,28 @@ impl Workload {
         api.create(service).await.map(drop).context("create a service")
     }
 
-    /// Waits until the managers count all tasks of each service as running. A list of all services would add to the load.
+    /// Waits until the managers count all tasks of each service as running. A list adds much to the load, so it is only
+    /// repeated when the service that was furthest behind runs.
     pub(super) async fn until_running(&self, api: &Api) -> Result<()> {
         let began = Instant::now();
-        for name in (0..self.services).map(name) {
-            while inspect(api, &name).await?.running_tasks < REPLICAS as u64 {
+        loop {
+            let listed = api.control.clone().list_services(v1::ListServicesRequest::default()).await;
+            let entries = listed.context("list services")?.into_inner().services.into_iter();
+            let count =
+                |entry: v1::ServiceEntry| Some((entry.service?.spec?.annotations?.name, entry.running_tasks));
+            let counts: BTreeMap<_, _> = entries.filter_map(count).collect();
+            let own =
+                (0..self.services).map(name).map(|name| (counts.get(&name).copied().unwrap_or(0), name));
+            let Some((_, name)) = own.min().filter(|(running, _)| *running < REPLICAS as u64) else {
+                return Ok(());
+            };
+            loop {
                 pause(began, &format!("the tasks of {name}")).await?;
+                if inspect(api, &name).await?.running_tasks >= REPLICAS as u64 {
+                    break;
+                }
             }
         }
-        Ok(())
     }
 
     /// Returns the ids of all tasks, including ended ones.
