@@ -169,6 +169,10 @@ fn run_command(ring: &Ring, tests: &Command, total: &mut Count) -> Result<()> {
         (program::line(&Command::new(tests.get_program())), "test result:")
     };
     let mut command = with_limit(tests, ring.limit_s);
+    // They would send the commands of a test to the developer's own cluster.
+    for name in ["SWARM_HOST", "SWARM_CONTEXT", "DOCKER_HOST", "DOCKER_CONTEXT"] {
+        command.env_remove(name);
+    }
     let is_set = |name: &str| tests.get_envs().any(|(own, _)| own == name);
     command.envs(environment::variables().into_iter().filter(|(name, _)| !is_set(name)));
     let built = program::built("debug")?;
