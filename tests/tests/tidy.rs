@@ -183,7 +183,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/network/https", 14),
     ("worker/network/kernel", 7),
     ("worker/network/node", 37),
-    ("worker/network/wireguard", 70),
+    ("worker/network/wireguard", 68),
     ("worker/repository", 6),
     ("worker/runtime", 191),
     ("worker/shim", 29),
