@@ -3,7 +3,7 @@
 //! Scalars keep their text: a version `1.10` is not converted to a number, a mode `0444` is not 444, and `9022:22` is a
 //! port. The key of a value determines how it is parsed.
 
-mod base64;
+mod binary;
 
 use std::collections::BTreeMap;
 
@@ -153,7 +153,7 @@ impl Tree<'_> {
     }
 
     fn binary(&mut self, text: &str, at: Position) -> Kind {
-        match base64::decode(text).map(String::from_utf8) {
+        match binary::decode(text).map(String::from_utf8) {
             Some(Ok(text)) => return Kind::Scalar { text, plain: false },
             Some(Err(_)) => self.report.error(at, "`!!binary`: only UTF-8 text is supported"),
             None => self.report.error(at, "`!!binary`: this is not base64"),

@@ -130,7 +130,7 @@ const PURE: &[(&str, &[&str])] = &[
     ("manager/core", &["ipnet", "thiserror"]),
     ("worker/core", &["thiserror"]),
     ("worker/network/plan", &["ipnet", "thiserror"]),
-    ("stack", &["granit-parser", "strsim"]),
+    ("stack", &["base64", "granit-parser", "strsim"]),
 ];
 
 /// Most lines of a file, without its tests, unless [`LONG_ONES`] lists it.
