@@ -18,6 +18,7 @@ use tracing::{Instrument, Span};
 use crate::call::gate::{GateLayer, Keeper, Request, Response};
 use crate::call::peer::Peer;
 use crate::call::serve::{Calls, calls};
+use crate::call::user_rights::rpc_path;
 use crate::monitoring::metrics::Metrics;
 
 /// Names of the status codes by number, as in the metrics of etcd and other Go servers.
@@ -46,7 +47,7 @@ fn method(request: &Request) -> &'static str {
     static KNOWN: LazyLock<BTreeMap<&str, &str>> = LazyLock::new(|| {
         ROLES.iter().map(|(path, _)| (*path, path.trim_start_matches("/swarm.v1."))).collect()
     });
-    KNOWN.get(request.uri().path()).unwrap_or(&"unknown")
+    KNOWN.get(rpc_path(request.uri().path())).unwrap_or(&"unknown")
 }
 
 fn span(request: &Request, method: &str) -> Span {
@@ -180,6 +181,8 @@ mod tests {
         let count = |method: &str, code: &str| metrics.calls.with_label_values(&[method, code]).get();
         drop(call("/swarm.v1.Control/ListNodes").await);
         assert_eq!(count("Control/ListNodes", "PermissionDenied"), 1);
+        drop(call("/limited/operator,stack=shop/swarm.v1.Control/ListNodes").await);
+        assert_eq!(count("Control/ListNodes", "PermissionDenied"), 2, "forwarded with limited rights");
         let open = call("/swarm.v1.Control/Logs").await.unwrap();
         assert_eq!(count("Control/Logs", "NotFound"), 0, "the stream has not ended");
         open.into_body().collect().await.unwrap();

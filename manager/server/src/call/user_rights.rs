@@ -112,9 +112,18 @@ pub(crate) fn receive(request: &mut Request) {
     }
 }
 
-fn split(path: &str) -> Option<(Rights, Uri)> {
+/// Returns the path of the RPC, also for a forwarded call whose rights have not been taken out yet. Checks nothing.
+pub(crate) fn rpc_path(path: &str) -> &str {
+    parts(path).map_or(path, |(_, rpc)| rpc)
+}
+
+fn parts(path: &str) -> Option<(&str, &str)> {
     let rest = path.strip_prefix(LIMITED)?;
-    let (rights, path) = rest.split_at(rest.find('/')?);
+    Some(rest.split_at(rest.find('/')?))
+}
+
+fn split(path: &str) -> Option<(Rights, Uri)> {
+    let (rights, path) = parts(path)?;
     Some((rights.parse().ok()?, path.parse().ok()?))
 }
 
