@@ -9,6 +9,10 @@ use swarm_types::text::{decimal, size};
 
 use crate::metrics::Settings as MetricsSettings;
 
+/// The warnings of rustls are about its peers, so any client can cause them. gRPC's C library does with each connection to an
+/// IP address.
+const QUIET_TLS: &str = "rustls=error";
+
 /// Runs containers for a cluster and, on managers, stores the cluster state.
 ///
 /// Does not create a cluster automatically: run `swarmctl init` or `swarmctl join` over the local socket.
@@ -125,11 +129,13 @@ impl Args {
     /// Returns the filter for log lines. One without a default level keeps the warnings and errors of all modules, because a
     /// word such as `warning` counts as the name of a module.
     pub(crate) fn log_filter(&self) -> String {
-        let has_default = self
-            .log
-            .split(',')
-            .any(|word| !word.is_empty() && word.parse::<tracing::level_filters::LevelFilter>().is_ok());
-        if has_default { self.log.clone() } else { format!("warn,{}", self.log) }
+        use tracing::level_filters::LevelFilter;
+        let words = self.log.split(',').filter(|word| !word.is_empty());
+        match words.filter_map(|word| word.parse::<LevelFilter>().ok()).next_back() {
+            None => format!("warn,{QUIET_TLS},{}", self.log),
+            Some(LevelFilter::WARN | LevelFilter::INFO) => format!("{QUIET_TLS},{}", self.log),
+            Some(_) => self.log.clone(),
+        }
     }
 
     /// Returns the settings of the metrics, if there are to be any.
@@ -255,9 +261,13 @@ mod tests {
 
     #[test]
     fn a_log_filter_without_a_level_keeps_warnings() {
-        for (given, filter) in
-            [("warning", "warn,warning"), ("a=debug", "warn,a=debug"), ("a=debug,off", "a=debug,off")]
-        {
+        for (given, filter) in [
+            ("warning", "warn,rustls=error,warning"),
+            ("a=debug", "warn,rustls=error,a=debug"),
+            ("a=debug,off", "a=debug,off"),
+            ("info", "rustls=error,info"),
+            ("debug", "debug"),
+        ] {
             assert_eq!(<Args as clap::Parser>::parse_from(["swarmd", "--log", given]).log_filter(), filter);
         }
     }

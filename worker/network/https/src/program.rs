@@ -53,7 +53,8 @@ pub fn main(mut arguments: impl Iterator<Item = std::ffi::OsString>, clock: impl
     tracing_subscriber::fmt()
         .with_ansi(false)
         .with_writer(io::stderr)
-        .with_max_level(tracing::Level::INFO)
+        // Any client can cause the warnings of rustls.
+        .with_env_filter("rustls=error,info")
         .init();
     match run(Arc::new(clock)) {
         Ok(()) => ExitCode::SUCCESS,
