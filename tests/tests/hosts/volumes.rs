@@ -232,6 +232,8 @@ fn save_rows(h: &Hosts) {
     h.ok("m2", "volume backup rows");
     let saved = h.rows("m2", "backup ls rows");
     assert_eq!((saved.len(), saved[0]["HowTaken"].as_str()), (1, Some("dumped, frozen")), "{saved:?}");
+    let (shown, taken_at) = (h.ok("m2", "volume inspect --pretty rows"), saved[0]["TakenAt"].as_str());
+    assert!(shown.contains(taken_at.unwrap()), "a backup has one time: {shown}\n{saved:?}");
     assert!(fs::exists(format!("{data}/ended")).unwrap(), "the command after the backup");
     let check = format!("backup check {}", place.display());
     until("the cluster has a backup in the same place", || h.ctl("m2", &check).code == 0);

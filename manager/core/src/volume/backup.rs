@@ -110,13 +110,19 @@ pub fn source(draft: &Draft, id: &VolumeId) -> Result<NodeId, Denied> {
 /// Result of a backup: the volume, and the id of its snapshot.
 pub type Saved = (VolumeId, String);
 
-/// Records copies that a node has found in the repository. `began`: time at which it began to save them.
-pub fn saved(draft: &mut Draft, copies: &[Saved], began: Timestamp) {
+/// Returns the time to record for a backup that ran from `began` until `now`: its time in the repository, which `backup ls` and
+/// `volume restore` show, unless the node's clock is wrong and would shift the schedule.
+pub fn recorded_time(taken_at: Timestamp, began: Timestamp, now: Timestamp) -> Timestamp {
+    if (began..=now).contains(&taken_at) { taken_at } else { began }
+}
+
+/// Records copies that a node has found in the repository, with their [time](recorded_time).
+pub fn saved(draft: &mut Draft, copies: &[Saved], at: Timestamp) {
     for (id, snapshot) in copies {
         let Some(volume) = draft.volume(id).cloned() else { continue };
         let mut volume = Arc::unwrap_or_clone(volume);
         let backups = &mut volume.backups;
-        (backups.newest, backups.error) = (began, String::new());
+        (backups.newest, backups.error) = (at, String::new());
         if backups.copies.len() < MOST_COPIES {
             backups.copies.insert(snapshot.clone(), Timestamp::ZERO);
         }

@@ -100,6 +100,12 @@ fn a_new_leader_ends_the_stop_of_the_tasks() {
 }
 
 #[test]
+fn a_backup_has_the_time_of_its_copy_unless_the_clock_of_the_node_is_wrong() {
+    let recorded = |taken_at| recorded_time(Timestamp(taken_at), Timestamp(10), Timestamp(20)).0;
+    assert_eq!([9, 15, 20, 21].map(recorded), [10, 15, 20, 10]);
+}
+
+#[test]
 fn copies_of_this_cluster_that_it_does_not_know_are_recorded() {
     let (mut world, _, id, _) = world();
     let restored_at = world.now;

@@ -100,16 +100,19 @@ pub(super) async fn save(shared: &Arc<Shared>, job: &Job, report: &Report) -> Re
             return Err(Status::new(e.code(), text));
         }
     };
-    let copies: Vec<Saved> = known
+    let (copies, times): (Vec<Saved>, Vec<Timestamp>) = known
         .iter()
         .filter_map(|volume| {
             let copy = saved.iter().find(|copy| copy.volume == volume.spec.annotations.name)?;
-            Some((volume.id, copy.snapshot_id.clone()))
+            let at = backup::recorded_time(Timestamp(copy.taken_at_ms), began, shared.now());
+            Some(((volume.id, copy.snapshot_id.clone()), at))
         })
         .collect();
     shared
         .write(|draft, _| {
-            volume::backup::saved(draft, &copies, began);
+            for (copy, at) in copies.iter().zip(&times) {
+                backup::saved(draft, std::slice::from_ref(copy), *at);
+            }
             Ok(())
         })
         .await?;
