@@ -4,6 +4,7 @@
 
 mod adopt;
 mod anonymous_volumes;
+mod api_guide;
 mod certificates;
 mod churn;
 mod cloned_host;

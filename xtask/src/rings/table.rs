@@ -15,6 +15,12 @@ pub const NEEDS: &[(&str, &str, &[&str])] = &[
     ("wireguard", "", NETWORK),
     ("hosts", "", NETWORK),
     ("hosts", "", &["busybox", "ps", "curl", "openssl"]),
+    ("hosts", "api_guide::", &[
+        "protoc",
+        "grpc_python_plugin",
+        "/usr/lib/python3/dist-packages/grpc/__init__.py",
+        "/usr/lib/python3/dist-packages/google/protobuf/__init__.py",
+    ]),
     ("hosts", "deploy::packages_", &["mmdebstrap", "dpkg-deb", "rpmbuild", "strip", "xz"]),
     ("hosts", "docker_api::", &["docker"]),
     ("hosts", "docker_clients::", &[
