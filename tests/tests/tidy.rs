@@ -746,6 +746,21 @@ fn every_crate_is_described() {
 }
 
 #[test]
+fn every_control_loop_is_described() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).expect(path);
+    let (core, server) = (read("manager/core/src/leader.rs"), read("manager/server/src/leader.rs"));
+    let marks = ["|view| Box::new(", "(parked, \"", ".spawn_loop(", ".spawn_once("];
+    let lines =
+        core.lines().chain(server.lines()).filter(|line| marks.iter().any(|mark| line.contains(mark)));
+    let mut names: Vec<String> = lines.filter_map(|line| line.split('"').nth(1)).map(str::to_owned).collect();
+    assert!(names.len() >= 30, "only these loops were found: {names:?}");
+    let text = read("docs/contributing/architecture.md");
+    let section = text.split("\n## ").find(|part| part.starts_with("Control loops")).expect("the section");
+    names.retain(|name| !section.contains(&format!("`{name}`")));
+    no_complaints("docs/contributing/architecture.md has no row for the control loops", &names);
+}
+
+#[test]
 fn only_the_entry_of_swarmctl_uses_its_commands() {
     let allowed = ["ctl/src/command/", "ctl/src/lib.rs", "ctl/src/parse.rs"];
     let mut others = sources();
