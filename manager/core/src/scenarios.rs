@@ -1,4 +1,4 @@
-//! Scenarios: the behaviour of all control loops together, as users see it (scenarios.md C).
+//! Scenarios: the behaviour of all control loops together, as users see it.
 
 mod assignment;
 mod update;

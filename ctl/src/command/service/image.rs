@@ -1,7 +1,7 @@
 //! Resolves the tag of a service's image to its current digest in the registry.
 //!
 //! This way all nodes run the same image, even if they pull it later, and an update to a tag that was pushed again has
-//! an effect (as with Docker's client, swarm.md B1).
+//! an effect (as with Docker's client).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
