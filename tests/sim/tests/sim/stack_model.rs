@@ -125,6 +125,17 @@ fn seeded_sequences_keep_the_rules() {
 }
 
 #[test]
+fn crash_loops_keep_their_verdict() {
+    for (variant, steps) in [(6, ["crash"; 3]), (8, ["break db", "remove the secret", "reboot"])] {
+        let mut model = Model::new(Variant::of(variant));
+        for name in steps {
+            model.take(*step::ALL.iter().find(|step| step.0 == name).unwrap(), SETTLED);
+        }
+        model.finish();
+    }
+}
+
+#[test]
 #[ignore = "takes minutes: cargo xtask prove stacks/model"]
 fn all_three_steps_keep_the_rules() {
     const COUNT: u64 = step::ALL.len() as u64;

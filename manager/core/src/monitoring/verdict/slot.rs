@@ -139,7 +139,14 @@ fn has_ended_early(task: &Task) -> bool {
 fn failures<'a>(slot: &'a Slot, task: &'a Task, now: Timestamp) -> Vec<&'a Arc<Task>> {
     let kept = slot.tasks.iter().rev().filter(|other| other.desired_state < TaskState::Remove);
     let earlier = kept.skip_while(|other| other.id != task.id).skip(usize::from(!has_failed(task)));
-    let all: Vec<_> = earlier.take_while(|old| has_ended_early(old) && old.spec == task.spec).collect();
+    // A task that was stopped before it ran, as in a reboot, is no sign of a recovery.
+    let was_tried =
+        |old: &&Arc<Task>| !old.status.running_since.is_zero() || old.status.state != TaskState::Shutdown;
+    let all: Vec<_> = earlier
+        .take_while(|old| old.spec == task.spec)
+        .filter(was_tried)
+        .take_while(|old| has_ended_early(old))
+        .collect();
     if !runs(task) {
         return if task.status.state == TaskState::Complete && task.spec.job { Vec::new() } else { all };
     }

@@ -7,10 +7,23 @@ use swarm_manager_core::monitoring::why::Query;
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
 
 use super::file::{SERVICES, is_good};
 use super::world::{program, runs_once};
 use super::{Model, SETTLED};
+
+/// True if a running task follows three recent failures, and has not run twice as long as they did (`docs/why.md`).
+fn may_still_loop(task: &Task, all: &[Arc<Task>], now: Timestamp) -> bool {
+    let failed = all.iter().filter(|old| {
+        (old.status.state, old.slot, &old.spec) == (TaskState::Failed, task.slot, &task.spec)
+            && now.since(old.status.applied_at).as_secs() < 600
+    });
+    let has_run = |old: &&Arc<Task>| !old.status.running_since.is_zero();
+    let lifetimes =
+        failed.clone().filter(has_run).map(|old| old.status.applied_at.since(old.status.running_since));
+    failed.count() >= 3 && now.since(task.status.running_since) < 2 * lifetimes.max().unwrap_or_default()
+}
 
 impl Model {
     pub(super) fn check_verdicts(&self) {
@@ -48,22 +61,15 @@ impl Model {
             let is_well = wanted().all(|task| {
                 task.status.state == TaskState::Running && now.since(task.status.running_since).as_secs() > 5
             });
-            let is_recent = |task: &&Arc<Task>| {
-                task.status.state == TaskState::Failed && now.since(task.status.applied_at).as_secs() < 600
-            };
-            let is_well = is_well
-                && running.iter().all(|one| {
-                    tasks
-                        .iter()
-                        .filter(is_recent)
-                        .filter(|old| old.slot == one.slot && old.spec == one.spec)
-                        .count()
-                        < 3
-                });
+            let may_still_loop = running.iter().any(|one| may_still_loop(one, &tasks, now));
+            let is_well = is_well && !may_still_loop;
             let is_problem = verdict.problem.is_some();
             check(verdict.running == running.len() as u64, "the verdict counts the running tasks");
             let lacks_node = name == "api" && view.nodes().any(|node| !node.takes_tasks());
-            check(!has_converged || lacks_node || !is_problem, "a stack that has converged has no problem");
+            check(
+                !has_converged || lacks_node || may_still_loop || !is_problem,
+                "a stack that has converged has no problem",
+            );
             check(is_problem || findings.is_empty(), "only a problem has remedies");
             check(!is_problem || !findings.is_empty(), "a problem is explained");
             check(is_problem || !is_looping, "a crash loop is a problem");
