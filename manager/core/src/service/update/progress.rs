@@ -158,7 +158,7 @@ impl Progress {
             self.failed += 1;
             self.failure.get_or_insert(task.id);
         }
-        let finished = slot.tasks.iter().filter(ours).find(|t| has_succeeded(t));
+        let finished = slot.tasks.iter().filter(ours).find(|t| has_done_its_work(t));
         let begun = slot.tasks.iter().filter(|t| ours(t) || Some(*t) == new).collect();
         let has_no_place = new.is_some_and(|new| has_no_place(view, slot, new));
         let turn = Turn { begun, failure, beside_another: outdated().next().is_some(), has_no_place };
@@ -366,6 +366,11 @@ impl Turn<'_> {
     fn made_way(&self) -> bool {
         self.beside_another || self.begun.iter().any(|t| !t.start_after.is_zero())
     }
+}
+
+/// True if the task has succeeded and stays in its slot. The reaper deletes a withdrawn one, so the slot needs another.
+fn has_done_its_work(task: &Task) -> bool {
+    has_succeeded(task) && task.desired_state < TaskState::Remove
 }
 
 /// True if the task has a node and does not run yet, and an update has created it, perhaps before that was paused.

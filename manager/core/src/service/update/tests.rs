@@ -49,6 +49,27 @@ fn start_first_updates_that_overtake_one_another_leave_nothing_behind() {
     assert_eq!(world.update_of(&id), "completed: update completed");
 }
 
+/// Regression: the old task was stopped for a successor that the reaper deleted in the same plan.
+#[test]
+fn a_successor_that_completes_after_it_was_withdrawn_stops_no_task() {
+    let mut world = Testbed::new(&["w1", "w2"]);
+    let once = |image: &str| {
+        let mut spec = spec(image, |_| ());
+        Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::OnFailure;
+        spec
+    };
+    let id = world.service(once("a"));
+    world.settle(MINUTE);
+    world.service(once("b"));
+    world.passes();
+    let view = world.view();
+    let mut new = Task::clone(view.tasks_of_service(&id).find(|t| t.spec.container.image == "b").unwrap());
+    (new.desired_state, new.status.state) = (TaskState::Remove, TaskState::Complete);
+    world.change(|draft| assert!(draft.put_task(new)));
+    world.passes();
+    assert_eq!(slots(&world, &id), ["1: a b", "2: a"]);
+}
+
 /// Regression: the stopped task of the update counted as the last one of a slot that is not refilled, although the
 /// original task still fills it.
 #[test]
