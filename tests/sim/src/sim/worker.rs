@@ -349,6 +349,10 @@ impl Sim {
         let life = self.hosts[host].life;
         let Some(current) = self.conn(host, conn) else { return };
         let Some(session) = current.session else { return };
+        // Like the real agent, it has at most one in flight. The detection of copied hosts relies on that.
+        if current.answered.0 < current.beats {
+            return self.after(BEAT_MS / 10, What::Beat { host, life, conn });
+        }
         let n = current.beats + 1;
         if let Some(running) = self.working(host) {
             running.conn = Some(Conn { beats: n, ..current });

@@ -30,13 +30,19 @@ fn nothing_breaks_on_any_seed() {
                     if n >= seeds {
                         return;
                     }
-                    let outcome = run(base + n, false);
+                    // A panic would end this thread without naming the seed.
+                    let Ok(outcome) = std::panic::catch_unwind(|| run(base + n, false)) else {
+                        broken.lock().unwrap().push(format!("seed {} panicked", base + n));
+                        continue;
+                    };
                     resyncs.fetch_add(outcome.resyncs, Ordering::Relaxed);
                     joined.fetch_add(outcome.joined as u64, Ordering::Relaxed);
                     with_secrets.fetch_add(outcome.with_secrets, Ordering::Relaxed);
                     moved.fetch_add(outcome.moved, Ordering::Relaxed);
                     takeovers.fetch_add(outcome.takeovers, Ordering::Relaxed);
                     if outcome.broken.is_some() {
+                        // The long form must not keep a failure until its end.
+                        eprintln!("seed {} failed", outcome.seed);
                         broken.lock().unwrap().push(outcome.to_string());
                     }
                 }

@@ -26,8 +26,10 @@ impl Sim {
                 let body = Body::Register { conn, life, probe: Some(probe), description };
                 self.after(PROBE_PERIOD.subsec_millis().into(), What::Deliver { from, to: host, body });
             }
-            Some(Verdict::Wait(_)) => {}
-            Some(Verdict::Refuse) => assert_ne!(self.hosts[from].life, life, "{node} is refused as a copy"),
+            Some(Verdict::Refuse) if self.hosts[from].life == life => {
+                self.broken("no_false_copy", format!("{node} is refused as a copy"));
+            }
+            Some(Verdict::Wait(_) | Verdict::Refuse) => {}
         }
     }
 
