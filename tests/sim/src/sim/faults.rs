@@ -135,7 +135,9 @@ impl Sim {
     /// deleted at once.
     fn others_know_better(&mut self, host: Host) -> bool {
         let (now, right) = (self.now_ms, START + self.now_ms + 60_000);
-        let managers = self.view().nodes().filter(|n| n.spec.role == Role::Manager).count();
+        // A promoted node has no vote on the time before it has joined the Raft group.
+        let managers =
+            self.view().nodes().filter(|n| n.spec.role == Role::Manager && n.manager.is_some()).count();
         let mut others = self.hosts.iter_mut().enumerate().filter(|(other, _)| *other != host);
         managers >= 3 && !others.any(|(_, other)| other.clock.read(now).0 > right)
     }
