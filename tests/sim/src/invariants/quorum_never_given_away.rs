@@ -2,7 +2,8 @@
 
 use crate::sim::Sim;
 
-/// A host that stopped less than this ago counts as working, because its failure cannot be known yet.
+/// A host that stopped less than this ago counts as working, because its failure cannot be known yet. Time in which the
+/// leader was suspended does not count: it detects a failure only by messages that it sends.
 const UNKNOWABLE_MS: u64 = 2500;
 
 /// Checks the group without a member that the leader on `host` removes.
@@ -16,7 +17,9 @@ pub fn check(sim: &Sim, host: usize, raft_id: u64) -> Result<(), String> {
     voters.remove(&raft_id);
     let works = |id: &&u64| {
         let Some(state) = sim.host_of(**id).map(|h| &sim.hosts[h]) else { return false };
-        (state.up && !state.paused) || sim.now_ms < state.good_ms + UNKNOWABLE_MS
+        let pauses = sim.hosts[host].pauses.iter();
+        let suspended_ms: u64 = pauses.map(|(from, to)| to.saturating_sub(state.good_ms.max(*from))).sum();
+        (state.up && !state.paused) || sim.now_ms < state.good_ms + suspended_ms + UNKNOWABLE_MS
     };
     let working = voters.iter().filter(works).count();
     if working > voters.len() / 2 {

@@ -54,6 +54,8 @@ pub struct Host {
     pub worker: Worker,
     /// Last time that the machine worked without a fault.
     pub good_ms: u64,
+    /// Start and end of each suspension of the daemon that is over.
+    pub pauses: Vec<(u64, u64)>,
 }
 
 impl Sim {
@@ -200,8 +202,9 @@ impl Sim {
         if std::mem::take(&mut self.hosts[host].asleep) {
             self.hosts[host].silent_ms = self.now_ms;
         }
-        self.hosts[host].paused = false;
-        self.hosts[host].good_ms = self.now_ms;
+        let state = &mut self.hosts[host];
+        state.pauses.push((state.good_ms, self.now_ms));
+        (state.paused, state.good_ms) = (false, self.now_ms);
         for what in std::mem::take(&mut self.hosts[host].backlog) {
             self.after(0, what);
         }
@@ -347,5 +350,6 @@ fn new_host(name: String) -> Host {
         manager: None,
         worker: Worker { description, ..Worker::default() },
         good_ms: 0,
+        pauses: Vec::new(),
     }
 }
