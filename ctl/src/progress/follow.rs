@@ -111,6 +111,11 @@ impl Watcher {
         !self.progress.is_job() && self.progress.tasks.values().any(runs)
     }
 
+    /// True if the change waits for another service that cannot become ready.
+    pub(super) fn is_held(&self) -> bool {
+        matches!(self.progress.verdict(), Verdict::Failed(trouble) if matches!(trouble.what, What::Dependency { .. }))
+    }
+
     /// Reads one stream. Returns `None` if the service has converged, or the error that ended the stream.
     async fn read(
         &mut self,

@@ -1,6 +1,6 @@
 //! Waits for the changes of several services.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -22,6 +22,21 @@ pub(crate) struct Followed {
     /// Names of services that must run before this one starts.
     pub(crate) depends_on: Vec<String>,
     pub(crate) wait: Wait,
+}
+
+impl Followed {
+    fn waits_for(&self, name: &str) -> bool {
+        self.depends_on.iter().any(|other| other.eq_ignore_ascii_case(name))
+    }
+}
+
+/// Result of the wait for one service.
+struct Ended {
+    outcome: Outcome,
+    /// True if a task of the service runs.
+    is_serving: bool,
+    /// True if the change has failed because it waits for another service.
+    is_held: bool,
 }
 
 /// Shows the progress until the changes of all services have succeeded or failed. Prints each failure at once and
@@ -48,16 +63,21 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
         async move {
             let screen = Screen::on_board(place);
             let mut watcher = Watcher::new(client, &service.id, screen, service.wait.clone(), nodes.clone());
-            (at, watcher.run().await, watcher.is_serving())
+            let outcome = watcher.run().await;
+            (at, Ended { outcome, is_serving: watcher.is_serving(), is_held: watcher.is_held() })
         }
     };
     let mut open: BTreeSet<usize> = (0..services.len()).collect();
     let mut running: FuturesUnordered<_> = (0..services.len()).map(one).collect();
     let mut several = Several::new();
-    while let Some((at, outcome, is_serving)) = running.next().await {
-        if !open.remove(&at) {
+    let mut ended = BTreeMap::new();
+    while !open.is_empty() {
+        let Some((at, Ended { outcome, is_serving, .. })) = take_next(services, &open, &mut ended) else {
+            let Some((at, result)) = running.next().await else { break };
+            ended.insert(at, result);
             continue;
-        }
+        };
+        open.remove(&at);
         let place = Board::place(&board, at);
         if outcome.is_ok() {
             place.end("converged");
@@ -77,11 +97,25 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
                 place.end(&format!("waits for {}, which has failed", services[at].name));
             }
         }
-        if open.is_empty() {
-            break;
-        }
     }
     several.finish()
+}
+
+/// Removes the next result to report. The watches of a failed service and of those that it holds back end in any order, so
+/// the latter wait for the result of their dependencies. Those in a cycle would wait for each other.
+fn take_next(
+    services: &[Followed],
+    open: &BTreeSet<usize>,
+    ended: &mut BTreeMap<usize, Ended>,
+) -> Option<(usize, Ended)> {
+    ended.retain(|at, _| open.contains(at));
+    let has_open_dependency = |service: &Followed| {
+        let mut awaited = open.iter().filter(|other| service.waits_for(&services[**other].name));
+        awaited.any(|other| !dependents(services, &service.name).contains(other))
+    };
+    let (&at, _) =
+        ended.iter().find(|(at, result)| !result.is_held || !has_open_dependency(&services[**at]))?;
+    ended.remove_entry(&at)
 }
 
 /// Returns the indexes of the services that depend on a service, directly or through others.
@@ -90,8 +124,7 @@ fn dependents(services: &[Followed], name: &str) -> BTreeSet<usize> {
     let mut names = vec![name];
     while let Some(name) = names.pop() {
         for (at, service) in services.iter().enumerate() {
-            let waits = service.depends_on.iter().any(|other| other.eq_ignore_ascii_case(name));
-            if waits && found.insert(at) {
+            if service.waits_for(name) && found.insert(at) {
                 names.push(&service.name);
             }
         }
@@ -103,14 +136,41 @@ fn dependents(services: &[Followed], name: &str) -> BTreeSet<usize> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn who_waits_for_a_failed_service_is_found() {
-        let service = |name: &str, depends_on: &[&str]| Followed {
+    fn service(name: &str, depends_on: &[&str]) -> Followed {
+        Followed {
             id: name.into(),
             name: name.into(),
             depends_on: depends_on.iter().map(ToString::to_string).collect(),
             wait: Wait::default(),
-        };
+        }
+    }
+
+    /// Returns the order of the reports for watches that fail in the given order, each with its `is_held`.
+    fn reported(services: &[Followed], failures: &[(usize, bool)]) -> Vec<usize> {
+        let (mut open, mut ended): (BTreeSet<_>, _) = ((0..services.len()).collect(), BTreeMap::new());
+        let mut order = Vec::new();
+        for &(at, is_held) in failures {
+            ended.insert(at, Ended { outcome: Err(Failure::Exit(1)), is_serving: false, is_held });
+            while let Some((at, _)) = take_next(services, &open, &mut ended) {
+                open.remove(&at);
+                order.push(at);
+            }
+        }
+        order
+    }
+
+    #[test]
+    fn a_held_service_is_reported_after_its_dependencies() {
+        let chain = [service("web", &["api"]), service("api", &["DB"]), service("db", &[])];
+        assert_eq!(reported(&chain, &[(0, true), (1, true), (2, false)]), [2, 1, 0]);
+        assert_eq!(reported(&chain, &[(0, false)]), [0], "a failure of its own is reported at once");
+        assert_eq!(reported(&[service("web", &["other"])], &[(0, true)]), [0], "not in this deploy");
+        let cycle = [service("a", &["b"]), service("b", &["a"]), service("c", &["a"])];
+        assert_eq!(reported(&cycle, &[(2, true), (0, true)]), [0, 2]);
+    }
+
+    #[test]
+    fn who_waits_for_a_failed_service_is_found() {
         let all =
             [service("db", &[]), service("api", &["db"]), service("web", &["API"]), service("log", &[])];
         assert_eq!(dependents(&all, "db"), [1, 2].into());
