@@ -39,8 +39,8 @@ struct Ended {
     is_held: bool,
 }
 
-/// Shows the progress until the changes of all services have succeeded or failed. Prints each failure at once and
-/// continues to wait for services that the failed one does not hold back. Returns an error at the end if any has failed.
+/// Shows the progress until the changes of all services have succeeded or failed. Prints a service's own failure at once,
+/// and continues to wait for services that it does not hold back. Returns an error at the end if any has failed.
 pub(crate) async fn follow_all(client: &Client, services: Vec<Followed>, flags: &WaitFlags) -> Outcome {
     if flags.detach || services.is_empty() {
         return Ok(());
