@@ -1,6 +1,7 @@
 //! Upgrade of a cluster from each release to the current programs, node by node and under load: see
 //! `docs/compatibility.md`.
 
+mod cluster_update;
 mod every_setting;
 mod held;
 mod level;
@@ -20,6 +21,7 @@ use swarm_tests::hosts::{Hosts, Load, TaskRow, Traffic, until};
 use tempfile::TempDir;
 
 use crate::network_update::{SERVER, address, head, vip};
+use cluster_update::update_cluster;
 
 /// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
 const RELEASES: &str = "SWARM_OLD_RELEASE";
@@ -176,7 +178,7 @@ impl Programs {
         let hosts = Hosts::up_with(managers, 1, |settings| {
             (settings.programs.swarmd, settings.programs.swarmctl) = (daemon, swarmctl);
         });
-        hosts.ok("m1", "update --dispatcher-heartbeat 5s");
+        update_cluster(&hosts, "--dispatcher-heartbeat 5s");
         hosts
     }
 

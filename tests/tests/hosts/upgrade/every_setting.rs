@@ -16,7 +16,7 @@ use swarm_tests::acme::AcmeServer;
 use swarm_tests::hosts::Hosts;
 use swarm_types::service::{Mode, ServiceSpec};
 
-use super::{install, with_each_release};
+use super::{install, update_cluster, with_each_release};
 
 const FILES: &str = "tests/hosts/upgrade/every_setting";
 const UNREADABLE: &str = "is it of another version?";
@@ -193,7 +193,7 @@ fn update_and_scale(h: &Hosts, state: &State, level: u32) {
             assert!(result.code == 0 || result.err.contains(refusal), "{line}\n{result}");
         }
     }
-    h.ok("m1", "update --task-history-limit 4");
+    update_cluster(h, "--task-history-limit 4");
 }
 
 fn try_to_become_a_manager(h: &Hosts, old_level: u32) {
