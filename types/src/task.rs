@@ -173,6 +173,10 @@ pub struct TaskStatus {
     /// Time at which a manager first stored that the task runs, by the leader's clock; zero: never. Kept after the task
     /// has ended. On the task's node it is by that node's clock.
     pub running_since: Timestamp,
+    /// Time at which a manager stored the end of a [provisional](HealthStatus::is_provisional) health; zero: it has not.
+    pub confirmed_at: Timestamp,
+    /// Time at which a manager stored that the task is unhealthy, which may be long before its end; zero: it is not.
+    pub unhealthy_since: Timestamp,
     /// Short description of the current step.
     pub message: String,
     /// Reason of a failure or a delay as text for users; empty if there is none.
@@ -187,6 +191,14 @@ impl TaskStatus {
     /// Replaces the reason, with its text for users.
     pub fn set_err(&mut self, reason: TaskReason, err: impl Into<String>) {
         (self.reason, self.err) = (reason, err.into());
+    }
+    /// Returns the result of the container's health checks, if it has any.
+    pub fn health(&self) -> Option<&HealthStatus> {
+        self.container.as_ref()?.health.as_ref()
+    }
+    /// True if only early health checks have succeeded.
+    pub fn is_provisional(&self) -> bool {
+        self.health().is_some_and(|health| health.is_provisional)
     }
 }
 

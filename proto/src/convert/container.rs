@@ -236,6 +236,7 @@ impl From<&HealthStatus> for v1::HealthStatus {
             failing_streak: h.failing_streak,
             exit_code: h.exit_code,
             output: h.output.clone(),
+            is_provisional: h.is_provisional,
         }
     }
 }
@@ -253,6 +254,7 @@ impl TryFrom<v1::HealthStatus> for HealthStatus {
             failing_streak: h.failing_streak,
             exit_code: h.exit_code,
             output: h.output,
+            is_provisional: h.is_provisional,
         })
     }
 }

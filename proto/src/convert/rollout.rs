@@ -1,10 +1,11 @@
 //! The result of a service's last change.
 
+use swarm_types::service::release::TrialPhase;
 use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
 
 use super::{Malformed, id};
 use crate::v1;
-use v1::rollout::State;
+use v1::rollout::{State, TrialPhase as WirePhase};
 
 impl From<&Rollout> for v1::Rollout {
     fn from(rollout: &Rollout) -> Self {
@@ -30,6 +31,29 @@ impl From<&Rollout> for v1::Rollout {
             message: failure.message.clone(),
             is_of_step: failure.cause == Cause::PreDeploy,
             is_of_dependency: failure.cause == Cause::Dependency,
+            trial_phase: WirePhase::None.into(),
+        }
+    }
+}
+
+impl v1::Rollout {
+    /// Adds the phase of a trial in progress.
+    #[must_use]
+    pub fn with_trial(mut self, phase: Option<TrialPhase>) -> Self {
+        self.set_trial_phase(match phase {
+            None => WirePhase::None,
+            Some(TrialPhase::Monitoring) => WirePhase::Monitoring,
+            Some(TrialPhase::Confirming) => WirePhase::Confirming,
+        });
+        self
+    }
+
+    /// Returns the phase of a trial in progress.
+    pub fn trial(&self) -> Option<TrialPhase> {
+        match self.trial_phase() {
+            WirePhase::None => None,
+            WirePhase::Monitoring => Some(TrialPhase::Monitoring),
+            WirePhase::Confirming => Some(TrialPhase::Confirming),
         }
     }
 }

@@ -8,7 +8,7 @@ use swarm_types::job::run::Runs;
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::network::endpoint::{Endpoint, EndpointSpec};
 use swarm_types::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
-use swarm_types::service::release::Release;
+use swarm_types::service::release::{Release, Trial};
 use swarm_types::service::{
     Dependency, DependencyCondition, LoginRoute, Mode, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
@@ -169,9 +169,7 @@ impl From<&Service> for v1::Service {
             is_unproven: s.is_unproven,
             is_previous_unproven: s.is_previous_unproven,
             is_repeated: s.is_repeated,
-            release: s
-                .release
-                .map(|r| v1::Release { held_since_ms: r.held_since.0, fallback_version: r.fallback_version }),
+            release: s.release.map(Into::into),
             last_deploy: s.last_deploy,
         }
     }
@@ -216,12 +214,35 @@ impl TryFrom<v1::Service> for Service {
             is_unproven: s.is_unproven,
             is_previous_unproven: s.is_previous_unproven,
             is_repeated: s.is_repeated,
-            release: s.release.map(|r| Release {
-                held_since: Timestamp(r.held_since_ms),
-                fallback_version: r.fallback_version,
-            }),
+            release: s.release.map(Into::into),
             last_deploy: s.last_deploy,
         })
+    }
+}
+
+impl From<Release> for v1::Release {
+    fn from(r: Release) -> Self {
+        let trial = match r.trial {
+            Trial::Due => v1::release::Trial::Due,
+            Trial::Passed => v1::release::Trial::Passed,
+            Trial::Waived => v1::release::Trial::Waived,
+        };
+        v1::Release {
+            held_since_ms: r.held_since.0,
+            fallback_version: r.fallback_version,
+            trial: trial.into(),
+        }
+    }
+}
+
+impl From<v1::Release> for Release {
+    fn from(r: v1::Release) -> Self {
+        let trial = match r.trial() {
+            v1::release::Trial::Due => Trial::Due,
+            v1::release::Trial::Passed => Trial::Passed,
+            v1::release::Trial::Waived => Trial::Waived,
+        };
+        Release { held_since: Timestamp(r.held_since_ms), fallback_version: r.fallback_version, trial }
     }
 }
 

@@ -268,6 +268,8 @@ impl From<&TaskStatus> for v1::TaskStatus {
             at_ms: s.at.0,
             applied_at_ms: s.applied_at.0,
             running_since_ms: s.running_since.0,
+            confirmed_at_ms: s.confirmed_at.0,
+            unhealthy_since_ms: s.unhealthy_since.0,
             message: s.message.clone(),
             err: s.err.clone(),
             container: s.container.as_ref().map(|c| v1::ContainerStatus {
@@ -350,6 +352,8 @@ impl TryFrom<v1::TaskStatus> for TaskStatus {
             at: Timestamp(s.at_ms),
             applied_at: Timestamp(s.applied_at_ms),
             running_since: Timestamp(s.running_since_ms),
+            confirmed_at: Timestamp(s.confirmed_at_ms),
+            unhealthy_since: Timestamp(s.unhealthy_since_ms),
             message: s.message,
             err: s.err,
             container: s.container.map(container_status).transpose()?,

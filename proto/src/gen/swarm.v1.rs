@@ -1754,6 +1754,54 @@ pub struct Release {
     /// no fallback.
     #[prost(uint64, tag = "2")]
     pub fallback_version: u64,
+    /// Whether the first batch of the update must prove the template. Applies only while the service `is_unproven`.
+    #[prost(enumeration = "release::Trial", tag = "3")]
+    pub trial: i32,
+}
+/// Nested message and enum types in `Release`.
+pub mod release {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Trial {
+        /// No batch has passed since the template was deployed, or since its update was paused.
+        Due = 0,
+        /// The first batch has passed.
+        Passed = 1,
+        /// The template needs no trial: it is a restart, or has worked before.
+        Waived = 2,
+    }
+    impl Trial {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Due => "DUE",
+                Self::Passed => "PASSED",
+                Self::Waived => "WAIVED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DUE" => Some(Self::Due),
+                "PASSED" => Some(Self::Passed),
+                "WAIVED" => Some(Self::Waived),
+                _ => None,
+            }
+        }
+    }
 }
 /// The domain of the cluster that serves the URL of an authentication service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2217,6 +2265,12 @@ pub struct TaskStatus {
     /// Machine-readable form of `err`.
     #[prost(enumeration = "task_status::Reason", tag = "8")]
     pub reason: i32,
+    /// Time at which `is_provisional` of the container's health was first stored as false again. 0 if it was not.
+    #[prost(uint64, tag = "9")]
+    pub confirmed_at_ms: u64,
+    /// Time at which the task was stored as unhealthy. 0 if it is not.
+    #[prost(uint64, tag = "10")]
+    pub unhealthy_since_ms: u64,
 }
 /// Nested message and enum types in `TaskStatus`.
 pub mod task_status {
@@ -2341,6 +2395,9 @@ pub struct HealthStatus {
     /// End of the last check's output, or the reason why it could not be run.
     #[prost(string, tag = "4")]
     pub output: ::prost::alloc::string::String,
+    /// True while only early checks have succeeded. Nodes before 0.6.0 never set it.
+    #[prost(bool, tag = "5")]
+    pub is_provisional: bool,
 }
 /// Nested message and enum types in `HealthStatus`.
 pub mod health_status {
@@ -5848,6 +5905,9 @@ pub struct Rollout {
     /// With PAUSED: the change is waiting for another service that cannot become ready.
     #[prost(bool, tag = "216")]
     pub is_of_dependency: bool,
+    /// With IN_PROGRESS: the phase of the first batch's trial. Only Watch sends it.
+    #[prost(enumeration = "rollout::TrialPhase", tag = "5")]
+    pub trial_phase: i32,
 }
 /// Nested message and enum types in `Rollout`.
 pub mod rollout {
@@ -5910,6 +5970,48 @@ pub mod rollout {
                 "TASKS_END" => Some(Self::TasksEnd),
                 "NOT_RESTARTED" => Some(Self::NotRestarted),
                 "NO_NODE" => Some(Self::NoNode),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum TrialPhase {
+        /// No task runs on trial.
+        None = 0,
+        /// The trial ends with the monitoring period.
+        Monitoring = 1,
+        /// The monitoring period begins with the health check that confirms the early ones.
+        Confirming = 2,
+    }
+    impl TrialPhase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::None => "NONE",
+                Self::Monitoring => "MONITORING",
+                Self::Confirming => "CONFIRMING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "NONE" => Some(Self::None),
+                "MONITORING" => Some(Self::Monitoring),
+                "CONFIRMING" => Some(Self::Confirming),
                 _ => None,
             }
         }

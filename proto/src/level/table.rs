@@ -235,6 +235,11 @@ pub static TABLE: &[Row] = &[
     harmless(6, "Task.default_log"),
     // The node starts no task whose resource is in use, or is missing.
     harmless(6, "Task.named_resources"),
+    // 0.6.0. Without these, a trial is repeated, or its monitoring period begins when its tasks run.
+    harmless(7, "HealthStatus.is_provisional"),
+    harmless(7, "Release.trial"),
+    harmless(7, "TaskStatus.confirmed_at_ms"),
+    harmless(7, "TaskStatus.unhealthy_since_ms"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

@@ -67,6 +67,8 @@ pub struct HealthStatus {
     pub exit_code: Option<i32>,
     /// End of the last check's output, or the reason why it could not be run.
     pub output: String,
+    /// True while only early checks have succeeded. The node reports the success that confirms them.
+    pub is_provisional: bool,
 }
 
 /// Health of a container.

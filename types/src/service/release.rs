@@ -14,6 +14,29 @@ pub struct Release {
     /// [`Service::spec_version`] of the previous template, which empty slots get while this one is held or has failed. 0: they
     /// do not, because that one has not worked either, or the service was stopped for this release.
     pub fallback_version: u64,
+    /// Whether the first batch of the update must prove the template.
+    pub trial: Trial,
+}
+
+/// State of the trial of an [unproven](Service::is_unproven) template.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Trial {
+    /// No batch has passed since the template was deployed, or since its update was paused.
+    #[default]
+    Due,
+    /// The first batch has passed.
+    Passed,
+    /// The template needs no trial: it is a restart, or has worked before.
+    Waived,
+}
+
+/// Event for which a trial in progress waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TrialPhase {
+    /// The end of the monitoring period.
+    Monitoring,
+    /// The health check that confirms the early ones, and begins the monitoring period.
+    Confirming,
 }
 
 impl Service {

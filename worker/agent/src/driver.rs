@@ -190,10 +190,7 @@ impl Driver {
                 }
                 Ok(()) = elected.changed(), if !self.leaving => self.follow_election(),
                 Some(input) = self.waits.recv() => self.handle(input),
-                changed = containers.recv(), if !containers.is_closed() => match changed {
-                    Ok(task) => drop(self.agent.containers.refresh(task)),
-                    Err(_) => self.agent.containers.refresh_all(),
-                },
+                changed = containers.recv(), if !containers.is_closed() => self.container_changed(changed.ok()),
                 Ok(()) = self.network_status.changed() => {
                     let status = self.network_status.borrow_and_update().clone();
                     self.handle(Input::NetworkStatus(status));
@@ -517,6 +514,22 @@ impl Driver {
             Done::Session(number, session.run().await)
         };
         self.running.spawn(work.in_current_span());
+    }
+
+    /// Handles a change of a task's container; with `None`, changes of any of them were missed.
+    fn container_changed(&mut self, task: Option<TaskId>) {
+        let tasks = if let Some(task) = task {
+            self.agent.containers.refresh(task);
+            vec![task]
+        } else {
+            self.agent.containers.refresh_all();
+            self.core.tasks().map(|(id, _)| *id).collect()
+        };
+        for task in tasks {
+            if let Some(health) = self.agent.executor.health(task) {
+                self.handle(Input::Checked(task, health));
+            }
+        }
     }
 
     fn operate(&mut self, task: Arc<Task>, op: Op) {

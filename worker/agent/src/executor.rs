@@ -116,7 +116,7 @@ pub trait Executor: Send + Sync + 'static {
         None
     }
 
-    /// Returns a receiver of the tasks whose program has started, or whose health state has changed, from now on.
+    /// Returns a receiver of the tasks whose program has started, or whose health has changed or was confirmed, from now on.
     fn container_changes(&self) -> broadcast::Receiver<TaskId> {
         broadcast::channel(1).1
     }

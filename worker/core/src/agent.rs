@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_types::container::health::HealthStatus;
 use swarm_types::data::DataObject;
 use swarm_types::id::{DataId, Seed, SessionId, TaskId};
 use swarm_types::network::set::{NetworkReport, NetworkSet, NetworksMessage};
@@ -59,6 +60,8 @@ pub enum Input {
     OpFinished(TaskId, Op, Outcome),
     /// A task that is being started does not count as running yet, for this reason. It has this container if its program runs.
     Waits(TaskId, String, Option<Box<swarm_types::task::ContainerStatus>>),
+    /// A task's health check has this result.
+    Checked(TaskId, HealthStatus),
     /// The dispatcher has confirmed these states.
     Reported(Vec<(TaskId, TaskState)>),
     /// This node leaves the cluster: stop and remove everything. [`Agent::is_idle`] is true when that is done.
@@ -181,6 +184,12 @@ impl Agent {
                     .get_mut(&task)
                     .is_some_and(|entry| entry.waits(why, container.map(|container| *container)))
                 {
+                    self.changed(task, &mut out);
+                }
+                BTreeSet::new()
+            }
+            Input::Checked(task, health) => {
+                if self.tasks.get_mut(&task).is_some_and(|entry| entry.checked(health)) {
                     self.changed(task, &mut out);
                 }
                 BTreeSet::new()
@@ -409,7 +418,7 @@ impl Agent {
             entry.find(&found, now);
         }
         // The managers may lack a status, because their leader died with it: report it again.
-        if entry.task.status.state > theirs.status.state {
+        if entry.is_ahead_of(&theirs.status) {
             self.reporter.owe(id, &entry.task.status);
         }
         if worth {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_types::container::health::HealthStatus;
 use swarm_types::id::TaskId;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
@@ -217,6 +218,25 @@ impl Entry {
         is_changed
     }
 
+    /// Stores the result of a running task's health check if managers act on it. True if the status changed.
+    pub(crate) fn checked(&mut self, health: HealthStatus) -> bool {
+        let mut status = self.task.status.clone();
+        let is_news = status.state == TaskState::Running && is_news(status.health(), &health);
+        let is_provisional = health.is_provisional && status.is_provisional();
+        let Some(container) = status.container.as_mut().filter(|_| is_news) else { return false };
+        container.health = Some(HealthStatus { is_provisional, ..health });
+        self.set(status);
+        true
+    }
+
+    /// True if this node knows more of the task than a status of the managers says.
+    pub(crate) fn is_ahead_of(&self, theirs: &TaskStatus) -> bool {
+        let own = &self.task.status;
+        let both_run = own.state == TaskState::Running && theirs.state == TaskState::Running;
+        own.state > theirs.state
+            || both_run && own.health().is_some_and(|health| is_news(theirs.health(), health))
+    }
+
     /// Stores why the task has to wait for an earlier one, or that it does not any more. True if the status changed.
     pub(crate) fn waits_for_writer(&mut self, why: Option<String>) -> bool {
         let status = &self.task.status;
@@ -276,6 +296,11 @@ impl Entry {
         assert!(status.state > old.state || (status.state == old.state && is_new), "it only grows");
         Arc::make_mut(&mut self.task).status = status;
     }
+}
+
+/// True if the health has another state than the known one, or confirms it. Other results would only fill the managers' log.
+fn is_news(known: Option<&HealthStatus>, health: &HealthStatus) -> bool {
+    known.is_none_or(|known| known.state != health.state || known.is_provisional && !health.is_provisional)
 }
 
 /// Returns the earliest start of a task by this node's clock. `start_after` is by the leader's clock: if this

@@ -9,6 +9,9 @@
 //! intervals, until the first regular check is due. A failed early check does not count. A service that
 //! answers after one second is therefore healthy after one second, not after the default interval of 30
 //! seconds.
+//!
+//! An early success is provisional, because the program may break a moment later. The first success from the time of
+//! Docker's first check on, or from 30 seconds if that is earlier, confirms it. Additional checks take place until then.
 
 use std::time::Duration;
 
@@ -23,6 +26,8 @@ const RETRIES: u32 = 3;
 const SHORTEST: Duration = Duration::from_millis(1);
 /// Age of the container at the first early check.
 const FIRST_LOOK: Duration = Duration::from_millis(250);
+/// Age from which a success is never provisional, however long the interval is.
+const LATEST_CONFIRMATION: Duration = Duration::from_secs(30);
 /// Number of characters kept of a check's output, counted from its end.
 pub const OUTPUT: usize = 400;
 
@@ -83,8 +88,10 @@ pub struct Checked {
 pub struct Health {
     check: HealthCheck,
     status: HealthStatus,
-    /// Age of the container when the last regular or successful check ended.
+    /// Age of the container when the last regular or confirming check ended.
     last: Duration,
+    /// Age of the container when the last check ended that failed to confirm an early success.
+    last_unconfirmed: Duration,
     /// Number of failed early checks.
     looks: u32,
 }
@@ -92,14 +99,16 @@ pub struct Health {
 impl Health {
     /// Creates the state for a container that has just started.
     pub fn new(check: HealthCheck) -> Health {
-        Health { check, status: HealthStatus::default(), last: Duration::ZERO, looks: 0 }
+        let status = HealthStatus::default();
+        Health { check, status, last: Duration::ZERO, last_unconfirmed: Duration::ZERO, looks: 0 }
     }
 
-    /// Marks the container as healthy at this age, after a restart of the daemon.
-    #[must_use]
-    pub fn known_healthy(mut self, age: Duration) -> Health {
-        (self.status.state, self.last) = (HealthState::Healthy, age);
-        self
+    /// Creates the state for a container that an earlier daemon has found healthy. Its age begins again, and so does the
+    /// confirmation, for which the managers may still wait.
+    pub fn resumed(check: HealthCheck) -> Health {
+        let status =
+            HealthStatus { state: HealthState::Healthy, is_provisional: true, ..HealthStatus::default() };
+        Health { status, ..Health::new(check) }
     }
 
     /// Returns the settings of the check.
@@ -120,6 +129,9 @@ impl Health {
             false => self.check.interval,
         };
         let regular = self.last.saturating_add(period);
+        if self.status.is_provisional {
+            return regular.min(self.last_unconfirmed.saturating_add(self.confirms_from()));
+        }
         match starts && self.status.failing_streak == 0 && self.last.is_zero() {
             true => regular.min(FIRST_LOOK.saturating_mul(1 << self.looks.min(20))),
             false => regular,
@@ -135,7 +147,21 @@ impl Health {
             self.looks += 1;
             return false;
         }
-        self.last = ended;
+        let is_additional = began < self.last.saturating_add(self.check.interval);
+        if !is_good && self.status.is_provisional {
+            self.last_unconfirmed = ended;
+            // An additional check must not end a program that passes the regular ones.
+            if is_additional {
+                return false;
+            }
+        }
+        if is_good {
+            self.status.is_provisional = began < self.confirms_from();
+        }
+        // An early success does not postpone the first regular check.
+        if !(self.status.is_provisional && is_additional) {
+            self.last = ended;
+        }
         self.status.exit_code = checked.exit_code;
         self.status.output = end_of(&checked.output);
         if is_good {
@@ -151,6 +177,11 @@ impl Health {
 
     fn first_regular(&self) -> Duration {
         if self.check.start_period.is_zero() { self.check.interval } else { self.check.start_interval }
+    }
+
+    /// Returns the age from which a success is not provisional.
+    fn confirms_from(&self) -> Duration {
+        self.first_regular().min(LATEST_CONFIRMATION)
     }
 
     /// Returns why the container is not healthy yet; `None` if it was not checked or is past its start.
@@ -227,8 +258,59 @@ mod tests {
         let ms = Duration::from_millis;
         assert_eq!(
             play(&spec(30, 3, 0), &[1, 1, 0, 0]),
-            [(ms(250), Starting), (ms(500), Starting), (secs(1), Healthy), (secs(31), Healthy)]
+            [(ms(250), Starting), (ms(500), Starting), (secs(1), Healthy), (secs(30), Healthy)]
         );
+    }
+
+    /// Returns the ages of the checks after an early success, until one of these codes has confirmed it.
+    fn confirmation(mut health: Health, codes: &[i32]) -> Vec<u64> {
+        if health.status().state == HealthState::Starting {
+            health.checked(FIRST_LOOK, FIRST_LOOK, ended(0));
+        }
+        let mut ages = Vec::new();
+        for code in codes {
+            assert!(
+                health.status().is_provisional && health.status().state == HealthState::Healthy,
+                "{ages:?}"
+            );
+            let at = health.next();
+            health.checked(at, at, ended(*code));
+            ages.push(at.as_secs());
+        }
+        assert!(!health.status().is_provisional, "{ages:?}");
+        assert_eq!(health.next(), secs(*ages.last().unwrap()) + health.check().interval);
+        ages
+    }
+
+    #[test]
+    fn an_early_success_is_confirmed_at_dockers_first_check_or_after_30_seconds() {
+        let check = |spec| HealthCheck::of(&spec, &HealthSpec::default()).unwrap();
+        assert_eq!(confirmation(Health::new(check(spec(10, 3, 0))), &[0]), [10]);
+        assert_eq!(confirmation(Health::new(check(spec(10, 3, 0))), &[1, 1, 0]), [10, 20, 30]);
+        assert_eq!(confirmation(Health::new(check(spec(30, 3, 60))), &[0]), [5], "the start interval");
+        assert_eq!(confirmation(Health::new(check(spec(2, 3, 60))), &[0, 0, 0]), [2, 4, 5]);
+        assert_eq!(confirmation(Health::new(check(spec(300, 3, 0))), &[0]), [30]);
+        assert_eq!(confirmation(Health::resumed(check(spec(300, 3, 0))), &[0]), [30]);
+        // With one retry, a failure that counted would be the end.
+        assert_eq!(confirmation(Health::new(check(spec(300, 1, 0))), &[1, 1, 0]), [30, 60, 90]);
+        assert_eq!(confirmation(Health::new(check(spec(30, 1, 60))), &[1, 1, 0]), [5, 10, 15]);
+    }
+
+    #[test]
+    fn a_program_that_breaks_after_an_early_success_is_never_confirmed() {
+        let mut health = Health::new(HealthCheck::of(&spec(10, 3, 0), &HealthSpec::default()).unwrap());
+        for code in [0, 1, 1, 1] {
+            let at = health.next();
+            health.checked(at, at, ended(code));
+        }
+        assert_eq!((health.status().state, health.status().is_provisional), (HealthState::Unhealthy, true));
+    }
+
+    #[test]
+    fn a_late_first_success_needs_no_confirmation() {
+        let mut health = Health::new(HealthCheck::of(&spec(10, 3, 0), &HealthSpec::default()).unwrap());
+        health.checked(secs(10), secs(10), ended(0));
+        assert_eq!((health.status().state, health.status().is_provisional), (HealthState::Healthy, false));
     }
 
     #[test]

@@ -226,6 +226,8 @@ pub fn advance(task: &Task, state: TaskState, now: Timestamp) -> Option<TaskStat
         applied_at: Timestamp::ZERO,
         // Managers keep their own time. This one is for lists of the node itself.
         running_since: if state == TaskState::Running { now } else { task.status.running_since },
+        confirmed_at: Timestamp::ZERO,
+        unhealthy_since: Timestamp::ZERO,
         message: message(state).into(),
         err: String::new(),
         reason: TaskReason::Other,

@@ -18,4 +18,4 @@ mod writer_order;
 pub use assignments::{Assignments, Delivery, is_assigned};
 pub use networks::{Networks, NetworksDelivery};
 pub use sessions::{Close, CloseReason, HostAddrs, ManySilent, Overload, Registration, Sessions};
-pub use status::{Statuses, Verdict};
+pub use status::{Statuses, Verdict, with_times};

@@ -1,3 +1,4 @@
+use swarm_types::container::health::HealthState;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::task::ContainerStatus;
 use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind};
@@ -493,6 +494,30 @@ fn why_a_started_task_does_not_count_as_running_is_reported_until_it_does() {
     assert_eq!(b.agent.task("a".into()).unwrap().task().status.container, Some(container));
     b.finished("a", Op::Start, Outcome::Started(ContainerStatus::default()));
     assert_eq!((b.does(waits()).as_str(), err(&b).as_str()), ("", ""), "it runs");
+}
+
+#[test]
+fn the_confirmation_and_the_loss_of_health_are_reported_also_to_the_next_leader() {
+    let health = |state, is_provisional| HealthStatus { state, is_provisional, ..HealthStatus::default() };
+    let checked = |state, is_provisional| Input::Checked("a".into(), health(state, is_provisional));
+    let mut b = Bench::new().connected();
+    b.assigned(set(1, &[task("a", TaskState::Running)]));
+    b.finished("a", Op::Prepare, Outcome::Done);
+    assert_eq!(b.does(checked(HealthState::Healthy, true)), "", "the start reports the first result");
+    let early =
+        ContainerStatus { health: Some(health(HealthState::Healthy, true)), ..ContainerStatus::default() };
+    b.finished("a", Op::Start, Outcome::Started(early));
+    b.taken("a", TaskState::Preparing);
+    b.taken("a", TaskState::Running);
+    let stored = Task::clone(b.agent.task("a".into()).unwrap().task());
+    assert_eq!(b.does(checked(HealthState::Healthy, true)), "");
+    assert_eq!(b.does(checked(HealthState::Healthy, false)), "persist a=running; report a=running");
+    b.taken("a", TaskState::Running);
+    assert_eq!(b.does(checked(HealthState::Healthy, false)), "");
+    assert_eq!(b.does(checked(HealthState::Healthy, true)), "", "after a restart of the daemon");
+    assert_eq!(b.assigned(set(2, &[stored])), "report a=running", "the leader has died with it");
+    b.taken("a", TaskState::Running);
+    assert_eq!(b.does(checked(HealthState::Unhealthy, false)), "persist a=running; report a=running");
 }
 
 /// A service is scaled to 0 and to 1 while its program stops slowly.

@@ -29,18 +29,22 @@ const OUTPUT_PATIENCE: Duration = Duration::from_secs(2);
 const END_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Last known health of a container.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 struct Known {
-    health: Option<HealthStatus>,
+    health: Health,
+    /// Time from which the age of the container counts.
+    began: Instant,
     /// Reason why the container was stopped.
     failure: Option<String>,
-    /// Reason why the container does not count as running yet.
-    obstacle: Option<String>,
 }
 
 impl Known {
-    fn of(health: &Health) -> Known {
-        Known { health: Some(health.status().clone()), failure: None, obstacle: health.obstacle() }
+    fn from_now(health: Health) -> Known {
+        Known { health, began: Instant::now(), failure: None }
+    }
+
+    fn state(&self) -> HealthState {
+        self.health.status().state
     }
 }
 
@@ -69,6 +73,12 @@ impl HealthChecks {
             && !self.containers.tasks.was_healthy(task.as_str())
     }
 
+    /// Returns the health of a task's container that an earlier daemon has left running.
+    pub(super) fn resumed(&self, task: TaskId) -> Option<HealthStatus> {
+        let check = self.check(task).filter(|_| !self.containers.standalone.has(task.as_str()))?;
+        Some(Health::resumed(check).status().clone())
+    }
+
     /// Returns true when a container is healthy, and false if it has ended, or was stopped because it is unhealthy.
     pub(super) async fn until_healthy(
         &self,
@@ -76,84 +86,82 @@ impl HealthChecks {
         check: HealthCheck,
         container: &mut ContainerStatus,
     ) -> bool {
-        let mut health = Health::new(check);
-        let began = Instant::now();
+        let mut known = Known::from_now(Health::new(check));
         let ended = self.containers.tasks.wait(task.as_str());
         let checked = async {
-            while health.status().state == HealthState::Starting {
-                self.check_once(&self.containers.tasks, task, &mut health, began).await;
-                self.note(task, Known::of(&health));
+            while known.state() == HealthState::Starting {
+                self.check_once(&self.containers.tasks, task, &mut known).await;
             }
         };
         tokio::select! {
             _ = ended => return false,
             () = checked => {}
         }
-        container.health = Some(health.status().clone());
-        match health.status().state {
-            HealthState::Unhealthy => {
-                self.fail(task, &health, true).await;
-                false
-            }
-            HealthState::Starting | HealthState::Healthy => {
-                self.note(task, Known::of(&health));
-                if let Err(e) = self.containers.tasks.set_healthy(task.as_str()) {
-                    tracing::warn!(task.id = %task, error = %e, "health of a task cannot be recorded: it is checked again after a restart");
-                }
-                true
-            }
+        container.health = Some(known.health.status().clone());
+        if known.state() == HealthState::Unhealthy {
+            self.fail(task, known, true).await;
+            return false;
         }
+        if let Err(e) = self.containers.tasks.set_healthy(task.as_str()) {
+            tracing::warn!(task.id = %task, error = %e, "health of a task cannot be recorded: it is checked again after a restart");
+        }
+        true
     }
 
     /// Checks a healthy container until it is unhealthy, and stops it then. Never returns.
     pub(super) async fn watch(&self, task: TaskId) -> std::convert::Infallible {
         let Some(check) = self.check(task) else { return std::future::pending().await };
-        let began = Instant::now();
         if self.containers.standalone.has(task.as_str()) {
             // As in Docker, the health is only shown, and has no other effect.
-            let mut health = Health::new(check);
+            let mut known = Known::from_now(Health::new(check));
+            self.note(task, known.clone());
             loop {
-                self.note(task, Known::of(&health));
-                self.check_once(&self.containers.standalone, task, &mut health, began).await;
+                self.check_once(&self.containers.standalone, task, &mut known).await;
             }
         }
-        let mut health = Health::new(check).known_healthy(Duration::ZERO);
-        while health.status().state == HealthState::Healthy {
-            self.check_once(&self.containers.tasks, task, &mut health, began).await;
-            self.note(task, Known::of(&health));
+        let since_start =
+            self.read(task, Known::clone).filter(|known| known.state() != HealthState::Starting);
+        let mut known = since_start.unwrap_or_else(|| Known::from_now(Health::resumed(check)));
+        while known.state() == HealthState::Healthy {
+            self.check_once(&self.containers.tasks, task, &mut known).await;
         }
-        self.fail(task, &health, false).await;
+        self.fail(task, known, false).await;
         std::future::pending().await
     }
 
-    /// Waits until the next check is due, and runs it.
-    async fn check_once(&self, containers: &Containers, task: TaskId, health: &mut Health, began: Instant) {
-        tokio::time::sleep_until(began + health.next()).await;
-        let at = began.elapsed();
-        let HealthCheck { command, timeout, .. } = health.check();
+    /// Waits until the next check is due, runs it, and publishes the result.
+    async fn check_once(&self, containers: &Containers, task: TaskId, known: &mut Known) {
+        tokio::time::sleep_until(known.began + known.health.next()).await;
+        let at = known.began.elapsed();
+        let HealthCheck { command, timeout, .. } = known.health.check();
         let program = ExecConfig { args: command.clone(), ends_whole: true, ..ExecConfig::default() };
         let checked = run(containers, task.as_str(), &program, *timeout).await;
         self.containers.work.checked(checked.exit_code == Some(0));
-        health.checked(at, began.elapsed(), checked);
+        known.health.checked(at, known.began.elapsed(), checked);
+        self.note(task, known.clone());
     }
 
-    async fn fail(&self, task: TaskId, health: &Health, never_healthy: bool) {
-        let failure = health.failure(never_healthy);
+    async fn fail(&self, task: TaskId, known: Known, never_healthy: bool) {
+        let failure = known.health.failure(never_healthy);
         tracing::info!(task.id = %task, failure, "stopping an unhealthy task");
-        self.note(task, Known { failure: Some(failure), ..Known::of(health) });
+        self.note(task, Known { failure: Some(failure), ..known });
         if let Err(e) = self.containers.stop(task.as_str(), None, None).await {
             tracing::warn!(task.id = %task, error = %e, "an unhealthy task cannot be stopped yet");
         }
     }
 
     fn note(&self, task: TaskId, known: Known) {
-        let state = |known: &Known| known.health.as_ref().map(|health| health.state);
-        let now = state(&known);
+        let summary = |known: &Known| (known.state(), known.health.status().is_provisional);
+        let now = summary(&known);
         let before = self.known.write().expect("no code panics while it holds them").insert(task, known);
-        if before.as_ref().and_then(state) != now {
+        if before.as_ref().map(summary) != Some(now) {
             let _no_agent = self.containers.changes.send(task);
         }
         self.results.send_modify(|count| *count += 1);
+    }
+
+    fn read<T>(&self, task: TaskId, part: impl FnOnce(&Known) -> T) -> Option<T> {
+        self.known.read().expect("no code panics while it holds them").get(&task).map(part)
     }
 
     /// Returns a receiver that is notified of each result.
@@ -163,14 +171,13 @@ impl HealthChecks {
 
     /// Returns the last known health of a container, and the failure for which it was stopped, if any.
     pub(super) fn last(&self, task: TaskId) -> (Option<HealthStatus>, Option<String>) {
-        let known = self.known.read().expect("no code panics while it holds them").get(&task).cloned();
-        known.map(|known| (known.health, known.failure)).unwrap_or_default()
+        self.read(task, |known| (Some(known.health.status().clone()), known.failure.clone()))
+            .unwrap_or_default()
     }
 
     /// Returns the reason why a container does not count as running yet.
     pub(super) fn obstacle(&self, task: TaskId) -> Option<String> {
-        let all = self.known.read().expect("no code panics while it holds them");
-        all.get(&task)?.obstacle.clone()
+        self.read(task, |known| known.health.obstacle())?
     }
 
     pub(super) fn forget(&self, task: TaskId) {

@@ -70,7 +70,12 @@ impl RuntimeExecutor {
             State::Exited(exit) => (0, FoundState::Exited(self.exit(&exit))),
             State::Created | State::Starting | State::Lost => (0, FoundState::Created),
         };
-        (TaskId::new(&found.id), Found { container: status(&found.id, pid), state })
+        let task = TaskId::new(&found.id);
+        let mut container = status(&found.id, pid);
+        if state == FoundState::Running {
+            container.health = self.health.resumed(task);
+        }
+        (task, Found { container, state })
     }
 
     pub(super) fn with_links(&self, (id, mut found): (TaskId, Found)) -> (TaskId, Found) {

@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_types::container::health::HealthState;
 use swarm_types::container::user_namespace::USERNS_LEVEL;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::task::reason::TaskReason;
@@ -65,6 +66,7 @@ impl Statuses {
         let Some(task) = view.task(&id) else { return Verdict::NoSuchTask };
         let known = self.newer.get(&id).unwrap_or(&task.status);
         explain_userns(view, task, known, &mut reported);
+        keep_confirmed(known, &mut reported);
         if task.node != *node || !may_follow(known, &reported) {
             return Verdict::Ignored;
         }
@@ -72,13 +74,10 @@ impl Statuses {
         let is_awaited = !task.relieves.is_empty() && task.desired_state == TaskState::Ready;
         let is_awaited = is_awaited && reported.state == TaskState::Ready;
         let commit = is_awaited || is_committed(known, &reported) || self.to_commit.contains(&id);
-        let running_since = match known.running_since {
-            since if since.is_zero() && reported.state == TaskState::Running => now,
-            since => since,
-        };
+        let reported = with_times(known, reported, now);
         let state = verdict(task, reported.state);
         let err = name_node(view, node, reported.reason, reported.err);
-        self.newer.insert(id, TaskStatus { applied_at: now, running_since, state, err, ..reported });
+        self.newer.insert(id, TaskStatus { state, err, ..reported });
         if !commit {
             return Verdict::Passing;
         }
@@ -104,6 +103,28 @@ impl Statuses {
         self.newer.remove(id);
         self.to_commit.remove(id);
         self.dirty.remove(id);
+    }
+}
+
+/// Returns a reported status with the times that the leader records. `known` is the status that it follows.
+pub fn with_times(known: &TaskStatus, reported: TaskStatus, now: Timestamp) -> TaskStatus {
+    let first_time = |stored: Timestamp, holds: bool| if stored.is_zero() && holds { now } else { stored };
+    let is_confirmation = known.is_provisional() && !reported.is_provisional();
+    let is_unhealthy = reported.health().is_some_and(|health| health.state == HealthState::Unhealthy);
+    TaskStatus {
+        applied_at: now,
+        running_since: first_time(known.running_since, reported.state == TaskState::Running),
+        confirmed_at: first_time(known.confirmed_at, is_confirmation),
+        unhealthy_since: if is_unhealthy { first_time(known.unhealthy_since, true) } else { Timestamp::ZERO },
+        ..reported
+    }
+}
+
+/// A daemon that has restarted takes each health for provisional again. That must not make a late failure an early one.
+fn keep_confirmed(known: &TaskStatus, reported: &mut TaskStatus) {
+    let is_confirmed = !known.running_since.is_zero() && !known.is_provisional();
+    if let Some(health) = reported.container.as_mut().and_then(|container| container.health.as_mut()) {
+        health.is_provisional &= !is_confirmed;
     }
 }
 

@@ -1,6 +1,7 @@
 use super::*;
 use crate::store::Draft;
 use proptest::prelude::*;
+use swarm_types::container::health::HealthStatus;
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::task::ContainerStatus;
 
@@ -41,6 +42,28 @@ fn passing_states_stay_in_memory() {
     assert_eq!((status.state, status.applied_at), (TaskState::Running, Timestamp(9)));
     assert_eq!(statuses.newer(&"t".into()), None, "the store says it now");
     assert_eq!(take(&mut statuses, &view, reported(TaskState::Running)), Verdict::Ignored);
+}
+
+#[test]
+fn the_times_of_the_confirmation_and_of_the_loss_of_health_are_stored() {
+    use HealthState::{Healthy, Unhealthy};
+    let (mut statuses, mut view) = (Statuses::default(), world());
+    let mut report = |at, task_state, state, is_provisional| {
+        let health = Some(HealthStatus { state, is_provisional, ..HealthStatus::default() });
+        let container = Some(ContainerStatus { health, ..ContainerStatus::default() });
+        let status = TaskStatus { container, ..reported(task_state) };
+        statuses.take(&view, &"n".into(), "t".into(), status, Timestamp(at));
+        commit(&mut statuses, &mut view);
+        let status = &view.task(&"t".into()).unwrap().status;
+        ([status.running_since.0, status.confirmed_at.0, status.unhealthy_since.0], status.is_provisional())
+    };
+    assert_eq!(report(10, TaskState::Running, Healthy, true), ([10, 0, 0], true));
+    assert_eq!(report(20, TaskState::Running, Healthy, false), ([10, 20, 0], false));
+    assert_eq!(report(30, TaskState::Running, Unhealthy, false), ([10, 20, 30], false));
+    // The daemon restarts before it has stopped the container.
+    assert_eq!(report(40, TaskState::Running, Healthy, true), ([10, 20, 0], false));
+    assert_eq!(report(50, TaskState::Running, Unhealthy, true), ([10, 20, 50], false));
+    assert_eq!(report(60, TaskState::Failed, Unhealthy, true), ([10, 20, 50], false));
 }
 
 /// Regression: a node returned after a power failure without the request to stop the task, and its report caused the
