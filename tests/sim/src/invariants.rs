@@ -33,6 +33,7 @@ pub mod step_comes_first;
 pub mod stopped_before_forgotten;
 pub mod task_keeps_its_node;
 pub mod told_the_truth;
+pub mod trial_comes_first;
 pub mod watch;
 pub mod working_tasks_stay;
 
@@ -58,6 +59,8 @@ pub struct Invariants {
     addresses: AddressesAreUnique,
     /// Also counts the moves.
     pub moves: moves_are_safe::MovesAreSafe,
+    /// Also counts the failures during trials.
+    pub trials: trial_comes_first::TrialComesFirst,
     acknowledged: BTreeSet<u64>,
     /// Plans by term and index.
     plans: BTreeMap<(u64, u64), Planned>,

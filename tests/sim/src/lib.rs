@@ -1,8 +1,9 @@
 //! The simulator, with its invariants and scripted scenarios. It is the only test code that is optimized.
 //!
-//! In reading order: [`sim`] simulates the hosts and the network, [`invariants`] check each step, [`scenario`]
-//! runs scripts.
+//! In reading order: [`sim`] simulates the hosts and the network, [`program`] what runs in containers, [`invariants`] check
+//! each step, [`scenario`] runs scripts.
 
 pub mod invariants;
+pub mod program;
 pub mod scenario;
 pub mod sim;

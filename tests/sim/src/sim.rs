@@ -247,6 +247,7 @@ impl Sim {
                 self.leader_in(host, swarm_manager_core::leader::Input::HostAnswered(node, asked));
             }
             What::Exit { host, task, exit } => self.container_exits(host, task, exit),
+            What::Checked { host, task, health } => self.container_checked(host, task, health),
             What::GiveUp { ask } => self.give_up(ask),
             What::Ask { ask } => self.ask(ask),
             What::Resume { host, life } => {
@@ -550,6 +551,7 @@ fn meant_for(what: &What) -> Option<(Host, u64)> {
         | What::OpDone { host, life, .. } => Some((*host, *life)),
         What::Deliver { .. }
         | What::Exit { .. }
+        | What::Checked { .. }
         | What::GiveUp { .. }
         | What::Ask { .. }
         | What::Resume { .. }

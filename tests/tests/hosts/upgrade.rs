@@ -5,6 +5,7 @@ mod cluster_update;
 mod every_setting;
 mod held;
 mod level;
+mod trial;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

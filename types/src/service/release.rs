@@ -60,6 +60,11 @@ impl ServiceSpec {
 }
 
 impl TaskSpec {
+    /// True if the other template differs at most by restarts.
+    pub fn is_restarted_by(&self, other: &TaskSpec) -> bool {
+        *self == TaskSpec { force_update: self.force_update, ..other.clone() }
+    }
+
     /// True if the templates differ at most by restarts and rotations of secrets.
     pub fn is_same_release(&self, other: &TaskSpec) -> bool {
         let mut same = TaskSpec { force_update: self.force_update, ..other.clone() };

@@ -13,7 +13,7 @@ use swarm_types::id::ServiceId;
 use swarm_types::meta::REPLICAS_LABEL;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::version::{Author, ServiceVersion};
-use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
+use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
@@ -107,6 +107,16 @@ pub(super) fn restored(view: &View, service: &Service, number: u64) -> Result<Se
         spec.task = Arc::clone(&service.spec.task);
     }
     Ok(spec)
+}
+
+/// True if the template worked when the service last had it.
+pub(crate) fn has_worked(service: &Service, template: &TaskSpec) -> bool {
+    let is_stopped = |spec: &ServiceSpec| spec.mode == Mode::Replicated { replicas: 0 };
+    let has_had =
+        |one: &Arc<ServiceVersion>| one.spec.task.is_restarted_by(template) && !is_stopped(&one.spec);
+    let Some(at) = service.versions.iter().rposition(has_had) else { return false };
+    // The result of the last version is not stored yet: it may be pending, or have been rolled back.
+    at + 1 < service.versions.len() && !service.versions[at].is_unproven
 }
 
 /// Returns the [`complete`] versions, with the result so far of those since the last command.

@@ -10,7 +10,6 @@
 use swarm_types::id::ServiceId;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
-use swarm_types::time::Timestamp;
 use swarm_types::valid;
 
 use super::{Denied, admission, history, in_sequence, user_namespace};
@@ -18,11 +17,9 @@ use crate::allocator::address::Releases;
 use crate::allocator::endpoint;
 use crate::context::Context;
 use crate::domain::label_domain;
-use crate::orchestrator::slot;
 use crate::service::rotation::{self, Trigger};
-use crate::service::update::health;
 use crate::service::{change, pre_deploy, release};
-use crate::store::{Draft, View};
+use crate::store::Draft;
 use crate::volume;
 
 /// Creates a service.
@@ -108,7 +105,7 @@ pub(super) fn update_alone(
     let has_completed =
         service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Completed);
     let is_outdated = had_failed || has_completed && spec != service.spec;
-    let stays_paused = removes_broken_slot(draft, &service, &spec, now);
+    let stays_paused = change::stays_paused(draft, &service, &spec, now);
     change::replace_spec(draft, &mut service, spec, now);
     // A rollback would start the spec whose step has failed.
     if is_first {
@@ -214,15 +211,6 @@ pub(super) fn remove_alone(draft: &mut Draft, id: &ServiceId) -> Result<(), Deni
     }
     draft.delete_service(id);
     Ok(())
-}
-
-/// True if the change scales a paused update down while a slot is broken. That slot is removed first, so an update that
-/// resumed would break a healthy one.
-fn removes_broken_slot(view: &View, service: &Service, spec: &ServiceSpec, now: Timestamp) -> bool {
-    let modes = (service.spec.mode, spec.mode);
-    matches!(modes, (Mode::Replicated { replicas: old }, Mode::Replicated { replicas: new }) if new < old)
-        && service.is_paused()
-        && slot::of_service(view, &service.id).any(|slot| health::is_broken(service, &slot, now))
 }
 
 /// Returns a spec without the values that have no effect.

@@ -77,7 +77,9 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
     let open = status.filter(|_| is_open(status));
     let slots = slot::states(view, service, since, open.is_some());
     let next = match all_run_since(service, &slots) {
-        Some(_) if open.is_some() && !ends_with_delay(service) => None,
+        Some(_) if open.is_some() && (!ends_with_delay(service) || update::trial::is_open(view, service)) => {
+            None
+        }
         Some(_) if service.undo_run().is_some_and(|run| run.state == RunState::Waiting) => None,
         // The next command must find the success recorded.
         Some(_) if service.is_unproven && update::health::works(view, service, now) => None,

@@ -16,7 +16,7 @@ use swarm_types::time::Timestamp;
 use super::slot::{Slot, numbered};
 use crate::node::absence::is_lost;
 use crate::scheduler::filter;
-use crate::service::update::health::is_broken;
+use crate::service::update::health::{Monitor, is_broken};
 use crate::store::View;
 
 /// Returns the slot numbers from 1 on that are not active, lowest first.
@@ -42,12 +42,13 @@ pub fn surplus(
     count: usize,
     now: Timestamp,
 ) -> Vec<u64> {
+    let monitor = Monitor::of(view, service);
     let mut idle = BTreeSet::new();
     let mut by_node: BTreeMap<NodeId, BTreeSet<u64>> = BTreeMap::new();
     for &number in active {
         let slot = Slot::read(view, &service.id, numbered(number));
         let running = slot.wanted().find(|t| t.status.state == TaskState::Running && !is_lost(t));
-        match running.filter(|_| !is_broken(service, &slot, now)) {
+        match running.filter(|_| !is_broken(monitor, &slot, now)) {
             Some(task) => by_node.entry(task.node).or_default().insert(number),
             None => idle.insert(number),
         };

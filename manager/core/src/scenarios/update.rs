@@ -24,7 +24,8 @@ fn rolling_update_and_rollback_go_in_batches() {
         seen.push(counts(&world));
         world.settle(4 * SECOND);
     }
-    assert_eq!(seen, [(3, 2), (1, 4), (0, 5), (0, 5), (0, 5)]);
+    // The trial of the first batch takes a second longer than the delay.
+    assert_eq!(seen, [(3, 2), (3, 2), (1, 4), (0, 5), (0, 5)]);
     assert_eq!(world.update_of(&id), "completed: update completed");
     world.service(rolling(5, "a").build());
     world.settle(Duration::from_secs(60));

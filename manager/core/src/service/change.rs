@@ -7,13 +7,18 @@
 
 use std::sync::Arc;
 
-use swarm_types::service::release::Release;
+use swarm_types::service::release::{Release, Trial};
 use swarm_types::service::{Mode, Service, ServiceSpec};
 use swarm_types::task::TaskSpec;
 use swarm_types::time::Timestamp;
 
+use crate::control::history;
 use crate::monitoring::rollout;
+use crate::orchestrator::dirty::is_dirty;
+use crate::orchestrator::slot;
 use crate::service::release;
+use crate::service::update::health::{Monitor, is_broken};
+use crate::service::update::trial::proof;
 use crate::store::View;
 
 /// Difference between two specs.
@@ -42,7 +47,7 @@ pub(crate) enum Phase {
     Migrating,
 }
 
-/// Consequence of a change. Each one that is not pending also resumes a paused update.
+/// Consequence of a change. Each one that is not pending also resumes a paused update, unless that [`stays_paused`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// The newest spec stays, and so does the previous one.
@@ -102,11 +107,12 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
         && !was_on_trial
         && held_since.is_some()
         && service.previous_spec.as_ref().is_none_or(|previous| previous.task == service.spec.task);
+    let trial = is_new.then(|| trial(service, &spec.task));
     let before = set_spec(service, spec);
     service.is_repeated = is_repeated;
     if goes_back {
         (service.is_unproven, service.release) = (false, Some(Release::default()));
-    } else if is_new {
+    } else if let Some(trial) = trial {
         // A correction by hand still needs the dependencies of its deploy.
         if held_since.is_none() && !before.task.is_same_release(&service.spec.task) {
             release::hold_from(service, now);
@@ -118,6 +124,7 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
             && !service.is_scheduled();
         let is_open = service.is_unproven || service.held_since().is_some();
         let record = service.release.get_or_insert_default();
+        record.trial = trial;
         if was_stopped || has_never_run || !is_open {
             record.fallback_version = 0;
         } else if !was_on_trial {
@@ -135,6 +142,37 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
         }
         (Effect::Keep | Effect::Supersede | Effect::Amend | Effect::Reject, _) => {}
     }
+}
+
+/// Returns the state of the trial with which a service gets another template.
+fn trial(service: &Service, template: &TaskSpec) -> Trial {
+    if service.spec.task.is_restarted_by(template) {
+        // A restart proves nothing, and does not shorten a trial.
+        return if service.is_unproven { service.release.unwrap_or_default().trial } else { Trial::Waived };
+    }
+    if history::has_worked(service, template) { Trial::Waived } else { Trial::Due }
+}
+
+/// True if a change of the scale leaves the update paused, because it would stop healthy tasks if it resumed.
+pub(crate) fn stays_paused(view: &View, service: &Service, spec: &ServiceSpec, now: Timestamp) -> bool {
+    let (Mode::Replicated { replicas: old }, Mode::Replicated { replicas: new }) =
+        (service.spec.mode, spec.mode)
+    else {
+        return false;
+    };
+    if !service.is_paused() || old == new {
+        return false;
+    }
+    let monitor = Monitor::of(view, service);
+    // A broken slot is removed first, so the update would break another one.
+    if new < old && slot::of_service(view, &service.id).any(|slot| is_broken(monitor, &slot, now)) {
+        return true;
+    }
+    let wanted = || view.tasks_of_service(&service.id).filter(|task| task.is_wanted());
+    let has_old_task = wanted().any(|task| is_dirty(view, task, service));
+    let has_worked =
+        wanted().any(|task| !is_dirty(view, task, service) && proof(view, task, monitor, now).is_some());
+    Kind::of(&service.spec, spec) == Kind::Scale && has_old_task && !has_worked
 }
 
 /// Returns the service with new tasks due, if one has failed permanently. The previous spec stays: this is not a new release.

@@ -18,7 +18,7 @@ use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
 use super::dependency;
-use super::update::{health, policy};
+use super::update::health::{self, Monitor};
 use crate::control::history;
 use crate::control_loop::Wake;
 use crate::orchestrator::dirty::is_dirty;
@@ -126,9 +126,9 @@ pub(super) fn settle(plan: &mut Plan, id: &ServiceId, now: Timestamp) -> Option<
     if !service.is_unproven && service.held_since().is_none() {
         service.release = Some(Release::default());
     }
-    let running =
-        plan.tasks_of_service(id).filter(|task| task.is_live() && !task.status.running_since.is_zero());
-    let monitored = running.map(|task| task.status.running_since.plus(policy(&service).watch()));
+    let monitor = Monitor::of(plan, &service);
+    let monitored =
+        plan.tasks_of_service(id).filter(|task| task.is_live()).filter_map(|task| monitor.ends_at(task));
     let wake =
         is_open(&service).then(|| monitored.filter(|at| *at > now).min().map_or(Wake::Never, Wake::At));
     // An upgrade does not rewrite the services that are at rest.

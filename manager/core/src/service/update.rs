@@ -1,7 +1,7 @@
 //! Update: the next step of an update or rollback of a service's template.
 //!
 //! Reads:   a service, its tasks, nodes, and the services that it depends on.
-//! Writes:  replacements of tasks with another template; Service.update_status; on rollback Service.spec.
+//! Writes:  replacements of tasks with another template; Service.update_status; Release.trial; on rollback Service.spec.
 //! Never:   stores its progress: that follows from the tasks' templates, states and times.
 //! Start:   [`Update::plan`], [`Progress::read`].
 //!
@@ -11,12 +11,13 @@
 //! [release] is held, no task is replaced.
 //!
 //! The parallelism is one budget across updates: a slot that is [broken](health::is_broken) is updated first, and uses
-//! the budget until it has a result.
+//! the budget until it has a result. The first batch of an unproven template is a [trial].
 
 mod failure;
 pub(crate) mod health;
 mod progress;
 mod status;
+pub mod trial;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::node::Node;
+use swarm_types::service::release::Trial;
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::task::policy::{FailureAction, UpdatePolicy};
 use swarm_types::task::state::TaskState;
@@ -172,7 +174,7 @@ enum Next {
     Event,
     /// An event, or this time.
     Wake(Timestamp),
-    /// Room in the plan.
+    /// Room in the plan, or a pass that begins with the changed service.
     More,
 }
 
@@ -226,6 +228,12 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
     if let Some(why) = progress.no_room.as_ref().filter(|_| policy.failure_action != FailureAction::Continue)
     {
         return fail(plan, ctx, &service, &progress, started, why);
+    }
+    if progress.batch.has_passed() {
+        let mut service = Service::clone(&service);
+        service.release.get_or_insert_default().trial = Trial::Passed;
+        plan.put_service(service, Reason::ReleaseRecorded);
+        return Next::More;
     }
     if progress.done {
         let status = ended(&service, &progress, started, ctx.now);
@@ -337,3 +345,5 @@ mod sequence_tests;
 mod succession_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod trial_tests;

@@ -33,6 +33,15 @@ pub fn check(sim: &Sim) -> Result<(), String> {
                     mine.state, host.name, stored.status.state
                 ));
             }
+            if stored.status.state == TaskState::Running
+                && stored.status.is_provisional()
+                && !mine.is_provisional()
+            {
+                return Err(format!(
+                    "the health of task {id} is confirmed on {}, and not in the store",
+                    host.name
+                ));
+            }
         }
         if running.agent.owed() > 0 && restless.is_empty() {
             return Err(format!("{} owes {} statuses", host.name, running.agent.owed()));

@@ -75,6 +75,8 @@ impl Sim {
         self.must("step_comes_first", step_comes_first::check(before, view, event));
         let found = self.invariants.moves.check(view, event, base == Some(before.version()));
         self.must("moves_are_safe", found);
+        let found = self.invariants.trials.check(before, view, event, base);
+        self.must("trial_comes_first", found);
         match event {
             Event::Created(Object::Task(task)) => {
                 let found = slots_within_spec::check(before, view, task, base);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use swarm_manager_core::node::dispatcher::duplicate::Probe;
+use swarm_types::container::health::HealthStatus;
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network::set::{NetworkReport, NetworksMessage};
 use swarm_types::node::NodeDescription;
@@ -45,6 +46,8 @@ pub enum What {
     HostAnswered { host: Host, life: u64, node: NodeId, asked: Timestamp },
     /// A container ends by itself.
     Exit { host: Host, task: TaskId, exit: Exit },
+    /// The health of a container changes. With `None`, a daemon that has restarted checks it again.
+    Checked { host: Host, task: TaskId, health: Option<HealthStatus> },
     /// The user stops waiting for a command.
     GiveUp { ask: u64 },
     /// The user sends a command, or sends it again.

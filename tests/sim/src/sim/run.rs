@@ -10,6 +10,7 @@ use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 
 use super::command::Command;
+use super::containers::Container;
 use super::event::What;
 use super::{Broken, Sim};
 use crate::invariants::{no_status_lost, settles};
@@ -47,6 +48,8 @@ pub struct Outcome {
     pub moved: u64,
     /// Number of times that the floating address was announced by another host.
     pub takeovers: u64,
+    /// Number of tasks that ran, and failed during a trial.
+    pub failed_trials: u64,
 }
 
 /// Runs a seed. Records the trace as text if `is_told`.
@@ -75,6 +78,7 @@ pub fn run(seed: u64, is_told: bool) -> Outcome {
         waits_for_volume: sim.waits_for_volume,
         moved: sim.invariants.moves.moved,
         takeovers: sim.subnet.takeovers,
+        failed_trials: sim.invariants.trials.failures,
     }
 }
 
@@ -107,9 +111,11 @@ fn play(sim: &mut Sim) {
     let spec = ClusterSpec { task_history_limit: history, node_down_grace, ..ClusterSpec::default() };
     sim.found(managers, workers, spec);
     sim.add_spares(2);
+    let timing = sim.dice.next_u64();
     for host in 0..sim.hosts.len() {
         sim.hosts[host].clock.offset_ms = i64::try_from(sim.dice.below(4000)).unwrap_or(0) - 2000;
         sim.hosts[host].worker.containers.pull_ms = 3000;
+        sim.hosts[host].worker.containers.timing = Some(timing);
         sim.hosts[host].worker.containers.failing_permille = sim.dice.below(100);
     }
     sim.faults.on = true;
@@ -171,6 +177,10 @@ fn at_rest(sim: &mut Sim) -> Result<(), String> {
         sim.hosts.iter().find(|host| host.worker.description.is_shutting_down && !host.leaving)
     {
         return Err(format!("{} is rebooting", host.name));
+    }
+    let mut containers = sim.hosts.iter().flat_map(|host| host.worker.containers.all.values());
+    if containers.any(Container::awaits_confirmation) {
+        return Err("a health check is still to be confirmed".into());
     }
     settles::check(sim)?;
     no_status_lost::check(sim)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use swarm_types::container::health::HealthStatus;
 use swarm_types::id::{DataId, IdSource, Seed, SessionId, TaskId};
 use swarm_types::network::set::{NetworkReport, NetworkSet};
 use swarm_types::node::NodeDescription;
@@ -16,7 +17,7 @@ use swarm_worker_core::observed::{Exit, FoundState};
 use swarm_worker_core::step::{Op, Outcome};
 
 use super::Sim;
-use super::containers::{Containers, life};
+use super::containers::Containers;
 use super::event::{Body, Wait, What};
 use super::known::Managers;
 use super::net::Host;
@@ -25,6 +26,8 @@ use super::workload::OWN;
 const DIAL_TIMEOUT_MS: u64 = 2000;
 const CALL_TIMEOUT_MS: u64 = 5000;
 const BEAT_MS: u64 = 1000;
+/// Time after which a daemon that has started checks the health of its containers.
+const FIRST_CHECK_MS: u64 = 1000;
 const BEAT_TIMEOUT_MS: u64 = 2000;
 /// Longest interval at which the agent's driver checks the clock.
 const LONGEST_SLEEP_MS: u64 = 30_000;
@@ -123,6 +126,10 @@ impl Sim {
         let tasks = worker.journal.values().cloned().collect();
         let found = worker.containers.found();
         let networks = worker.networks.clone();
+        let checked = found.iter().filter(|(_, found)| found.container.health.is_some());
+        for task in checked.map(|(task, _)| *task) {
+            self.after(FIRST_CHECK_MS, What::Checked { host, task, health: None });
+        }
         self.agent_in(host, Input::Restored { tasks, found });
         if let Some(networks) = networks {
             self.agent_in(host, Input::NetworksRestored(networks));
@@ -512,8 +519,19 @@ impl Sim {
     fn started(&mut self, host: Host, task: TaskId, image: &str) {
         let starts = self.hosts[host].worker.containers.all.get(&task).map_or(0, |c| c.starts);
         self.check_started(host, task, starts);
-        if let Some((after, exit)) = life(image) {
+        let life = self.hosts[host].worker.containers.life(image);
+        for (after, health) in life.checks {
+            self.after(after, What::Checked { host, task, health: Some(health) });
+        }
+        if let Some((after, exit)) = life.end {
             self.after(after, What::Exit { host, task, exit });
+        }
+    }
+
+    /// The daemon checks the health of a container.
+    pub fn container_checked(&mut self, host: Host, task: TaskId, health: Option<HealthStatus>) {
+        if let Some(health) = self.hosts[host].worker.containers.checked(task, health) {
+            self.agent_in(host, Input::Checked(task, health));
         }
     }
 

@@ -30,8 +30,18 @@ pub const OWN: &str = "own";
 const NETWORKS: [(&str, Option<&str>); 3] =
     [("small", Some("192.168.0.0/28")), ("back", None), ("front", Some("172.20.0.0/24"))];
 const SECRET: &str = "key";
-const IMAGES: [&str; 8] =
-    ["app:1", "app:2", "app:3", "app:4", "crash:1", "once:1", "missing:1", "stubborn:1"];
+const IMAGES: [&str; 10] = [
+    "app:1",
+    "app:2",
+    "app:3",
+    "app:4",
+    "crash:1",
+    "crash:2",
+    "crash:3",
+    "once:1",
+    "missing:1",
+    "stubborn:1",
+];
 
 impl Sim {
     /// Sends the next command and schedules the one after it.

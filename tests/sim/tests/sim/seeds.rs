@@ -22,6 +22,7 @@ fn nothing_breaks_on_any_seed() {
     // target.
     let (resyncs, joined) = (AtomicU64::new(0), AtomicU64::new(0));
     let (with_secrets, moved, takeovers) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
+    let failed_trials = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(2, std::num::NonZero::get) {
             scope.spawn(|| {
@@ -40,6 +41,7 @@ fn nothing_breaks_on_any_seed() {
                     with_secrets.fetch_add(outcome.with_secrets, Ordering::Relaxed);
                     moved.fetch_add(outcome.moved, Ordering::Relaxed);
                     takeovers.fetch_add(outcome.takeovers, Ordering::Relaxed);
+                    failed_trials.fetch_add(outcome.failed_trials, Ordering::Relaxed);
                     if outcome.broken.is_some() {
                         // The long form must not keep a failure until its end.
                         eprintln!("seed {} failed", outcome.seed);
@@ -57,6 +59,7 @@ fn nothing_breaks_on_any_seed() {
         assert!(with_secrets.into_inner() > seeds, "hardly a task had a secret");
         assert!(moved.into_inner() > 0, "no task was rebalanced");
         assert!(takeovers.into_inner() > seeds * 2, "the floating address hardly moved");
+        assert!(failed_trials.into_inner() > 0, "no release failed after it had begun to run");
     }
 }
 

@@ -1,13 +1,14 @@
 //! The stack model: one team's stack on the control loops, with sequences of everyday commands and faults.
 //!
-//! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs` and
-//! `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
+//! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs`,
+//! `trial.rs` and `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
 #![allow(clippy::unwrap_used)]
 
 mod client;
 mod file;
 mod rules;
 mod step;
+mod trial;
 mod verdict;
 mod world;
 
@@ -24,7 +25,7 @@ use swarm_types::id::{IdSource, Seed};
 use world::World;
 
 /// Time in which every change of the stack has a result.
-const SETTLED: Duration = Duration::from_secs(120);
+const SETTLED: Duration = Duration::from_secs(240);
 
 struct Model {
     world: World,
@@ -41,7 +42,7 @@ struct Model {
 impl Model {
     fn new(variant: Variant) -> Model {
         let file = File::first(variant);
-        let (world, seen) = (World::new(variant.fails_after), Observer::default());
+        let (world, seen) = (World::new(variant), Observer::default());
         let mut model = Model { world, good: file.clone(), file, seen, pause: SETTLED, log: Vec::new() };
         model.take(("first deploy", step::deploy_last_good), SETTLED);
         model
@@ -61,6 +62,7 @@ impl Model {
             let before = self.world.view();
             let Some(events) = self.world.advance(end) else { return self.check_state() };
             self.check_commit(&before, &events);
+            self.check_no_false_success();
         }
         self.check(false, "the loops come to rest");
     }
@@ -108,19 +110,47 @@ fn pick<T: Copy>(all: &[T], number: u64) -> T {
     all[usize::try_from(number % all.len() as u64).unwrap()]
 }
 
+fn seeds(default: Range<u64>) -> Range<u64> {
+    let Ok(seeds) = std::env::var("MODEL_SEEDS") else { return default };
+    let (from, to) = seeds.split_once("..").expect("MODEL_SEEDS is A..B");
+    from.parse().unwrap()..to.parse().unwrap()
+}
+
+fn run_sequence(variant: Variant, steps: &[Step], seed: u64) {
+    let mut random = IdSource::new(Seed(seed));
+    let mut model = Model::new(variant);
+    for _ in 0..3 + random.below(6) {
+        let seconds = [1, 8, 27, 36].map(Duration::from_secs);
+        let pause = if random.below(2) == 0 { SETTLED } else { pick(&seconds, random.next_u64()) };
+        model.take(pick(steps, random.next_u64()), pause);
+    }
+    model.finish();
+}
+
 #[test]
 fn seeded_sequences_keep_the_rules() {
-    let seeds = std::env::var("MODEL_SEEDS").unwrap_or_else(|_| "0..550".into());
-    let (from, to) = seeds.split_once("..").expect("MODEL_SEEDS is A..B");
-    run_all(from.parse().unwrap()..to.parse().unwrap(), |seed| {
-        let mut random = IdSource::new(Seed(seed));
-        let mut model = Model::new(Variant::of(seed));
-        for _ in 0..3 + random.below(6) {
-            let seconds = [1, 8, 27, 36].map(Duration::from_secs);
-            let pause = if random.below(2) == 0 { SETTLED } else { pick(&seconds, random.next_u64()) };
-            model.take(pick(step::ALL, random.next_u64()), pause);
-        }
-        model.finish();
+    run_all(seeds(0..550), |seed| run_sequence(Variant::of(seed), step::ALL, seed));
+}
+
+/// Such a fault is found only where a trial can save something, so these sequences keep an old task or roll back.
+#[test]
+fn faults_after_an_early_health_check_keep_the_rules() {
+    const STEPS: [&str; 9] = [
+        "deploy",
+        "break web",
+        "break api",
+        "repeat the deploy",
+        "correct the file",
+        "roll back web",
+        "restart",
+        "rotate the secret",
+        "leader change",
+    ];
+    run_all(seeds(0..128), |seed| {
+        let variant = Variant { has_late_faults: true, ..Variant::of(seed) };
+        let saves_nothing = variant.order == "stop-first" && variant.action == "pause";
+        let replicas = variant.replicas.max(if saves_nothing { 2 } else { 1 });
+        run_sequence(Variant { replicas, ..variant }, &STEPS.map(step::named), seed);
     });
 }
 
@@ -129,7 +159,7 @@ fn crash_loops_keep_their_verdict() {
     for (variant, steps) in [(6, ["crash"; 3]), (8, ["break db", "remove the secret", "reboot"])] {
         let mut model = Model::new(Variant::of(variant));
         for name in steps {
-            model.take(*step::ALL.iter().find(|step| step.0 == name).unwrap(), SETTLED);
+            model.take(step::named(name), SETTLED);
         }
         model.finish();
     }

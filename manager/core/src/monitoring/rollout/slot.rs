@@ -17,7 +17,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::{PATIENCE, Since};
-use crate::node::absence::is_away;
+use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::store::View;
@@ -106,7 +106,9 @@ fn is_active(task: &Task) -> bool {
 fn state(current: &[&Task], has_old: bool, since: Since) -> Option<State> {
     let age = |task: &&Task| (task.meta.created_at, task.attempt.count, task.id);
     let active = || current.iter().copied().filter(|task| is_active(task));
-    let runs = |task: &Task| task.status.state == TaskState::Running && !task.spec.job;
+    // The node of an unhealthy task is stopping it.
+    let is_well = |task: &Task| task.status.unhealthy_since.is_zero() || is_lost(task);
+    let runs = |task: &Task| task.status.state == TaskState::Running && !task.spec.job && is_well(task);
     if !has_old && active().next().is_some() && active().all(runs) {
         return active().map(|task| task.status.running_since).max().map(|since| State::Done { since });
     }

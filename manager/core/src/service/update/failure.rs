@@ -1,12 +1,12 @@
 //! Failure: the failure action of an update.
 //!
 //! Reads:   a service, the progress of its update.
-//! Writes:  Service.update_status; on rollback Service.spec; the desired state of tasks that were created beside others.
+//! Writes:  Service.update_status, Release.trial; on rollback Service.spec; the desired state of tasks that were created beside others.
 //! Never:   decides whether an update has failed.
 //! Start:   [`fail`].
 
 use swarm_types::meta::REVISION_LABEL;
-use swarm_types::service::release::Release;
+use swarm_types::service::release::{Release, Trial};
 use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::policy::FailureAction;
 use swarm_types::task::state::TaskState;
@@ -67,7 +67,8 @@ pub(super) fn fail(
     };
     let message = format!("{word} paused due to {why}");
     // This also applies to a template that worked before, such as that of a rollback.
-    let service = &Service { is_unproven: true, ..service.clone() };
+    let release = service.release.map(|release| Release { trial: Trial::Due, ..release });
+    let service = &Service { is_unproven: true, release, ..service.clone() };
     put_status(plan, service, UpdateStatus { state, started_at, completed_at: Timestamp::ZERO, message });
     Next::Nothing
 }

@@ -3,7 +3,7 @@
 //! Reads:   a service, its tasks.
 //! Writes:  nothing.
 //! Never:   decides the next step.
-//! Start:   [`is_broken`], [`works`].
+//! Start:   [`Monitor`], [`is_broken`], [`works`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::policy;
+use super::{policy, trial};
 use crate::node::absence::is_lost;
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, of_service};
@@ -25,37 +25,72 @@ use crate::service::dependency;
 use crate::store::View;
 use crate::task::rules::{has_succeeded, waits_for_period};
 
-/// True if the task ended by itself during the monitoring period, and has not done its work. A task that was requested to
-/// stop, or whose node was lost, does not count against its template.
-pub(super) fn failed(task: &Task, monitor: Duration) -> bool {
-    let (since, ended) = (task.status.running_since, task.status.applied_at);
-    let by_itself =
-        matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
-    let has_run = task.status.state == TaskState::Complete && task.spec.restart.is_periodic();
-    by_itself && !has_run && !has_succeeded(task) && (since.is_zero() || ended.since(since) <= monitor)
+/// The period in which a failure of a task counts against its template.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Monitor {
+    pub(super) period: Duration,
+    /// True during a [trial]: the period begins when the health of the task is confirmed, not when it runs.
+    pub(super) is_trial: bool,
 }
 
-/// Returns the last time at which the task was seen, if it has run for the monitoring period or has done its work.
-fn passed_at(task: &Task, monitor: Duration, now: Timestamp) -> Option<Timestamp> {
-    let since = task.status.running_since;
-    let until = if task.is_live() { now } else { task.status.applied_at };
-    let has_lasted = !since.is_zero() && until.since(since) >= monitor;
-    (!failed(task, monitor) && (has_lasted || task.status.state == TaskState::Complete)).then_some(until)
+impl Monitor {
+    /// Returns the period of a service. This may read all its tasks.
+    pub(crate) fn of(view: &View, service: &Service) -> Monitor {
+        Monitor { period: policy(service).watch(), is_trial: trial::is_open(view, service) }
+    }
+
+    /// Returns the end of the period for a task; none if it has not begun.
+    pub(crate) fn ends_at(self, task: &Task) -> Option<Timestamp> {
+        let status = &task.status;
+        // A worker that exits with 0 from time to time may never live until its health is confirmed.
+        let needs_confirmation = self.is_trial && status.state != TaskState::Complete;
+        if status.running_since.is_zero() || needs_confirmation && status.is_provisional() {
+            return None;
+        }
+        let confirmed_at = if needs_confirmation { status.confirmed_at } else { Timestamp::ZERO };
+        Some(status.running_since.max(confirmed_at).plus(self.period))
+    }
+
+    /// True if the task ended by itself, or became unhealthy, before the end of the period, and has not done its work. A task that
+    /// was requested to stop, or whose node was lost, does not count against its template.
+    pub(super) fn has_failed(self, task: &Task) -> bool {
+        let by_itself =
+            matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
+        let has_run = task.status.state == TaskState::Complete && task.spec.restart.is_periodic();
+        let broke_at = unhealthy_since(task).unwrap_or(task.status.applied_at);
+        by_itself && !has_run && !has_succeeded(task) && self.ends_at(task).is_none_or(|end| broke_at <= end)
+    }
+
+    /// True if the task became unhealthy before the end of the period. It has failed once its node has stopped it.
+    pub(super) fn is_about_to_fail(self, task: &Task) -> bool {
+        let is_early = |since| self.ends_at(task).is_none_or(|end| since <= end);
+        task.is_live() && !is_lost(task) && unhealthy_since(task).is_some_and(is_early)
+    }
+
+    /// Returns the last time at which the task was seen, if it has run for the period or has done its work.
+    pub(super) fn passed_at(self, task: &Task, now: Timestamp) -> Option<Timestamp> {
+        let until = if task.is_live() { now } else { task.status.applied_at };
+        let has_lasted = self.ends_at(task).is_some_and(|end| until >= end) && !self.is_about_to_fail(task);
+        (!self.has_failed(task) && (has_lasted || task.status.state == TaskState::Complete)).then_some(until)
+    }
+}
+
+fn unhealthy_since(task: &Task) -> Option<Timestamp> {
+    Some(task.status.unhealthy_since).filter(|since| !since.is_zero())
 }
 
 /// True if a task of the slot has failed during the monitoring period, and none has passed that period since.
-pub(crate) fn is_broken(service: &Service, slot: &Slot, now: Timestamp) -> bool {
-    let monitor = policy(service).watch();
+pub(crate) fn is_broken(monitor: Monitor, slot: &Slot, now: Timestamp) -> bool {
     let tasks = || slot.tasks.iter().filter(|task| task.desired_state < TaskState::Remove);
     // A successor that fails beside the running task leaves the slot as it was.
     let is_covered = |task: &Task| {
         tasks()
             .any(|old| old.id == task.relieves && old.is_wanted() && old.status.state == TaskState::Running)
     };
-    let failures = tasks().filter(|task| failed(task, monitor) && !is_covered(task));
+    let failures = tasks().filter(|task| monitor.has_failed(task) && !is_covered(task));
     let failed_at = failures.map(|task| task.status.applied_at).max();
     let has_passed_after =
-        |task: &Task, at| passed_at(task, monitor, now).is_some_and(|passed| task.is_live() || passed > at);
+        |task: &Task, at| monitor.passed_at(task, now).is_some_and(|passed| task.is_live() || passed > at);
     failed_at.is_some_and(|at| !tasks().any(|task| has_passed_after(task, at)))
 }
 
@@ -95,11 +130,11 @@ pub(super) fn is_untried(view: &View, service: &Service) -> bool {
 
 /// True if the template of the service has passed the monitoring period in every slot that a node can take.
 pub(crate) fn works(view: &View, service: &Service, now: Timestamp) -> bool {
-    let monitor = policy(service).watch();
-    let has_passed = |task: &Arc<Task>| passed_at(task, monitor, now).is_some() || waits_for_period(task);
+    let monitor = Monitor::of(view, service);
+    let has_passed = |task: &Arc<Task>| monitor.passed_at(task, now).is_some() || waits_for_period(task);
     let passes = |slot: Slot| {
         let mut tasks = slot.wanted().chain(slot.spent());
-        !is_broken(service, &slot, now)
+        !is_broken(monitor, &slot, now)
             && tasks.all(|task| !is_dirty(view, task, service) && has_passed(task))
     };
     let counts = |slot: &Slot| slot.is_active() && !slot.wanted().any(|task| has_no_place(view, slot, task));

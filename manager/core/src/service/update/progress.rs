@@ -18,7 +18,8 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
-use super::health::{failed, has_no_place, is_broken, is_untried, recovers};
+use super::health::{Monitor, has_no_place, is_broken, is_untried, recovers};
+use super::trial::{self, Batch};
 use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, of_service};
@@ -36,6 +37,9 @@ const ADDRESS_WAIT: Duration = Duration::from_secs(60);
 /// Progress of an update, derived only from the tasks.
 #[derive(Debug, Default)]
 pub struct Progress {
+    monitor: Monitor,
+    /// Slots of the trial, if that is open. They stay busy until all of them have passed.
+    pub(super) batch: Batch,
     /// Slots with an outdated task, in the order in which they are updated.
     pub(super) outdated: Vec<Outdated>,
     /// Number of slots whose new task is starting, whose delay after that is not over, or whose repair is monitored.
@@ -102,15 +106,22 @@ impl Outdated {
 impl Progress {
     /// Reads all slots of a service; `started` is the time at which the update began.
     pub fn read(view: &View, service: &Service, started: Timestamp, now: Timestamp) -> Progress {
-        let mut progress = Progress { done: true, ..Progress::default() };
+        let monitor = Monitor::of(view, service);
+        let mut progress = Progress { monitor, done: true, ..Progress::default() };
         let mut active = 0;
         for slot in of_service(view, &service.id) {
             active += u64::from(slot.is_active());
             let busy = progress.busy;
-            progress.add(view, service, &slot, started, now);
-            if progress.busy == busy && is_broken(service, &slot, now) {
+            let is_on_trial =
+                monitor.is_trial && progress.batch.add(view, service, &slot, monitor, started, now);
+            progress.add(view, service, &slot, is_on_trial, started, now);
+            if progress.busy == busy && is_broken(monitor, &slot, now) {
                 progress.await_repair(view, service, &slot, started, now);
             }
+            progress.busy += u64::from(is_on_trial && progress.busy == busy);
+        }
+        if let Some(at) = progress.batch.next {
+            progress.wait_until(at, now);
         }
         if matches!(service.spec.mode, Mode::Replicated { replicas } if active > replicas) {
             // The orchestrator is about to remove some slots, beginning with those without a running task.
@@ -137,7 +148,15 @@ impl Progress {
         progress
     }
 
-    fn add(&mut self, view: &View, service: &Service, slot: &Slot, started: Timestamp, now: Timestamp) {
+    fn add(
+        &mut self,
+        view: &View,
+        service: &Service,
+        slot: &Slot,
+        is_on_trial: bool,
+        started: Timestamp,
+        now: Timestamp,
+    ) {
         let fresh = |t: &&Arc<Task>| !is_dirty(view, t, service);
         let ours = |t: &&Arc<Task>| fresh(t) && t.meta.created_at >= started;
         let new = slot.wanted().filter(fresh).last();
@@ -151,8 +170,8 @@ impl Progress {
         // An ended task that is not restarted counts only if no other is wanted: after an early rollback, the original
         // task may still fill the slot.
         let old = first.or_else(|| slot.spent().filter(|t| new.is_none() && !fresh(t)));
-        let watch = policy(service).watch();
-        let has_failed = |t: &&Arc<Task>| failed(t, watch) && !may_fit_elsewhere(view, slot, t);
+        let monitor = self.monitor;
+        let has_failed = |t: &&Arc<Task>| monitor.has_failed(t) && !may_fit_elsewhere(view, slot, t);
         let failure = slot.tasks.iter().filter(ours).find(has_failed);
         if let Some(task) = failure {
             self.failed += 1;
@@ -167,13 +186,14 @@ impl Progress {
             (Some(old), Some(new)) => {
                 self.total += 1;
                 self.held += 1;
-                if new.status.state == TaskState::Running || self.takes_over(view, old, new, now) {
+                let stays = is_on_trial && trial::may_stay(view, old, new);
+                if runs(&new) && !stays || self.takes_over(view, old, new, now) {
                     self.relieved.push(old.clone());
                 }
                 if runs(&old) {
                     self.beside.push((old.clone(), new.clone()));
                     if !is_away(view, old) {
-                        self.look_for_room(view, new, watch, now);
+                        self.look_for_room(view, new, now);
                     }
                     // Earlier tries have had their turn.
                     let turn = Turn { begun: vec![new], failure: None, beside_another: true, has_no_place };
@@ -190,7 +210,7 @@ impl Progress {
                 let failed = slot.tasks.iter().filter(ours).rfind(has_failed).filter(|_| old.is_wanted());
                 let relievers = outdated().filter(relieves).cloned().collect();
                 let slot =
-                    Outdated::new(view, service, old, is_broken(service, slot, now), relievers, failed);
+                    Outdated::new(view, service, old, is_broken(monitor, slot, now), relievers, failed);
                 self.add_outdated(service, slot, now);
             }
             (None, Some(new)) if new.meta.created_at >= started || is_started_by_update(new) => {
@@ -230,16 +250,16 @@ impl Progress {
         started: Timestamp,
         now: Timestamp,
     ) {
-        let watch = policy(service).watch();
+        let monitor = self.monitor;
         let fresh = |t: &&Arc<Task>| !is_dirty(view, t, service);
-        let has_failed = |t: &Arc<Task>| t.meta.created_at >= started && failed(t, watch);
+        let has_failed = |t: &Arc<Task>| t.meta.created_at >= started && monitor.has_failed(t);
         if slot.tasks.iter().filter(fresh).any(has_failed) {
             return;
         }
         if let Some(new) = slot.wanted().filter(fresh).last() {
             self.busy += u64::from(!has_no_place(view, slot, new) && !is_away(view, new));
-            if new.status.state == TaskState::Running {
-                self.wait_until(new.status.running_since.plus(watch), now);
+            if let Some(end) = monitor.ends_at(new) {
+                self.wait_until(end, now);
             }
         } else if let Some(last) = slot.spent().filter(|t| fresh(t) && slot.wanted().next().is_none()) {
             // It is not restarted, so its earlier failure is the result.
@@ -258,8 +278,8 @@ impl Progress {
     }
 
     /// Checks a new task that has no node yet, while its predecessor runs.
-    fn look_for_room(&mut self, view: &View, new: &Task, watch: Duration, now: Timestamp) {
-        let status = &new.status;
+    fn look_for_room(&mut self, view: &View, new: &Task, now: Timestamp) {
+        let (status, watch) = (&new.status, self.monitor.period);
         let waits = status.state < TaskState::Assigned && !status.err.is_empty();
         let patience = if status.state == TaskState::New { watch.max(ADDRESS_WAIT) } else { watch };
         if waits
@@ -304,12 +324,12 @@ impl Progress {
         let policy = policy(service);
         let until = |since: Timestamp, d: Duration| Some(since.plus(d)).filter(|at| *at > now);
         let runs = new.status.state == TaskState::Running;
-        self.done &= runs;
+        self.done &= runs && !self.monitor.is_about_to_fail(new);
         let (turn, watched) = match (turn.failure, turn.ran_first()) {
             // A task that ends later, and is restarted, has already completed its turn.
             (None, Some(since)) => (until(since, policy.delay), until(since, policy.watch())),
             (Some(_), _) if runs => {
-                let since = new.status.applied_at;
+                let since = new.status.running_since;
                 (until(since, policy.delay), until(since, policy.watch()))
             }
             (Some(task), _) => (until(task.status.applied_at, policy.delay.max(policy.watch())), None),
@@ -331,7 +351,7 @@ impl Progress {
     pub(crate) fn is_blocked(&self, policy: &UpdatePolicy) -> bool {
         let is_at_limit = policy.parallelism != 0 && self.busy >= policy.parallelism;
         let is_rest_held = self.outdated.is_empty() && self.relieved.is_empty();
-        (is_at_limit || is_rest_held) && self.next.is_none()
+        (is_at_limit || is_rest_held) && self.next.is_none() && self.batch.phase.is_none()
     }
 
     /// True if more slots failed than the policy allows.

@@ -5,9 +5,14 @@ use std::io;
 use std::time::Duration;
 
 use swarm_stack::{Choice, Source, StackSpec};
+use swarm_tests_sim::program::{Fault, Program, dice_of};
+use swarm_types::defaults::UPDATE_MONITOR;
 
 pub(super) const STACK: &str = "app";
 pub(super) const SERVICES: [&str; 5] = ["db", "api", "migrate", "web", "job"];
+
+/// Each commit of the model takes a millisecond, which delays reports.
+const MARGIN: Duration = Duration::from_millis(200);
 
 /// Images by the name of the service in the file.
 pub(super) type Images = BTreeMap<&'static str, String>;
@@ -19,8 +24,14 @@ pub(super) struct Variant {
     pub(super) has_step: bool,
     pub(super) order: &'static str,
     pub(super) action: &'static str,
-    /// Time for which a broken server tries to start, and a broken job runs longer.
+    /// Time for which a broken server that never listens tries to start, and a broken job runs longer.
     pub(super) fails_after: Duration,
+    /// Scale of `web` in the file.
+    pub(super) replicas: u64,
+    /// Seed of the programs' timing.
+    pub(super) timing: u64,
+    /// True if broken servers may outlive the monitoring period, until their health is checked again.
+    pub(super) has_late_faults: bool,
 }
 
 impl Variant {
@@ -30,7 +41,33 @@ impl Variant {
             order: if number & 2 == 0 { "stop-first" } else { "start-first" },
             action: if number & 4 == 0 { "pause" } else { "rollback" },
             fails_after: Duration::from_secs(if number & 8 == 0 { 0 } else { 20 }),
+            replicas: 1 + (number >> 4) % 4,
+            timing: number,
+            has_late_faults: false,
         }
+    }
+
+    /// Returns the program of a server's image. A broken one fails within its trial.
+    pub(super) fn program(&self, image: &str) -> Program {
+        let mut dice = dice_of(image, self.timing);
+        let (intervals, span) = match self.has_late_faults {
+            true => ([10_000, 30_000, 120_000], Duration::from_secs(35)),
+            false => ([1000, 1000, 10_000], UPDATE_MONITOR),
+        };
+        let working = Program::working(&mut dice, &intervals);
+        if is_good(image) {
+            return working;
+        }
+        if !self.has_late_faults && dice.below(3) == 0 {
+            let listens_after = self.fails_after + Duration::from_secs(1);
+            let fault = Some(Fault::Crash(self.fails_after));
+            return Program { listens_after, fault, check_interval: None, ..working };
+        }
+        let fails_in_time = |broken: &Program| {
+            let lasts = broken.lasts().unwrap();
+            (if self.has_late_faults { lasts.confirmed } else { lasts.running }) < UPDATE_MONITOR - MARGIN
+        };
+        std::iter::repeat_with(|| working.breaking(&mut dice, span)).find(fails_in_time).unwrap()
     }
 }
 
@@ -73,7 +110,7 @@ impl File {
 
     fn text(&self) -> String {
         let [db, api, migrate, web, job] = SERVICES.map(|name| &self.images[name]);
-        let Variant { has_step, order, action, .. } = self.variant;
+        let Variant { has_step, order, action, replicas, .. } = self.variant;
         let failure = format!("update_config: {{failure_action: {action}}}");
         let update = format!("update_config: {{failure_action: {action}, order: {order}}}");
         let only = |holds: bool, text: &str| if holds { text.to_owned() } else { String::new() };
@@ -94,7 +131,7 @@ services:
   db: {{image: '{db}', volumes: ['data:/data'], deploy: {{{failure}}}}}
   api: {{image: '{api}', {api_domain} deploy: {{replicas: 3, placement: {{max_replicas_per_node: 1}}, {update}}}}}
   {migration}
-  web: {{image: '{web}', {web_domain} {step} {key} deploy: {{replicas: 3, {update}}},
+  web: {{image: '{web}', {web_domain} {step} {key} deploy: {{replicas: {replicas}, {update}}},
     depends_on: {{{needs}, api: {{condition: service_healthy}}}}}}
   job: {{image: '{job}', {key} depends_on: {{{needs}}}, deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}}}
 volumes: {{data: }}

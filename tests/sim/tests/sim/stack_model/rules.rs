@@ -147,7 +147,9 @@ impl Model {
             if task.desired_state == TaskState::Running && task.status.state.consumes_resources() {
                 self.check_dependencies(image);
             }
-            if task.status.state == if runs_once(task) { TaskState::Complete } else { TaskState::Running } {
+            self.check_old_task_stays(before, task);
+            let has_served = task.status.state == TaskState::Running && is_good(image) && !runs_once(task);
+            if has_served || task.status.state == TaskState::Complete {
                 self.seen.worked.insert(image.to_owned());
             }
             let has_failed = task.status.state == TaskState::Failed && !is_good(image);
@@ -171,7 +173,11 @@ impl Model {
         let is_broken = |task: &Arc<Task>| task.is_wanted() && !is_good(program(task));
         self.seen.lost.retain(|slot| tasks.iter().any(|task| task.slot == *slot && is_broken(task)));
         let last_good = self.seen.site.as_ref().is_some_and(|(.., image)| own == [image.as_str()]);
-        if program(task).starts_with("bad-web") && last_good {
+        // A new replica that is still starting has never served.
+        let mut own = before.tasks_of_slot(&task.service, SlotKey::of(task)).filter(|old| old.is_wanted());
+        let is_new_slot =
+            own.all(|old| old.origin.cause == Cause::EmptySlot && old.status.running_since.is_zero());
+        if program(task).starts_with("bad-web") && last_good && !is_new_slot {
             self.seen.lost.insert(task.slot);
             self.check(self.seen.lost.len() == 1, "a broken release takes no more slots than its budget");
         }

@@ -27,6 +27,7 @@ pub(super) const ALL: &[Step] = &[
     ("break web", |model| deploy(model, release(model, "web"))),
     ("break api", |model| deploy(model, release(model, "api"))),
     ("break job", |model| deploy(model, release(model, "job"))),
+    ("repeat the deploy", |model| deploy(model, model.file.clone())),
     ("correct the file", correct),
     ("last good file", deploy_last_good),
     ("rename the domain", rename),
@@ -41,6 +42,7 @@ pub(super) const ALL: &[Step] = &[
     ("restart", restart),
     ("scale to 0", |model| scale(model, 0)),
     ("scale to 4 or 2", |model| scale(model, if model.replicas() == 4 { 2 } else { 4 })),
+    ("scale to 1 and to 2", |model| [1, 2].into_iter().for_each(|replicas| scale(model, replicas))),
     ("rotate the secret", rotate),
     ("remove the secret", remove_secret),
     ("crash", crash),
@@ -53,6 +55,10 @@ pub(super) const ALL: &[Step] = &[
 ];
 
 const SECOND: Duration = Duration::from_secs(1);
+
+pub(super) fn named(name: &str) -> Step {
+    *ALL.iter().find(|step| step.0 == name).unwrap()
+}
 
 fn release(model: &Model, broken: &str) -> File {
     model.file.release(model.log.len(), broken)
@@ -159,10 +165,20 @@ pub(super) fn scale(model: &mut Model, replicas: u64) {
     let has_failed =
         |model: &Model| model.world.tasks("web").iter().any(|t| t.status.state == TaskState::Failed);
     let (had_failed, was) = (has_failed(model), model.replicas());
+    let web = model.world.service("web").unwrap();
+    let has_paused = web.is_paused() && !web.has_open_release() && !is_good(&web.spec.task.container.image);
+    let healthy = model.healthy("web");
     let result = model.world.update("web", |spec| spec.mode = Mode::Replicated { replicas });
     model.check(result.is_ok() || was == replicas, "scaling is accepted");
     model.wait(SECOND);
     model.check(replicas > 0 || !had_failed || has_failed(model), "scaling down keeps failed tasks");
+    if has_paused && was != replicas {
+        model.wait(30 * SECOND);
+        model.check(
+            model.healthy("web") >= healthy.min(replicas),
+            "scaling lets a paused release stop no task",
+        );
+    }
 }
 
 fn secret(model: &Model) -> Option<Arc<DataObject>> {
@@ -190,7 +206,8 @@ fn remove_secret(model: &mut Model) {
 /// Ends the tasks of `web` that have passed the monitoring period.
 fn crash(model: &mut Model) {
     for task in model.world.running("web") {
-        if model.world.now.since(task.status.running_since) > 6 * SECOND {
+        let monitored_from = task.status.running_since.max(task.status.confirmed_at);
+        if !task.status.is_provisional() && model.world.now.since(monitored_from) > 6 * SECOND {
             model.world.report(&task, TaskState::Failed);
         }
     }
@@ -276,6 +293,7 @@ fn rebalance(model: &mut Model) {
     request(model);
     model.world.faulty = None;
     let was_steady = model.is_steady("web");
-    let is_accepted = request(model);
+    let would_interrupt = model.replicas() == 1 && model.file.variant.order == "stop-first";
+    let is_accepted = request(model) || would_interrupt;
     model.check(!was_steady || is_accepted && is_spread(model), "an explicit rebalance tries again");
 }

@@ -1,6 +1,6 @@
-//! The cluster of the model: a store, the leader's control loops, and three nodes whose agents report at once.
+//! The cluster of the model: a store, the leader's control loops, and three nodes whose agents report without delay.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,22 +11,24 @@ use swarm_manager_core::control::{Denied, history};
 use swarm_manager_core::control_loop::{ControlLoop, Wake};
 use swarm_manager_core::leader::LOOPS;
 use swarm_manager_core::node::absence::is_lost;
-use swarm_manager_core::node::dispatcher::Networks;
+use swarm_manager_core::node::dispatcher::{Networks, with_times};
 use swarm_manager_core::plan::Plan;
 use swarm_manager_core::store::{Draft, Event, Store, Transaction, View};
+use swarm_tests_sim::program::Report;
 use swarm_types::cluster::Cluster;
+use swarm_types::container::health::HealthStatus;
 use swarm_types::id::{IdSource, NodeId, Seed, SessionId, TaskId};
 use swarm_types::network::set::NetworkSet;
 use swarm_types::node::{Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::service::pre_deploy::Step;
 use swarm_types::service::version::Author;
-use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
+use swarm_types::task::{ContainerStatus, Task, TaskStatus};
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 
-use super::file::{STACK, is_good};
+use super::file::{STACK, Variant, is_good};
 
 pub(super) const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// Duration of a migration and of the job.
@@ -40,9 +42,26 @@ pub(super) struct World {
     ids: IdSource,
     loops: Vec<Box<dyn ControlLoop + Send>>,
     networks: Networks,
-    fails_after: Duration,
-    /// Times at which agents have begun to start tasks.
-    starting: BTreeMap<TaskId, Timestamp>,
+    variant: Variant,
+    containers: BTreeMap<TaskId, Container>,
+}
+
+/// A server that an agent has started.
+struct Container {
+    started_at: Timestamp,
+    /// Reports that are still to come.
+    reports: VecDeque<Report>,
+    stops_after: Duration,
+    /// Time at which its agent has seen the request to stop.
+    signalled_at: Option<Timestamp>,
+}
+
+/// The next report of a task.
+struct Due {
+    at: Timestamp,
+    state: TaskState,
+    /// True if it is the first of [`Container::reports`].
+    is_of_program: bool,
 }
 
 /// Returns the image of a task, or that of the migration for a pre-deploy step.
@@ -60,7 +79,7 @@ pub(super) fn has_room(node: &Node) -> bool {
 }
 
 impl World {
-    pub(super) fn new(fails_after: Duration) -> World {
+    pub(super) fn new(variant: Variant) -> World {
         let mut world = World {
             now: Timestamp(1_000_000),
             faulty: None,
@@ -68,8 +87,8 @@ impl World {
             ids: IdSource::new(Seed(1)),
             loops: Vec::new(),
             networks: Networks::default(),
-            fails_after,
-            starting: BTreeMap::new(),
+            variant,
+            containers: BTreeMap::new(),
         };
         world.change(|draft| {
             draft.put_cluster(Cluster::default());
@@ -135,10 +154,16 @@ impl World {
     }
 
     pub(super) fn report(&mut self, task: &Task, state: TaskState) -> Vec<Event> {
-        let mut task = task.clone();
-        (task.status.state, task.status.applied_at) = (state, self.now);
-        if state == TaskState::Running {
-            task.status.running_since = self.now;
+        self.report_with(task, state, task.status.health().cloned())
+    }
+
+    fn report_with(&mut self, task: &Task, state: TaskState, health: Option<HealthStatus>) -> Vec<Event> {
+        let container =
+            health.map(|health| ContainerStatus { health: Some(health), ..ContainerStatus::default() });
+        let reported = TaskStatus { state, container, ..task.status.clone() };
+        let task = Task { status: with_times(&task.status, reported, self.now), ..task.clone() };
+        if state.is_terminal() {
+            self.containers.remove(&task.id);
         }
         self.change(|draft| {
             draft.put_task(task);
@@ -169,38 +194,60 @@ impl World {
         }
         let reports = view.tasks().filter_map(|task| Some((self.next_report(&view, task)?, task)));
         let mut next = if let Wake::At(at) = wake { at.min(end) } else { end };
-        match reports.min_by_key(|((at, _), _)| *at) {
-            Some(((at, state), task)) if at <= self.now => return Some(self.report(task, state)),
+        match reports.min_by_key(|(due, _)| due.at) {
+            Some((due, task)) if due.at <= self.now => return Some(self.send(task, &due)),
             _ if self.now >= end => return None,
-            Some(((at, _), _)) => next = next.min(at),
+            Some((due, _)) => next = next.min(due.at),
             None => {}
         }
         self.now = next.max(self.now);
         Some(Vec::new())
     }
 
-    /// Returns the next state of a task, and its time.
-    fn next_report(&mut self, view: &View, task: &Task) -> Option<(Timestamp, TaskState)> {
+    fn send(&mut self, task: &Task, due: &Due) -> Vec<Event> {
+        let container = self.containers.get_mut(&task.id).filter(|_| due.is_of_program);
+        match container.and_then(|container| container.reports.pop_front()) {
+            Some(report) => self.report_with(task, report.state, report.health),
+            None => self.report(task, due.state),
+        }
+    }
+
+    fn next_report(&mut self, view: &View, task: &Task) -> Option<Due> {
         let (state, now) = (task.status.state, self.now);
         if !state.consumes_resources() || view.node(&task.node)?.status.state != NodeState::Ready {
             return None;
         }
-        let works = is_good(program(task));
+        let due = |at, state| Some(Due { at, state, is_of_program: false });
         match task.desired_state {
-            TaskState::Running if state == TaskState::Running => {
-                let result = if works { TaskState::Complete } else { TaskState::Failed };
-                runs_once(task).then(|| {
-                    (
-                        task.status.running_since.plus(if works { WORK } else { WORK + self.fails_after }),
-                        result,
-                    )
-                })
+            TaskState::Running if state == TaskState::Running && runs_once(task) => {
+                let done_at = task.status.running_since.plus(WORK);
+                match is_good(program(task)) {
+                    true => due(done_at, TaskState::Complete),
+                    false => due(done_at.plus(self.variant.fails_after), TaskState::Failed),
+                }
             }
-            TaskState::Running if self.faulty == Some(task.node) => Some((now, TaskState::Failed)),
-            TaskState::Running if !works && !runs_once(task) => {
-                Some((self.starting.entry(task.id).or_insert(now).plus(self.fails_after), TaskState::Failed))
+            TaskState::Running if state < TaskState::Running && self.faulty == Some(task.node) => {
+                due(now, TaskState::Failed)
             }
-            desired => Some((now, desired.min(TaskState::Shutdown))).filter(|(_, next)| *next > state),
+            TaskState::Running if !runs_once(task) => {
+                let container = self.containers.entry(task.id).or_insert_with(|| {
+                    let program = self.variant.program(program(task));
+                    let reports = program.reports().into();
+                    Container {
+                        started_at: now,
+                        reports,
+                        stops_after: program.stops_after,
+                        signalled_at: None,
+                    }
+                });
+                let next = container.reports.front()?;
+                Some(Due { at: container.started_at.plus(next.at), state: next.state, is_of_program: true })
+            }
+            desired if desired >= TaskState::Shutdown => {
+                let ends_at = |one: &mut Container| one.signalled_at.get_or_insert(now).plus(one.stops_after);
+                due(self.containers.get_mut(&task.id).map_or(now, ends_at), TaskState::Shutdown)
+            }
+            desired => due(now, desired).filter(|_| desired > state),
         }
     }
 

@@ -1,0 +1,164 @@
+//! Trial: the first batch of an update must prove the new template before the update goes further.
+//!
+//! Reads:   a service, its tasks, nodes.
+//! Writes:  nothing.
+//! Never:   delays an update that has nothing to lose.
+//! Start:   [`is_open`], [`Batch::add`].
+//!
+//! The batch consists of the slots that have a task with the new template. It passes when each of them has run for the
+//! monitoring period after its health was confirmed, or has finished. The update loop then stores [`Trial::Passed`].
+
+use std::path::Path;
+use std::sync::Arc;
+
+use swarm_types::container::{Mount, MountKind};
+use swarm_types::defaults::VIEWER_SOCKET;
+use swarm_types::node::NodeState;
+use swarm_types::service::release::{Trial, TrialPhase};
+use swarm_types::service::{Service, UpdateState};
+use swarm_types::task::Task;
+use swarm_types::task::policy::FailureAction;
+use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
+
+use super::health::Monitor;
+use super::{Progress, policy};
+use crate::node::absence::is_away;
+use crate::orchestrator::dirty::is_dirty;
+use crate::orchestrator::slot::{Slot, of_service};
+use crate::store::View;
+use crate::task::enforcer::handover::starts_first;
+use crate::task::rules::waits_for_period;
+
+/// True if the template is due for a trial, and that can save something: a later batch, an old task, or an automatic rollback.
+pub(crate) fn is_open(view: &View, service: &Service) -> bool {
+    let policy = policy(service);
+    let is_due = service.is_unproven && service.release.unwrap_or_default().trial == Trial::Due;
+    if !is_due || policy.parallelism == 0 || policy.failure_action == FailureAction::Continue {
+        return false;
+    }
+    let is_updating =
+        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let may_roll_back =
+        is_updating && policy.failure_action == FailureAction::Rollback && service.proven_spec().is_some();
+    let has_old_task = |slot: Slot| {
+        let is_old = |task: &&Arc<Task>| is_dirty(view, task, service);
+        let new = slot.wanted().filter(|task| !is_old(task)).last();
+        let is_relieved = |old: &Task| new.is_some_and(|new| runs(new) && !may_stay(view, old, new));
+        slot.wanted().filter(is_old).any(|old| !is_relieved(old))
+    };
+    may_roll_back || of_service(view, &service.id).any(has_old_task)
+}
+
+/// Returns the phase of the trial, if tasks of the service run on trial.
+pub fn phase(view: &View, service: &Service, now: Timestamp) -> Option<TrialPhase> {
+    let status = service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating)?;
+    if !is_open(view, service) {
+        return None;
+    }
+    Progress::read(view, service, status.started_at, now).batch.phase
+}
+
+/// True if an old task continues beside its running successor until the trial has passed.
+pub(super) fn may_stay(view: &View, old: &Task, new: &Task) -> bool {
+    runs(old) && !is_away(view, old) && starts_first(view, old) && !write_to_one_place(old, new)
+}
+
+fn runs(task: &Task) -> bool {
+    task.status.state == TaskState::Running
+}
+
+/// The nodes do not matter, because a volume or a directory may be on a file server.
+fn write_to_one_place(old: &Task, new: &Task) -> bool {
+    let is_same = |one: &Mount, other: &Mount| match (&one.kind, &other.kind) {
+        (MountKind::Volume(_), MountKind::Volume(_)) => one.source == other.source,
+        (MountKind::Bind { .. }, MountKind::Bind { .. }) => {
+            Path::new(&one.source).starts_with(&other.source)
+                || Path::new(&other.source).starts_with(&one.source)
+        }
+        _ => false,
+    };
+    written(old).any(|one| written(new).any(|other| is_same(one, other)))
+}
+
+/// Returns the mounts of named volumes and directories to which a task may write.
+fn written(task: &Task) -> impl Iterator<Item = &Mount> {
+    let is_socket = |mount: &Mount| {
+        let is_bind = matches!(mount.kind, MountKind::Bind { .. });
+        is_bind && (mount.source.ends_with(".sock") || mount.source == VIEWER_SOCKET)
+    };
+    let mounts = task.spec.container.mounts.iter();
+    mounts.filter(move |mount| !mount.read_only && !mount.source.is_empty() && !is_socket(mount))
+}
+
+/// The slots of an open trial.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    has_passed_slot: bool,
+    /// True if a slot has no result yet.
+    has_open_slot: bool,
+    /// The longest wait of a running task without a result.
+    pub(super) phase: Option<TrialPhase>,
+    /// The next end of a monitoring period.
+    pub(super) next: Option<Timestamp>,
+}
+
+impl Batch {
+    /// Adds a slot. True if it belongs to the batch. `started` is the time at which the update began.
+    pub(super) fn add(
+        &mut self,
+        view: &View,
+        service: &Service,
+        slot: &Slot,
+        monitor: Monitor,
+        started: Timestamp,
+        now: Timestamp,
+    ) -> bool {
+        let current = || slot.tasks.iter().filter(|task| !is_dirty(view, task, service));
+        let passed_at = |task: &Task| proof(view, task, monitor, now);
+        if current().filter_map(|task| passed_at(task)).any(|at| at >= started) {
+            self.has_passed_slot = true;
+            return true;
+        }
+        let Some(new) = current().rfind(|task| task.is_wanted()) else { return false };
+        let keeps_old = slot.wanted().any(|old| is_dirty(view, old, service) && may_stay(view, old, new));
+        // The update tolerates this failure, or it is about to end.
+        let has_failed = current().any(|task| task.meta.created_at >= started && monitor.has_failed(task));
+        let lacks_place = new.status.state < TaskState::Assigned && !new.status.err.is_empty();
+        // A repeated deploy needs a new result.
+        let has_passed_before = passed_at(new).is_some();
+        let is_absent =
+            lacks_place || waits_for_period(new) || !keeps_old && (has_failed || is_away(view, new));
+        if has_passed_before || is_absent {
+            return false;
+        }
+        self.has_open_slot = true;
+        if runs(new) {
+            let phase =
+                if new.status.is_provisional() { TrialPhase::Confirming } else { TrialPhase::Monitoring };
+            self.phase = self.phase.max(Some(phase));
+            self.next = self.next.into_iter().chain(monitor.ends_at(new).filter(|at| *at > now)).min();
+        }
+        true
+    }
+
+    /// True if the trial is over.
+    pub(super) fn has_passed(&self) -> bool {
+        self.has_passed_slot && !self.has_open_slot
+    }
+}
+
+/// Returns the time at which a task has proved its template, if it has. One that is stopping has stopped serving, and a silent
+/// node may have a failure to report.
+pub(crate) fn proof(view: &View, task: &Task, monitor: Monitor, now: Timestamp) -> Option<Timestamp> {
+    let is_seen = view.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
+    let has_passed = monitor.passed_at(task, now).is_some();
+    match task.status.state {
+        TaskState::Running if has_passed && task.is_wanted() && is_seen => monitor.ends_at(task),
+        TaskState::Failed if has_passed => monitor.ends_at(task),
+        TaskState::Complete if has_passed && task.desired_state < TaskState::Remove => {
+            Some(task.status.applied_at)
+        }
+        _ => None,
+    }
+}
