@@ -82,7 +82,10 @@ impl Place {
             (_, true) => {
                 format!("{done}/{total}  running, watched for {}", human::go_duration(progress.monitor()))
             }
-            _ => format!("{done}/{total}"),
+            _ => match progress.trial_text() {
+                Some(trial) => format!("{done}/{total}  {trial}"),
+                None => format!("{done}/{total}"),
+            },
         });
     }
 

@@ -26,6 +26,7 @@ use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
 use swarm_types::defaults;
 use swarm_types::node::Node;
+use swarm_types::service::release::TrialPhase;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::policy::RestartCondition;
@@ -80,6 +81,8 @@ pub(crate) struct Progress {
     rollback_reason: String,
     /// Result that the managers sent last.
     rollout: Option<Rollout>,
+    /// Phase of the first batch's trial that they sent with it.
+    trial: Option<TrialPhase>,
     /// State of the nodes when the watch began.
     nodes: BTreeMap<String, Node>,
 }
@@ -104,7 +107,7 @@ impl Progress {
     /// Prepares for a new stream, because the reported tasks may be outdated.
     pub(crate) fn restart(&mut self) {
         self.tasks.clear();
-        (self.synced, self.rollout) = (false, None);
+        (self.synced, self.rollout, self.trial) = (false, None, None);
     }
 
     /// Processes a message of the watch stream.
@@ -118,8 +121,11 @@ impl Progress {
                     self.old = ended.map(|(id, _)| id.clone()).collect();
                 }
             }
-            // A result that cannot be read comes from a newer version.
-            Some(Message::Rollout(rollout)) => self.take_rollout(rollout.try_into().ok()),
+            Some(Message::Rollout(rollout)) => {
+                self.trial = rollout.trial();
+                // A result that cannot be read comes from a newer version.
+                self.take_rollout(rollout.try_into().ok());
+            }
             Some(Message::Current(object)) => self.put(object.object, false)?,
             Some(Message::Event(event)) => {
                 let kind = event.kind();

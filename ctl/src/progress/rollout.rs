@@ -1,10 +1,12 @@
 //! Takes the result of a change from the managers.
 
+use swarm_types::service::release::{Trial, TrialPhase};
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 
 use super::trouble::What;
 use super::{Progress, Verdict};
+use crate::output::human;
 
 impl Progress {
     /// True if the managers determine the result, which is final as soon as it arrives.
@@ -26,7 +28,25 @@ impl Progress {
         self.step_message().is_none()
             && !matches!(self.rollout, Some(Rollout::Failed(_)))
             && done == total
+            && self.trial.is_none()
             && !self.stable_after().is_zero()
+    }
+
+    /// Returns the state of the first batch's trial as text, if the update has one.
+    pub(super) fn trial_text(&self) -> Option<String> {
+        let service = self.service.as_ref()?;
+        let state = service.update_status.as_ref().map(|status| status.state);
+        if state != Some(UpdateState::Updating) {
+            return None;
+        }
+        if service.release?.trial == Trial::Passed {
+            return Some("trial passed".into());
+        }
+        let period = human::go_duration(self.monitor());
+        Some(match self.trial? {
+            TrialPhase::Confirming => format!("trial ends {period} after the next health check"),
+            TrialPhase::Monitoring => format!("trial ends after {period}"),
+        })
     }
 
     /// Returns the clause in which the managers name the version that an automatic rollback has restored.

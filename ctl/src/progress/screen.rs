@@ -46,6 +46,8 @@ impl Screen {
             let (mut overall, lines) = progress.lines();
             if watched {
                 overall.push_str(&format!(", watched for {}", human::go_duration(progress.monitor())));
+            } else if let Some(trial) = progress.trial_text() {
+                overall.push_str(&format!(", {trial}"));
             }
             // Read each time, because the user may resize the terminal.
             let size = terminal_size::terminal_size().map(|(w, h)| (w.0.into(), h.0.into()));

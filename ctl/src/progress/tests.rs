@@ -1,3 +1,4 @@
+use swarm_types::service::release::{Release, Trial};
 use swarm_types::service::{ServiceSpec, UpdateStatus};
 use swarm_types::task::policy::{FailureAction, RestartPolicy};
 use swarm_types::task::reason::TaskReason;
@@ -357,4 +358,23 @@ fn only_a_service_that_has_run_completely_for_a_while_needs_no_watch() {
     assert!(!is_settled(&s, TaskState::Starting, 6000) && !is_settled(&s, TaskState::Failed, 6000));
     s.update_status = Some(UpdateStatus { state: UpdateState::Paused, ..UpdateStatus::default() });
     assert!(!is_settled(&s, TaskState::Running, 6000));
+}
+
+#[test]
+fn the_trial_and_its_end_are_named() {
+    let mut s = service(&testing::service("web").replicas(3).build());
+    s.update_status = Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() });
+    s.release = Some(Release::default());
+    let mut p = started(&s, Wait::default());
+    let mut text_of = |phase| {
+        let rollout = v1::Rollout::default().with_trial(phase);
+        p.take(v1::WatchMessage { message: Some(Message::Rollout(rollout)) }).unwrap();
+        p.trial_text()
+    };
+    assert_eq!(text_of(None), None);
+    assert_eq!(text_of(Some(TrialPhase::Confirming)).unwrap(), "trial ends 5s after the next health check");
+    assert_eq!(text_of(Some(TrialPhase::Monitoring)).unwrap(), "trial ends after 5s");
+    s.release = Some(Release { trial: Trial::Passed, ..Release::default() });
+    p.take(updated(Object::Service((&s).into()))).unwrap();
+    assert_eq!(p.trial_text().unwrap(), "trial passed");
 }

@@ -13,6 +13,7 @@ fn health_checks_of_tasks() {
     unhealthy_task_is_replaced(&hosts);
     task_without_a_successful_check_fails(&hosts);
     start_first_update_waits_for_health(&hosts);
+    early_success_proves_no_release(&hosts);
     hosts.end();
 }
 
@@ -83,4 +84,26 @@ fn start_first_update_waits_for_health(h: &Hosts) {
     });
     assert!(healed.contains(&starting.id));
     h.ok("m1", "service rm c10");
+}
+
+fn early_success_proves_no_release(h: &Hosts) {
+    // With V=bad, the check succeeds only once.
+    let check =
+        "--health-cmd 'test ! -e /tmp/seen && { test $V != bad || touch /tmp/seen; }' --health-interval 2s";
+    h.ok(
+        "m1",
+        &format!(
+            "service create --network none -q --name c11 --replicas 2 -e V=a --update-failure-action rollback {check} \
+             --health-retries 1 {RUN}"
+        ),
+    );
+    let old = h.until_running("m1", "c11", 2);
+    let bad = h.ctl("m1", "service update --env-add V=bad c11");
+    assert!(bad.code == 1 && bad.err.contains("rolled back") && bad.err.contains("unhealthy"), "{bad}");
+    let kept =
+        h.until_running("m1", "c11", 2).into_iter().filter(|task| old.iter().any(|old| old.id == task.id));
+    assert_eq!(kept.count(), 1);
+    let good = h.ok("m1", "service update --env-add V=b c11");
+    assert!(good.contains("trial passed"), "{good}");
+    h.ok("m1", "service rm c11");
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use swarm_manager_core::monitoring::rollout::{self, Since};
+use swarm_manager_core::service::update::trial;
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
 use swarm_types::service::rollout::Rollout;
@@ -29,7 +30,7 @@ pub(crate) fn add_to(
 ) -> WatchStream {
     let since = Since { version, at: shared.now() };
     Box::pin(async_stream::stream! {
-        let mut sent = Rollout::InProgress;
+        let mut sent = v1::Rollout::from(&Rollout::InProgress);
         yield Ok(message(&sent));
         let (mut due, mut earliest) = (Instant::now(), Instant::now());
         loop {
@@ -59,14 +60,17 @@ pub(crate) fn add_to(
     })
 }
 
-/// Returns the result, and the time after which it is read again.
-fn read(shared: &Shared, service: &ServiceId, since: Since) -> (Rollout, Duration) {
+/// Returns the result with the phase of a trial, and the time after which it is read again.
+fn read(shared: &Shared, service: &ServiceId, since: Since) -> (v1::Rollout, Duration) {
     let (view, now) = (shared.state.view(), shared.now());
-    let read = view.service(service).map(|service| rollout::read(&view, service, since, now));
-    let (rollout, changes_at) = read.unwrap_or_default();
+    let service = view.service(service);
+    let (rollout, changes_at) =
+        service.map(|service| rollout::read(&view, service, since, now)).unwrap_or_default();
+    let phase = service.and_then(|service| trial::phase(&view, service, now));
+    let rollout = v1::Rollout::from(&rollout).with_trial(phase);
     (rollout, changes_at.map_or(READ_EVERY, |at| at.since(now).min(READ_EVERY)))
 }
 
-fn message(rollout: &Rollout) -> v1::WatchMessage {
-    v1::WatchMessage { message: Some(Message::Rollout(rollout.into())) }
+fn message(rollout: &v1::Rollout) -> v1::WatchMessage {
+    v1::WatchMessage { message: Some(Message::Rollout(rollout.clone())) }
 }
