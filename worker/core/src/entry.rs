@@ -221,9 +221,9 @@ impl Entry {
     /// Stores the result of a running task's health check if managers act on it. True if the status changed.
     pub(crate) fn checked(&mut self, health: HealthStatus) -> bool {
         let mut status = self.task.status.clone();
-        let is_news = status.state == TaskState::Running && is_news(status.health(), &health);
+        let must_report = status.state == TaskState::Running && must_report(status.health(), &health);
         let is_provisional = health.is_provisional && status.is_provisional();
-        let Some(container) = status.container.as_mut().filter(|_| is_news) else { return false };
+        let Some(container) = status.container.as_mut().filter(|_| must_report) else { return false };
         container.health = Some(HealthStatus { is_provisional, ..health });
         self.set(status);
         true
@@ -234,7 +234,7 @@ impl Entry {
         let own = &self.task.status;
         let both_run = own.state == TaskState::Running && theirs.state == TaskState::Running;
         own.state > theirs.state
-            || both_run && own.health().is_some_and(|health| is_news(theirs.health(), health))
+            || both_run && own.health().is_some_and(|health| must_report(theirs.health(), health))
     }
 
     /// Stores why the task has to wait for an earlier one, or that it does not any more. True if the status changed.
@@ -299,7 +299,7 @@ impl Entry {
 }
 
 /// True if the health has another state than the known one, or confirms it. Other results would only fill the managers' log.
-fn is_news(known: Option<&HealthStatus>, health: &HealthStatus) -> bool {
+fn must_report(known: Option<&HealthStatus>, health: &HealthStatus) -> bool {
     known.is_none_or(|known| known.state != health.state || known.is_provisional && !health.is_provisional)
 }
 
