@@ -15,6 +15,7 @@
 
 mod failure;
 pub(crate) mod health;
+mod outdated;
 mod progress;
 mod status;
 pub mod trial;
@@ -33,7 +34,7 @@ use swarm_types::task::{Attempt, Task};
 use swarm_types::time::Timestamp;
 
 use failure::fail;
-use progress::Outdated;
+use outdated::Outdated;
 pub use progress::Progress;
 use status::{ended, is_rollback, put_status, running};
 use turns::Turns;

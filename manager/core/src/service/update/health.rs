@@ -23,6 +23,7 @@ use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, of_service};
 use crate::service::dependency;
 use crate::store::View;
+use crate::task::restart::may_fit_elsewhere;
 use crate::task::rules::{has_succeeded, waits_for_period};
 
 /// The period in which a failure of a task counts against its template.
@@ -59,6 +60,11 @@ impl Monitor {
         let has_run = task.status.state == TaskState::Complete && task.spec.restart.is_periodic();
         let broke_at = unhealthy_since(task).unwrap_or(task.status.applied_at);
         by_itself && !has_run && !has_succeeded(task) && self.ends_at(task).is_none_or(|end| broke_at <= end)
+    }
+
+    /// True if the task has failed, and not only because its node lacks a directory that another one may have.
+    pub(super) fn fails_update(self, view: &View, slot: &Slot, task: &Task) -> bool {
+        self.has_failed(task) && !may_fit_elsewhere(view, slot, task)
     }
 
     /// True if the task became unhealthy before the end of the period. It has failed once its node has stopped it.

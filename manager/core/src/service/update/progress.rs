@@ -18,7 +18,8 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
-use super::health::{Monitor, has_no_place, is_broken, is_untried, recovers};
+use super::health::{Monitor, has_no_place, is_broken, is_untried};
+use super::outdated::Outdated;
 use super::trial::{self, Batch};
 use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
@@ -27,7 +28,6 @@ use crate::scheduler::filter;
 use crate::service::update::policy;
 use crate::store::View;
 use crate::task::enforcer::handover;
-use crate::task::restart::may_fit_elsewhere;
 use crate::task::rules::{Decision, decide, has_succeeded, waits_for_period};
 
 /// Time after which a new task that waits for an address counts as one without a place. Addresses of other services are
@@ -67,40 +67,6 @@ pub struct Progress {
     pub(super) next: Option<Timestamp>,
     /// True if all slots are replaced, no new task is starting, and all monitoring periods are over.
     pub(super) done: bool,
-}
-
-/// A slot with an outdated task.
-#[derive(Debug)]
-pub(super) struct Outdated {
-    pub(super) old: Arc<Task>,
-    /// True if the task serves no clients: it can be replaced regardless of the parallelism, unless it recovers.
-    pub(super) is_idle: bool,
-    /// See [`recovers`].
-    pub(super) recovers: bool,
-    /// See [`is_broken`].
-    is_broken: bool,
-    /// Relievers of the task, created because it must leave its node.
-    pub(super) relievers: Vec<Arc<Task>>,
-    /// Last task of this update that ended beside the old one, which continues.
-    pub(super) failed: Option<Arc<Task>>,
-}
-
-impl Outdated {
-    fn new(
-        view: &View,
-        service: &Service,
-        old: &Arc<Task>,
-        is_broken: bool,
-        relievers: Vec<Arc<Task>>,
-        failed: Option<&Arc<Task>>,
-    ) -> Outdated {
-        let is_idle = old.status.state < TaskState::Running
-            || old.desired_state == TaskState::Ready
-            || (is_broken && old.status.state != TaskState::Running)
-            || is_away(view, old);
-        let recovers = is_idle && !is_broken && recovers(service, old);
-        Outdated { old: old.clone(), is_idle, recovers, is_broken, relievers, failed: failed.cloned() }
-    }
 }
 
 impl Progress {
@@ -171,7 +137,7 @@ impl Progress {
         // task may still fill the slot.
         let old = first.or_else(|| slot.spent().filter(|t| new.is_none() && !fresh(t)));
         let monitor = self.monitor;
-        let has_failed = |t: &&Arc<Task>| monitor.has_failed(t) && !may_fit_elsewhere(view, slot, t);
+        let has_failed = |t: &&Arc<Task>| monitor.fails_update(view, slot, t);
         let failure = slot.tasks.iter().filter(ours).find(has_failed);
         if let Some(task) = failure {
             self.failed += 1;
@@ -184,17 +150,8 @@ impl Progress {
         let replaced = slot.tasks.iter().any(|t| ours(&t)) && slot.tasks.iter().any(|t| !fresh(&t));
         match (old, new) {
             (Some(old), Some(new)) => {
-                self.total += 1;
-                self.held += 1;
-                let stays = is_on_trial && trial::may_stay(view, old, new);
-                if runs(&new) && !stays || self.takes_over(view, old, new, now) {
-                    self.relieved.push(old.clone());
-                }
+                self.add_pair(view, old, new, is_on_trial, now);
                 if runs(&old) {
-                    self.beside.push((old.clone(), new.clone()));
-                    if !is_away(view, old) {
-                        self.look_for_room(view, new, now);
-                    }
                     // Earlier tries have had their turn.
                     let turn = Turn { begun: vec![new], failure: None, beside_another: true, has_no_place };
                     return self.watch(service, &turn, new, now);
@@ -223,6 +180,22 @@ impl Progress {
                     let since = turn.ran_first().unwrap_or(task.status.applied_at);
                     self.busy += u64::from(self.wait_until(since.plus(policy(service).delay), now));
                 }
+            }
+        }
+    }
+
+    /// Adds a slot in which an old and a new task are wanted.
+    fn add_pair(&mut self, view: &View, old: &Arc<Task>, new: &Arc<Task>, is_on_trial: bool, now: Timestamp) {
+        self.total += 1;
+        self.held += 1;
+        let stays = is_on_trial && trial::may_stay(view, old, new);
+        if new.status.state == TaskState::Running && !stays || self.takes_over(view, old, new, now) {
+            self.relieved.push(old.clone());
+        }
+        if old.status.state == TaskState::Running {
+            self.beside.push((old.clone(), new.clone()));
+            if !is_away(view, old) {
+                self.look_for_room(view, new, now);
             }
         }
     }

@@ -123,7 +123,8 @@ impl Batch {
         let Some(new) = current().rfind(|task| task.is_wanted()) else { return false };
         let keeps_old = slot.wanted().any(|old| is_dirty(view, old, service) && may_stay(view, old, new));
         // The update tolerates this failure, or it is about to end.
-        let has_failed = current().any(|task| task.meta.created_at >= started && monitor.has_failed(task));
+        let has_failed =
+            current().any(|task| task.meta.created_at >= started && monitor.fails_update(view, slot, task));
         let lacks_place = new.status.state < TaskState::Assigned && !new.status.err.is_empty();
         // A repeated deploy needs a new result.
         let has_passed_before = passed_at(new).is_some();

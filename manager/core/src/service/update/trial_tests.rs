@@ -8,6 +8,7 @@ use swarm_types::service::release::TrialPhase;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::{ContainerStatus, TaskStatus};
 use swarm_types::testing;
 
@@ -304,6 +305,21 @@ fn a_tolerated_failure_moves_the_trial_to_the_next_slot() {
     web.end(TaskState::Failed);
     web.wait(60);
     assert_eq!((web.running(), web.state()), ([0, 3], UpdateState::Completed));
+}
+
+#[test]
+fn a_node_without_a_directory_does_not_end_the_trial() {
+    let mut web = Web::new(3, |_| ());
+    let mut spec = web.service().spec.clone();
+    Arc::make_mut(&mut spec.task).container.image = "new".into();
+    web.world.service(spec);
+    web.world.passes();
+    let view = web.world.view();
+    let mut rejected = Task::clone(view.tasks().find(|task| !runs(task)).unwrap());
+    (rejected.status.state, rejected.status.reason) = (TaskState::Rejected, TaskReason::NoBindSource);
+    web.world.change(|draft| assert!(draft.put_task(rejected)));
+    web.wait(4);
+    assert_eq!(web.running(), [2, 1]);
 }
 
 #[test]
