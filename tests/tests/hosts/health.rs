@@ -89,11 +89,12 @@ fn start_first_update_waits_for_health(h: &Hosts) {
 fn early_success_proves_no_release(h: &Hosts) {
     // With V=bad, the check succeeds only once.
     let check =
-        "--health-cmd 'test ! -e /tmp/seen && { test $V != bad || touch /tmp/seen; }' --health-interval 2s";
+        "--health-cmd 'test ! -e /tmp/seen && { test $V != bad || touch /tmp/seen; }' --health-interval 5s";
     h.ok(
         "m1",
         &format!(
-            "service create --network none -q --name c11 --replicas 2 -e V=a --update-failure-action rollback {check} \
+            "service create --network none -q --name c11 --replicas 2 --constraint node.hostname==w1 -e V=a \
+             --update-failure-action rollback {check} \
              --health-retries 1 {RUN}"
         ),
     );
@@ -105,5 +106,22 @@ fn early_success_proves_no_release(h: &Hosts) {
     assert_eq!(kept.count(), 1);
     let good = h.ok("m1", "service update --env-add V=b c11");
     assert!(good.contains("trial passed"), "{good}");
+    next_daemon_confirms_the_health(h);
     h.ok("m1", "service rm c11");
+}
+
+fn next_daemon_confirms_the_health(h: &Hosts) {
+    let old = h.until_running("m1", "c11", 2);
+    h.ok("m1", "service update -d --env-add V=bad --health-retries 1000 c11");
+    let new = || h.running("m1", "c11").into_iter().find(|task| old.iter().all(|old| old.id != task.id));
+    until("a task runs on trial", || new().is_some());
+    let task = new().unwrap();
+    h.cluster.kill_daemon("w1").unwrap();
+    h.cluster.start("w1").unwrap();
+    until("its check succeeds again", || {
+        h.ctl("m1", &format!("exec {} busybox rm /tmp/seen", task.id)).code == 0
+    });
+    until("the update has succeeded", || {
+        h.ok("m1", "service inspect -f '{{.Rollout.State}}' c11").trim() == "succeeded"
+    });
 }
