@@ -233,7 +233,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
     if progress.batch.has_passed() {
         let mut service = Service::clone(&service);
         service.release.get_or_insert_default().trial = Trial::Passed;
-        plan.put_service(service, Reason::ReleaseRecorded);
+        plan.put_service(service, Reason::TrialPassed);
         return Next::More;
     }
     if progress.done {
