@@ -43,10 +43,12 @@ impl Progress {
             return Some("trial passed".into());
         }
         let period = human::go_duration(self.monitor());
-        Some(match self.trial? {
-            TrialPhase::Confirming => format!("trial ends {period} after the next health check"),
-            TrialPhase::Monitoring => format!("trial ends after {period}"),
-        })
+        match self.trial? {
+            // It may have nothing left to save when its task runs.
+            TrialPhase::Starting => None,
+            TrialPhase::Confirming => Some(format!("trial ends {period} after the next health check")),
+            TrialPhase::Monitoring => Some(format!("trial ends after {period}")),
+        }
     }
 
     /// Returns the clause in which the managers name the version that an automatic rollback has restored.

@@ -378,3 +378,15 @@ fn the_trial_and_its_end_are_named() {
     p.take(updated(Object::Service((&s).into()))).unwrap();
     assert_eq!(p.trial_text().unwrap(), "trial passed");
 }
+
+#[test]
+fn a_task_on_trial_is_not_shown_as_the_last_to_be_watched() {
+    let s = service(&testing::service("web").build());
+    for phase in [None, Some(TrialPhase::Starting)] {
+        let mut p = started(&s, Wait::default());
+        let rollout = v1::Rollout::default().with_trial(phase);
+        p.take(v1::WatchMessage { message: Some(Message::Rollout(rollout)) }).unwrap();
+        p.take(updated(Object::Task(task(&s, "a", 1, TaskState::Running, "")))).unwrap();
+        assert_eq!(p.is_monitored(), phase.is_none());
+    }
+}

@@ -42,6 +42,7 @@ impl v1::Rollout {
     pub fn with_trial(mut self, phase: Option<TrialPhase>) -> Self {
         self.set_trial_phase(match phase {
             None => WirePhase::None,
+            Some(TrialPhase::Starting) => WirePhase::Starting,
             Some(TrialPhase::Monitoring) => WirePhase::Monitoring,
             Some(TrialPhase::Confirming) => WirePhase::Confirming,
         });
@@ -52,6 +53,7 @@ impl v1::Rollout {
     pub fn trial(&self) -> Option<TrialPhase> {
         match self.trial_phase() {
             WirePhase::None => None,
+            WirePhase::Starting => Some(TrialPhase::Starting),
             WirePhase::Monitoring => Some(TrialPhase::Monitoring),
             WirePhase::Confirming => Some(TrialPhase::Confirming),
         }

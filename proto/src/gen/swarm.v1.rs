@@ -5987,12 +5987,14 @@ pub mod rollout {
     )]
     #[repr(i32)]
     pub enum TrialPhase {
-        /// No task runs on trial.
+        /// No trial is open.
         None = 0,
-        /// The trial ends with the monitoring period.
-        Monitoring = 1,
+        /// No task of the batch runs yet.
+        Starting = 1,
         /// The monitoring period begins with the health check that confirms the early ones.
         Confirming = 2,
+        /// The trial ends with the monitoring period.
+        Monitoring = 3,
     }
     impl TrialPhase {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -6002,16 +6004,18 @@ pub mod rollout {
         pub fn as_str_name(&self) -> &'static str {
             match self {
                 Self::None => "NONE",
-                Self::Monitoring => "MONITORING",
+                Self::Starting => "STARTING",
                 Self::Confirming => "CONFIRMING",
+                Self::Monitoring => "MONITORING",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
         pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
             match value {
                 "NONE" => Some(Self::None),
-                "MONITORING" => Some(Self::Monitoring),
+                "STARTING" => Some(Self::Starting),
                 "CONFIRMING" => Some(Self::Confirming),
+                "MONITORING" => Some(Self::Monitoring),
                 _ => None,
             }
         }

@@ -33,6 +33,8 @@ pub enum Trial {
 /// Event for which a trial in progress waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TrialPhase {
+    /// The start of its first task.
+    Starting,
     /// The end of the monitoring period.
     Monitoring,
     /// The health check that confirms the early ones, and begins the monitoring period.

@@ -50,13 +50,13 @@ pub(crate) fn is_open(view: &View, service: &Service) -> bool {
     may_roll_back || of_service(view, &service.id).any(has_old_task)
 }
 
-/// Returns the phase of the trial, if tasks of the service run on trial.
+/// Returns the phase of the trial, if one is open.
 pub fn phase(view: &View, service: &Service, now: Timestamp) -> Option<TrialPhase> {
     let status = service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating)?;
     if !is_open(view, service) {
         return None;
     }
-    Progress::read(view, service, status.started_at, now).batch.phase
+    Progress::read(view, service, status.started_at, now).batch.phase.or(Some(TrialPhase::Starting))
 }
 
 /// True if an old task continues beside its running successor until the trial has passed.
