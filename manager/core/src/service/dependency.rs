@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::id::ServiceId;
 use swarm_types::service::{Dependency, DependencyCondition, Mode, Service, ServiceSpec, UpdateState};
-use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
+use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
 use crate::control::history;
@@ -31,8 +31,27 @@ pub(crate) fn open<'a>(
     spec: &'a ServiceSpec,
     since: Timestamp,
 ) -> impl Iterator<Item = &'a Dependency> + use<'a> {
-    let released_at = history::first_at(service, |task| task.is_same_release(&spec.task));
-    spec.depends_on.iter().filter(move |dependency| !is_met(view, dependency, since, released_at))
+    let is_release = |task: &TaskSpec| task.is_same_release(&spec.task);
+    let versions = service.versions.iter().filter(|version| is_release(&version.spec.task));
+    let deploys = Deploys {
+        latest_began_at: history::first_at(service, is_release),
+        all: versions.map(|version| version.at).collect(),
+    };
+    spec.depends_on.iter().filter(move |dependency| !is_met(view, dependency, since, &deploys))
+}
+
+/// The times at which a waiting release was deployed.
+struct Deploys {
+    /// Its first deploy since the service had another release. Later ones have repeated it.
+    latest_began_at: Timestamp,
+    all: Vec<Timestamp>,
+}
+
+impl Deploys {
+    /// True if the deploy at this time was one before the release. A rollback in between does not part what was deployed together.
+    fn follow(&self, at: Timestamp) -> bool {
+        at < self.latest_began_at && !self.all.contains(&at)
+    }
 }
 
 /// Returns how a service has lost the version that it had at a time, as text that follows its name. None if it has that
@@ -65,8 +84,7 @@ pub(crate) fn words(dependency: &Dependency) -> String {
     }
 }
 
-/// `released_at`: the time of the first deploy of the waiting release, which those until `since` have repeated.
-fn is_met(view: &View, dependency: &Dependency, since: Timestamp, released_at: Timestamp) -> bool {
+fn is_met(view: &View, dependency: &Dependency, since: Timestamp, deploys: &Deploys) -> bool {
     let Some(other) = view.service_by_name(&dependency.service) else { return true };
     if other.has_open_release() || withdrawal(other, since).is_some() {
         return false;
@@ -104,7 +122,7 @@ fn is_met(view: &View, dependency: &Dependency, since: Timestamp, released_at: T
             }
             // Old tasks suffice if the update that has stopped belongs to an earlier deploy.
             let is_earlier = other.update_status.is_some()
-                && history::first_at(other, |task| *task == *other.spec.task) < released_at;
+                && deploys.follow(history::first_at(other, |task| *task == *other.spec.task));
             is_earlier && !is_changing(other) && serving.next().is_some()
                 || other.proven_spec().is_none() && current().any(|task| runs(task) || has_run(task))
         }

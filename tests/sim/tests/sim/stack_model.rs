@@ -166,6 +166,17 @@ fn crash_loops_keep_their_verdict() {
 }
 
 #[test]
+fn a_release_that_is_rolled_back_and_repeated_waits_again() {
+    for variant in 0..4 {
+        let mut model = Model::new(Variant::of(variant));
+        for name in ["break api", "roll back web", "repeat the deploy"] {
+            model.take(step::named(name), SETTLED);
+        }
+        model.finish();
+    }
+}
+
+#[test]
 #[ignore = "takes minutes: cargo xtask prove stacks/model"]
 fn all_three_steps_keep_the_rules() {
     const COUNT: u64 = step::ALL.len() as u64;
