@@ -300,7 +300,9 @@ impl Progress {
         self.done &= runs && !self.monitor.is_about_to_fail(new);
         let (turn, watched) = match (turn.failure, turn.ran_first()) {
             // A task that ends later, and is restarted, has already completed its turn.
-            (None, Some(since)) => (until(since, policy.delay), until(since, policy.watch())),
+            (None, Some(since)) => {
+                (until(since, policy.delay), until(turn.watched_since().unwrap_or(since), policy.watch()))
+            }
             (Some(_), _) if runs => {
                 let since = new.status.running_since;
                 (until(since, policy.delay), until(since, policy.watch()))
@@ -352,6 +354,12 @@ impl Turn<'_> {
     /// Returns the time at which the first of its tasks began to run.
     fn ran_first(&self) -> Option<Timestamp> {
         self.begun.iter().map(|t| t.status.running_since).filter(|since| !since.is_zero()).min()
+    }
+
+    /// Returns the time at which its monitoring period began. A task that a drain or a reboot has stopped may have ended before that.
+    fn watched_since(&self) -> Option<Timestamp> {
+        let seen = self.begun.iter().filter(|t| t.status.state != TaskState::Shutdown && !is_lost(t));
+        seen.map(|t| t.status.running_since).filter(|since| !since.is_zero()).min()
     }
 
     /// True if a running task was requested to stop for the new one, which waits for that. Not read from the old task,

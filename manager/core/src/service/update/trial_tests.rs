@@ -170,6 +170,18 @@ fn a_task_that_turns_unhealthy_in_time_fails_however_slowly_it_stops() {
 }
 
 #[test]
+fn a_task_that_its_host_stops_early_has_not_passed() {
+    let mut web = Web::new(1, |_| ());
+    web.release("new");
+    web.wait(3);
+    web.end(TaskState::Shutdown);
+    web.wait(3);
+    assert_eq!((web.running(), web.state()), ([0, 1], UpdateState::Updating));
+    web.end(TaskState::Failed);
+    assert_eq!(web.state(), UpdateState::Paused);
+}
+
+#[test]
 fn the_confirmation_is_awaited_only_where_it_can_save_something() {
     let rolls_back = |spec: &mut ServiceSpec| spec.update.failure_action = FailureAction::Rollback;
     let awaits = |replicas, edit: &dyn Fn(&mut ServiceSpec)| {
