@@ -50,6 +50,13 @@ impl Observer {
             self.outcome = Outcome::Open;
         }
     }
+
+    /// True if the last change of the file has left this image as it was.
+    pub(super) fn has_outlasted_a_deploy(&self, image: &str) -> bool {
+        let mut changes = self.deployed.windows(2).filter(|pair| pair[0] != pair[1]);
+        let has_image = |file: &File| file.images.values().any(|own| own == image);
+        changes.next_back().is_some_and(|pair| pair.iter().all(has_image))
+    }
 }
 
 impl Model {

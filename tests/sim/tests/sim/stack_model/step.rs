@@ -140,7 +140,9 @@ fn type_remedy(model: &mut Model) {
     model.log.push(remedy.clone());
     match remedy.strip_prefix("swarmctl service rollback app_") {
         Some(name) => {
-            model.check(is_good(&model.images()[name]), "the remedy of a failed deploy is `stack rollback`");
+            let image = &model.images()[name];
+            let is_of_last_deploy = !is_good(image) && !model.seen.has_outlasted_a_deploy(image);
+            model.check(!is_of_last_deploy, "the remedy of a failed deploy is `stack rollback`");
             roll_back(model, name);
         }
         None if remedy == "swarmctl stack rollback app" => roll_back_stack(model),
@@ -266,9 +268,7 @@ fn reboot(model: &mut Model) {
     };
     NODES.into_iter().for_each(|name| set(model, name, NodeState::Ready, true));
     model.wait(SECOND);
-    for task in model.world.view().tasks().filter(|task| task.status.state == TaskState::Running) {
-        model.world.report(task, TaskState::Shutdown);
-    }
+    model.world.power_off();
     NODES.into_iter().for_each(|name| set(model, name, NodeState::Down, false));
     model.world.now = model.world.now.plus(SETTLED);
     model.world.elect();

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use swarm_manager_core::monitoring::verdict::Health;
 use swarm_manager_core::monitoring::why::Query;
+use swarm_manager_core::node::absence::is_lost;
+use swarm_types::node::NodeState;
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
@@ -66,8 +68,10 @@ impl Model {
             let is_problem = verdict.problem.is_some();
             check(verdict.running == running.len() as u64, "the verdict counts the running tasks");
             let lacks_node = name == "api" && view.nodes().any(|node| !node.takes_tasks());
+            // A migration that has worked before may run again, and lose its node meanwhile.
+            let has_lost_run = wanted().any(|task| runs_once(task) && is_lost(task));
             check(
-                !has_converged || lacks_node || may_still_loop || !is_problem,
+                !has_converged || lacks_node || has_lost_run || may_still_loop || !is_problem,
                 "a stack that has converged has no problem",
             );
             check(is_problem || findings.is_empty(), "only a problem has remedies");
@@ -82,8 +86,15 @@ impl Model {
                 verdict.health != Health::Healthy || !wanted().any(|task| is_uncovered(&task)),
                 "a healthy service lacks no task",
             );
+            // A task that is stopping may free a place for the missing one.
+            let is_up =
+                |task: &Task| view.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
+            let is_stopping = |task: &Arc<Task>| {
+                !task.is_wanted() && task.status.state == TaskState::Running && is_up(task)
+            };
             check(
                 is_problem
+                    || tasks.iter().any(is_stopping)
                     || !wanted().any(|task| is_uncovered(&task) && now.since(task.meta.updated_at) > SETTLED),
                 "a task that stays missing is a problem",
             );

@@ -127,6 +127,14 @@ impl World {
         self.networks = Networks::new(&view, self.now);
     }
 
+    /// Ends all containers, also those that are still starting or stopping.
+    pub(super) fn power_off(&mut self) {
+        for task in self.view().tasks().filter(|task| task.status.state == TaskState::Running) {
+            self.report(task, TaskState::Shutdown);
+        }
+        self.containers.clear();
+    }
+
     /// Runs a user's command as a manager does.
     pub(super) fn command<T>(
         &mut self,
