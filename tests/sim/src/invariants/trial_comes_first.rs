@@ -6,6 +6,7 @@
 //! - A return to an earlier spec has no trial.
 //! - An old task stops if it has a mount, must leave its node, or is lost.
 //! - A plan cannot know the changes after the version that it was made from.
+//! - The same plan has changed the node of a task, or has scaled a task of the batch away.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,16 +53,16 @@ impl TrialComesFirst {
         }
         let is_new = |task: &Task| task.spec_version == service.spec_version;
         let is_placed = |task: &&Arc<Task>| {
-            let node = before.node(&task.node);
+            let node = view.node(&task.node);
             is_new(task)
-                && task.is_wanted()
+                && view.task(&task.id).is_some_and(|now| now.is_wanted())
                 && node.is_some_and(|node| node.takes_tasks() && is_known(node.meta.version))
         };
         let batch = || {
             before.tasks_of_service(&service.id).filter(is_placed).filter(|task| is_known(task.meta.version))
         };
         let serves = |old: &Task| {
-            let node = before.node(&old.node).filter(|node| is_known(node.meta.version));
+            let node = view.node(&old.node).filter(|node| is_known(node.meta.version));
             old.status.state == TaskState::Running
                 && old.is_wanted()
                 && old.spec.container.image != service.spec.task.container.image
