@@ -46,6 +46,7 @@ impl TrialComesFirst {
         let Object::Task(task) = event.latest() else { return Ok(()) };
         let Some(service) = view.service(&task.service) else { return Ok(()) };
         self.note_lasting(before, view, service);
+        self.note_failure(before, task);
         let is_known = |version: u64| base.is_some_and(|base| version <= base);
         let is_current = before.service(&service.id).is_some_and(|old| is_known(old.meta.version));
         if !is_current || !self.is_on_trial(service) {
@@ -93,12 +94,18 @@ impl TrialComesFirst {
                     return Err(format!("{} is stopped while its successor is on trial", task.name()));
                 }
             }
-            Some(Object::Task(old)) if is_new(old) && old.status.state == TaskState::Running => {
-                self.failures += u64::from(task.status.state == TaskState::Failed);
-            }
             None | Some(_) => {}
         }
         Ok(())
+    }
+
+    /// Reads the service from `before`, because the plan that stores a failure also ends the trial.
+    fn note_failure(&mut self, before: &View, task: &Task) {
+        let Some(service) = before.service(&task.service) else { return };
+        let has_run = before.task(&task.id).is_some_and(|old| old.status.state == TaskState::Running);
+        let has_failed = has_run && task.status.state == TaskState::Failed;
+        let is_new = task.spec_version == service.spec_version;
+        self.failures += u64::from(has_failed && is_new && self.is_on_trial(service));
     }
 
     fn note_lasting(&mut self, before: &View, view: &View, service: &Service) {
