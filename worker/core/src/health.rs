@@ -94,13 +94,21 @@ pub struct Health {
     last_unconfirmed: Duration,
     /// Number of failed early checks.
     looks: u32,
+    /// True if a check has succeeded, also under an earlier daemon.
+    has_succeeded: bool,
 }
 
 impl Health {
     /// Creates the state for a container that has just started.
     pub fn new(check: HealthCheck) -> Health {
-        let status = HealthStatus::default();
-        Health { check, status, last: Duration::ZERO, last_unconfirmed: Duration::ZERO, looks: 0 }
+        Health {
+            check,
+            status: HealthStatus::default(),
+            last: Duration::ZERO,
+            last_unconfirmed: Duration::ZERO,
+            looks: 0,
+            has_succeeded: false,
+        }
     }
 
     /// Creates the state for a container that an earlier daemon has found healthy. Its age begins again, and so does the
@@ -108,7 +116,7 @@ impl Health {
     pub fn resumed(check: HealthCheck) -> Health {
         let status =
             HealthStatus { state: HealthState::Healthy, is_provisional: true, ..HealthStatus::default() };
-        Health { status, ..Health::new(check) }
+        Health { status, has_succeeded: true, ..Health::new(check) }
     }
 
     /// Returns the settings of the check.
@@ -156,6 +164,7 @@ impl Health {
             }
         }
         if is_good {
+            self.has_succeeded = true;
             self.status.is_provisional = began < self.confirms_from();
         }
         // An early success does not postpone the first regular check.
@@ -203,11 +212,11 @@ impl Health {
         if status.output.is_empty() { ended } else { format!("{ended}: {}", status.output) }
     }
 
-    /// Returns why the container is unhealthy, for the user. `never_healthy`: true if no check ever succeeded.
-    pub fn failure(&self, never_healthy: bool) -> String {
-        let hint = match never_healthy {
-            true => "; it never succeeded: if the program needs longer to start, set --health-start-period",
-            false => "",
+    /// Returns why the container is unhealthy, for the user.
+    pub fn failure(&self) -> String {
+        let hint = match self.has_succeeded {
+            true => "",
+            false => "; it never succeeded: if the program needs longer to start, set --health-start-period",
         };
         let (times, words) = (self.status.failing_streak, self.check.words());
         format!("unhealthy: the health check `{words}` failed {times} times in a row, {}{hint}", self.last())
@@ -357,12 +366,26 @@ mod tests {
         let mut health = Health::new(HealthCheck::of(&spec(1, 1, 0), &HealthSpec::default()).unwrap());
         health.checked(secs(2), secs(2), Checked { exit_code: Some(7), output: "no\nanswer\n".into() });
         assert_eq!(
-            health.failure(true),
+            health.failure(),
             "unhealthy: the health check `true` failed 1 times in a row, exit code 7: no answer; it never succeeded: if \
              the program needs longer to start, set --health-start-period"
         );
         let long = end_of(&format!("{}end", "x".repeat(9000)));
         assert!(long.len() == OUTPUT && long.ends_with("end"));
+    }
+
+    #[test]
+    fn a_longer_start_period_is_not_suggested_after_a_success() {
+        let check = HealthCheck::of(&spec(1, 1, 0), &HealthSpec::default()).unwrap();
+        let mut succeeded = Health::new(check.clone());
+        succeeded.checked(FIRST_LOOK, FIRST_LOOK, ended(0));
+        for mut health in [succeeded, Health::resumed(check)] {
+            health.checked(secs(2), secs(2), ended(7));
+            assert_eq!(
+                health.failure(),
+                "unhealthy: the health check `true` failed 1 times in a row, exit code 7: said 7"
+            );
+        }
     }
 
     #[test]

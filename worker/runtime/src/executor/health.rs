@@ -99,7 +99,7 @@ impl HealthChecks {
         }
         container.health = Some(known.health.status().clone());
         if known.state() == HealthState::Unhealthy {
-            self.fail(task, known, true).await;
+            self.fail(task, known).await;
             return false;
         }
         if let Err(e) = self.containers.tasks.set_healthy(task.as_str()) {
@@ -125,7 +125,7 @@ impl HealthChecks {
         while known.state() == HealthState::Healthy {
             self.check_once(&self.containers.tasks, task, &mut known).await;
         }
-        self.fail(task, known, false).await;
+        self.fail(task, known).await;
         std::future::pending().await
     }
 
@@ -141,8 +141,8 @@ impl HealthChecks {
         self.note(task, known.clone());
     }
 
-    async fn fail(&self, task: TaskId, known: Known, never_healthy: bool) {
-        let failure = known.health.failure(never_healthy);
+    async fn fail(&self, task: TaskId, known: Known) {
+        let failure = known.health.failure();
         tracing::info!(task.id = %task, failure, "stopping an unhealthy task");
         self.note(task, Known { failure: Some(failure), ..known });
         if let Err(e) = self.containers.stop(task.as_str(), None, None).await {

@@ -9,6 +9,8 @@ use crate::container::WaitError;
 impl RuntimeExecutor {
     pub(super) async fn wait(&self, task: TaskId) -> Result<Exit, ExecError> {
         let waited = tokio::select! {
+            // A container that has ended, for example one that `start` found unhealthy, is not checked or stopped again.
+            biased;
             ended = self.containers.with(task.as_str()).wait(task.as_str()) => ended,
             never = self.health.watch(task) => match never {},
         };

@@ -394,6 +394,22 @@ async fn a_task_runs_when_it_is_healthy_and_ends_when_it_is_not() {
     assert!(exit.interrupted.is_some_and(|why| why.contains("test -e /up")));
 }
 
+#[tokio::test]
+async fn every_wait_reports_that_a_check_never_succeeded() {
+    let place = Place::default();
+    let executor = daemon(&place).await;
+    let task = checked("t1", "trap 'exit 0' TERM; sleep 1000 & wait", "exit 1");
+    assert_eq!(within(executor.start(&task)).await.expect("start").pid, 0);
+    // Repeated, because a wait also watches the health, and the result must not depend on which of the two is first.
+    for _ in 0..30 {
+        let exit = within(executor.wait(task.id)).await.expect("wait");
+        let why = exit.interrupted.expect("it was stopped");
+        assert!(why.contains("it never succeeded"), "{why}");
+    }
+    executor.remove(task.id).await.expect("remove");
+    place.assert_clean();
+}
+
 async fn until_up(place: &Place) {
     while !matches!(place.containers.state("t1"), Ok(Some(State::Running(_)))) {
         tokio::time::sleep(Duration::from_millis(2)).await;
