@@ -103,7 +103,8 @@ pub const ADDRESS_QUARANTINE: Duration = Duration::from_secs(40);
 pub const DYNAMIC_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 /// Lowest VXLAN network identifier.
 pub const FIRST_VNI: u32 = 4096;
-/// Longest time that a stopping task waits until every node has removed it from its rules.
+/// Longest time that a stopping task waits until every node has removed it from its rules. It limits the wait of the leader, and
+/// that of a node for the leader.
 pub const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same limit for nodes that have no session with the leader.
 pub const WITHDRAW_PATIENCE: Duration = Duration::from_secs(2);

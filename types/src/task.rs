@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::container::health::HealthStatus;
+use crate::container::health::{HealthState, HealthStatus};
 use crate::container::{ContainerNetwork, ContainerSpec, NODE_BRIDGE_LEVEL};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::meta::{Annotations, Meta};
@@ -200,6 +200,10 @@ impl TaskStatus {
     pub fn is_provisional(&self) -> bool {
         self.health().is_some_and(|health| health.is_provisional)
     }
+    /// True if the health check has failed too often. Such a task gets no connections, and its node stops it.
+    pub fn is_unhealthy(&self) -> bool {
+        self.health().is_some_and(|health| health.state == HealthState::Unhealthy)
+    }
 }
 
 /// Reported status of a task's container.
@@ -285,6 +289,10 @@ impl Task {
     /// True until the task has ended.
     pub fn is_live(&self) -> bool {
         !self.status.state.is_terminal()
+    }
+    /// True if the task runs, and is about to stop on request or because it is unhealthy.
+    pub fn is_stopping(&self) -> bool {
+        self.status.state == TaskState::Running && (!self.is_wanted() || self.status.is_unhealthy())
     }
     /// True if the task should run, now or later.
     pub fn is_wanted(&self) -> bool {

@@ -188,12 +188,7 @@ impl Agent {
                 }
                 BTreeSet::new()
             }
-            Input::Checked(task, health) => {
-                if self.tasks.get_mut(&task).is_some_and(|entry| entry.checked(health)) {
-                    self.changed(task, &mut out);
-                }
-                BTreeSet::new()
-            }
+            Input::Checked(task, health) => self.observed(task, |entry| entry.checked(health), &mut out),
             Input::Reported(states) => {
                 self.reporter.taken(&states);
                 BTreeSet::new()
@@ -494,6 +489,20 @@ impl Agent {
         BTreeSet::from([id])
     }
 
+    /// Passes an observation of a running container to its entry, which returns true if the status changed.
+    fn observed(
+        &mut self,
+        id: TaskId,
+        store: impl FnOnce(&mut Entry) -> bool,
+        out: &mut Vec<Effect>,
+    ) -> BTreeSet<TaskId> {
+        if !self.tasks.get_mut(&id).is_some_and(store) {
+            return BTreeSet::new();
+        }
+        self.changed(id, out);
+        BTreeSet::from([id])
+    }
+
     fn due(&mut self, now: Timestamp) -> BTreeSet<TaskId> {
         self.wake_at = None;
         let due: BTreeSet<TaskId> =
@@ -507,6 +516,7 @@ impl Agent {
         self.wakes.remove(&id);
         loop {
             let Some(entry) = self.tasks.get_mut(&id) else { return };
+            self.wakes.extend(entry.await_withdrawal(now).map(|limit| (id, limit)));
             if entry.cancel() {
                 out.push(Effect::Cancel(id));
                 return;
@@ -518,7 +528,7 @@ impl Agent {
                 }
                 Next::Rest => return,
                 Next::Until(at) => {
-                    self.wakes.insert(id, at);
+                    self.wakes.entry(id).and_modify(|other| *other = at.min(*other)).or_insert(at);
                     return;
                 }
                 Next::Become(state) => {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::container::health::HealthStatus;
+use swarm_types::defaults::WITHDRAW_TIMEOUT;
 use swarm_types::id::TaskId;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
@@ -33,6 +34,8 @@ pub struct Entry {
     /// The running operation, if any.
     pub(crate) running: Option<Running>,
     retry: Option<Retry>,
+    /// End of the wait for the withdrawal of an unhealthy task.
+    withdrawn_by: Option<Timestamp>,
     /// True if only the task id is known: such a task is neither kept in the journal nor reported.
     pub(crate) leftover: bool,
 }
@@ -58,8 +61,9 @@ impl Entry {
             may_hold: task.status.state >= TaskState::Preparing && !task.status.state.is_terminal(),
             hold_until: hold_until(&task, now),
             removing: false,
+            is_withdrawn: false,
         };
-        Self { task, facts, running: None, retry: None, leftover: false }
+        Self { task, facts, running: None, retry: None, withdrawn_by: None, leftover: false }
     }
 
     /// Creates the entry of a task from the journal.
@@ -118,6 +122,7 @@ impl Entry {
         } else {
             self.facts.hold_until = self.facts.hold_until.min(hold_until(&task, now));
         }
+        self.facts.is_withdrawn |= task.status.is_unhealthy() && !theirs.status.unhealthy_since.is_zero();
         self.facts.confirmed = true;
         self.facts.removing = false;
         self.task = Arc::new(task);
@@ -144,6 +149,17 @@ impl Entry {
         self.facts.removing = true;
         Arc::make_mut(&mut self.task).desired_state = TaskState::Remove;
         true
+    }
+
+    /// Lets an unhealthy task run until the leader confirms its withdrawal, which may be unreachable or too old for that.
+    /// Returns the end of that wait, unless it is over.
+    pub(crate) fn await_withdrawal(&mut self, now: Timestamp) -> Option<Timestamp> {
+        if self.task.status.state != TaskState::Running || !self.task.status.is_unhealthy() {
+            return None;
+        }
+        let limit = *self.withdrawn_by.get_or_insert(now.plus(WITHDRAW_TIMEOUT));
+        self.facts.is_withdrawn |= limit <= now || self.task.attachments.is_empty();
+        (!self.facts.must_stop(&self.task)).then_some(limit)
     }
 
     /// Returns the next action; [`Next::Rest`] while an operation runs.
@@ -221,7 +237,8 @@ impl Entry {
     /// Stores the result of a running task's health check if managers act on it. True if the status changed.
     pub(crate) fn checked(&mut self, health: HealthStatus) -> bool {
         let mut status = self.task.status.clone();
-        let must_report = status.state == TaskState::Running && must_report(status.health(), &health);
+        let is_open = status.state == TaskState::Running && !status.is_unhealthy();
+        let must_report = is_open && must_report(status.health(), &health);
         let is_provisional = health.is_provisional && status.is_provisional();
         let Some(container) = status.container.as_mut().filter(|_| must_report) else { return false };
         container.health = Some(HealthStatus { is_provisional, ..health });

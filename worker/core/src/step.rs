@@ -88,12 +88,15 @@ pub struct Facts {
     pub may_hold: bool,
     /// Earliest time of the start.
     pub hold_until: Timestamp,
+    /// True if the task is unhealthy, and other nodes no longer send it connections or have had their time to stop that.
+    pub is_withdrawn: bool,
 }
 
 impl Facts {
     /// True if no process of this task may remain.
     pub fn must_stop(&self, task: &Task) -> bool {
         self.removing
+            || (self.is_withdrawn && task.is_live())
             || task.desired_state >= TaskState::Shutdown
             || (task.status.state.is_terminal() && self.may_hold)
     }
@@ -172,8 +175,12 @@ pub fn after(task: &Task, op: Op, outcome: &Outcome, now: Timestamp) -> Option<T
         (Op::Shutdown, Outcome::Ended(_)) if task.status.state < TaskState::Starting => {
             advance(task, TaskState::Shutdown, now)
         }
-        (Op::Shutdown, Outcome::Ended(exit)) => ended(task, TaskState::Shutdown, exit, now),
-        (Op::Start | Op::Wait, Outcome::Ended(exit)) => ended(task, verdict(task, exit), exit, now),
+        (Op::Shutdown, Outcome::Ended(exit)) if !task.status.is_unhealthy() => {
+            ended(task, TaskState::Shutdown, exit, now)
+        }
+        (Op::Start | Op::Wait | Op::Shutdown, Outcome::Ended(exit)) => {
+            ended(task, verdict(task, exit), exit, now)
+        }
         (Op::Prepare, Outcome::Failed(f)) if f.temporary => {
             let is_changed = task.status.state == TaskState::Preparing && task.status.err != f.err;
             is_changed.then(|| TaskStatus { err: f.err.clone(), reason: f.reason, ..task.status.clone() })
@@ -236,11 +243,11 @@ pub fn advance(task: &Task, state: TaskState, now: Timestamp) -> Option<TaskStat
 }
 
 /// Returns the task's state after its container ended. A program that was interrupted, as by a power loss, counts as
-/// failed, whatever its exit code; one that was stopped for a shutdown of the host does not.
+/// failed, whatever its exit code, and so does an unhealthy one; one that was stopped for a shutdown of the host does not.
 fn verdict(task: &Task, exit: &Exit) -> TaskState {
     match (task.desired_state >= TaskState::Shutdown || exit.is_host_shutdown, exit.code, &exit.interrupted) {
         (true, _, _) => TaskState::Shutdown,
-        (false, 0, None) => TaskState::Complete,
+        (false, 0, None) if !task.status.is_unhealthy() => TaskState::Complete,
         (false, _, _) => TaskState::Failed,
     }
 }
@@ -251,8 +258,13 @@ fn ended(task: &Task, state: TaskState, exit: &Exit, now: Timestamp) -> Option<T
     container.pid = 0;
     container.exit_code = exit.code;
     container.oom_killed = is_oom_kill(exit);
-    container.health = exit.health.clone().or(container.health.take());
-    if state == TaskState::Failed || exit.is_host_shutdown {
+    // A daemon that has started since the last check does not know its result.
+    if !task.status.is_unhealthy() {
+        container.health = exit.health.clone().or(container.health.take());
+    }
+    if state == TaskState::Failed && task.status.is_unhealthy() && exit.interrupted.is_none() {
+        status.set_err(TaskReason::Other, "unhealthy: the health check failed");
+    } else if state == TaskState::Failed || exit.is_host_shutdown {
         let reason = if exit.interrupted.is_none() { TaskReason::ExitCode } else { TaskReason::Other };
         status.set_err(reason, exit_words(exit));
     }

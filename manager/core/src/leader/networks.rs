@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::{NetworkId, ServiceId};
 use swarm_types::network::endpoint::EndpointMode;
@@ -127,6 +128,31 @@ fn a_task_is_stopped_when_every_node_has_taken_it_out() {
     assert_eq!(stopping(&cluster), 0, "what was sent to it before is under way");
     cluster.pass_time(1, &["n1", "n2"]);
     assert_eq!(stopping(&cluster), 1);
+}
+
+#[test]
+fn the_node_of_an_unhealthy_task_learns_when_every_node_has_taken_it_out() {
+    let (mut cluster, web) = served();
+    (cluster.kernels, cluster.obedient) = (false, false);
+    cluster.command(|draft, ctx| {
+        let mut task = Arc::unwrap_or_clone(draft.tasks_of_service(&web).next().unwrap().clone());
+        let health = HealthStatus { state: HealthState::Unhealthy, ..HealthStatus::default() };
+        task.status.container.get_or_insert_default().health = Some(health);
+        task.status.unhealthy_since = ctx.now;
+        draft.put_task(task);
+        Ok(())
+    });
+    let confirmed = |cluster: &Cluster| {
+        let tasks = cluster.agents.values().flat_map(|agent| agent.tasks.values());
+        tasks.filter(|task| !task.status.unhealthy_since.is_zero()).count()
+    };
+    assert_eq!([sends_to(&cluster, "n1").len(), sends_to(&cluster, "n2").len()], [1, 1]);
+    agree(&mut cluster, "n1");
+    cluster.pass_time(1, &["n1", "n2"]);
+    assert_eq!(confirmed(&cluster), 0, "n2 may still send to it");
+    agree(&mut cluster, "n2");
+    cluster.pass_time(1, &["n1", "n2"]);
+    assert_eq!(confirmed(&cluster), 1);
 }
 
 #[test]

@@ -106,6 +106,8 @@ impl Containers {
             let after = milliseconds(at - reports[0].at);
             match state {
                 TaskState::Running => life.checks.extend(health.map(|health| (after, health))),
+                // The agent must stop it.
+                _ if health.as_ref().is_some_and(|health| health.state == HealthState::Unhealthy) => {}
                 _ => life.end = Some((after, Exit { health, ..exit(1, false) })),
             }
         }

@@ -151,7 +151,7 @@ impl TaskEndpoint {
             hostname: if network.spec.ingress { String::new() } else { hostname(task, node) },
             addrs: task.addrs_on(attachment).to_vec(),
             serving: task.status.state == TaskState::Running
-                && task.is_wanted()
+                && !task.is_stopping()
                 && crate::service::pre_deploy::Step::of(&task.service).is_none(),
             starting: task.status.state < TaskState::Running && task.desired_state == TaskState::Running,
             avoided: false,

@@ -1,5 +1,6 @@
 use swarm_types::container::health::HealthState;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
+use swarm_types::network::Attachment;
 use swarm_types::task::ContainerStatus;
 use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind};
 use swarm_types::task::reason::TaskReason;
@@ -517,7 +518,48 @@ fn the_confirmation_and_the_loss_of_health_are_reported_also_to_the_next_leader(
     assert_eq!(b.does(checked(HealthState::Healthy, true)), "", "after a restart of the daemon");
     assert_eq!(b.assigned(set(2, &[stored])), "report a=running", "the leader has died with it");
     b.taken("a", TaskState::Running);
-    assert_eq!(b.does(checked(HealthState::Unhealthy, false)), "persist a=running; report a=running");
+    let effects = b.does(checked(HealthState::Unhealthy, false));
+    assert_eq!(effects, "persist a=running; cancel a; report a=running", "no network needs a withdrawal");
+}
+
+/// Returns a node whose task on a network has just turned unhealthy, and that task.
+fn with_unhealthy_task() -> (Bench, Task) {
+    let mut b = Bench::new().connected();
+    b.assigned(set(1, &[Task { attachments: vec![Attachment::default()], ..task("a", TaskState::Running) }]));
+    b.finished("a", Op::Prepare, Outcome::Done);
+    b.finished("a", Op::Start, Outcome::Started(ContainerStatus::default()));
+    b.taken("a", TaskState::Preparing);
+    b.taken("a", TaskState::Running);
+    let health = HealthStatus { state: HealthState::Unhealthy, ..HealthStatus::default() };
+    assert_eq!(b.does(Input::Checked("a".into(), health)), "persist a=running; report a=running; wake +5000");
+    b.taken("a", TaskState::Running);
+    let task = Task::clone(b.agent.task("a".into()).unwrap().task());
+    (b, task)
+}
+
+#[test]
+fn an_unhealthy_task_is_stopped_when_it_is_withdrawn_and_fails() {
+    let (mut b, mut stored) = with_unhealthy_task();
+    assert_eq!(b.assigned(set(2, &[stored.clone()])), "", "other nodes still use it");
+    stored.status.unhealthy_since = NOW;
+    assert_eq!(b.assigned(set(3, &[stored])), "cancel a");
+    assert_eq!(b.finished("a", Op::Wait, Outcome::Cancelled), "shutdown a");
+    assert_eq!(b.finished("a", Op::Shutdown, ended(0)), "persist a=failed; report a=failed");
+}
+
+#[test]
+fn an_unhealthy_task_waits_five_seconds_for_the_leader_also_under_the_next_daemon() {
+    let (first, stored) = with_unhealthy_task();
+    for mut b in [first, Bench::restored(vec![stored], [("a", FoundState::Running)])] {
+        let healthy = HealthStatus { state: HealthState::Healthy, ..HealthStatus::default() };
+        assert_eq!(b.does(Input::Checked("a".into(), healthy)), "", "the result is final");
+        b.now = NOW.plus(Duration::from_secs(5));
+        assert_eq!(b.does(Input::Tick), "cancel a");
+        b.finished("a", Op::Wait, Outcome::Cancelled);
+        b.finished("a", Op::Shutdown, ended(0));
+        let status = &b.agent.task("a".into()).unwrap().task().status;
+        assert!(status.state == TaskState::Failed && status.err.starts_with("unhealthy"), "{status:?}");
+    }
 }
 
 /// A service is scaled to 0 and to 1 while its program stops slowly.

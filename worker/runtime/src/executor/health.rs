@@ -99,7 +99,11 @@ impl HealthChecks {
         }
         container.health = Some(known.health.status().clone());
         if known.state() == HealthState::Unhealthy {
-            self.fail(task, known).await;
+            self.fail(task, known);
+            // It has never had connections, so nothing needs to be withdrawn.
+            if let Err(e) = self.containers.stop(task.as_str(), None, None).await {
+                tracing::warn!(task.id = %task, error = %e, "an unhealthy task cannot be stopped yet");
+            }
             return false;
         }
         if let Err(e) = self.containers.tasks.set_healthy(task.as_str()) {
@@ -108,7 +112,7 @@ impl HealthChecks {
         true
     }
 
-    /// Checks a healthy container until it is unhealthy, and stops it then. Never returns.
+    /// Checks a healthy container until it is unhealthy. The agent stops it then. Never returns.
     pub(super) async fn watch(&self, task: TaskId) -> std::convert::Infallible {
         let Some(check) = self.check(task) else { return std::future::pending().await };
         if self.containers.standalone.has(task.as_str()) {
@@ -125,7 +129,7 @@ impl HealthChecks {
         while known.state() == HealthState::Healthy {
             self.check_once(&self.containers.tasks, task, &mut known).await;
         }
-        self.fail(task, known).await;
+        self.fail(task, known);
         std::future::pending().await
     }
 
@@ -141,13 +145,10 @@ impl HealthChecks {
         self.note(task, known.clone());
     }
 
-    async fn fail(&self, task: TaskId, known: Known) {
+    fn fail(&self, task: TaskId, known: Known) {
         let failure = known.health.failure();
         tracing::info!(task.id = %task, failure, "stopping an unhealthy task");
         self.note(task, Known { failure: Some(failure), ..known });
-        if let Err(e) = self.containers.stop(task.as_str(), None, None).await {
-            tracing::warn!(task.id = %task, error = %e, "an unhealthy task cannot be stopped yet");
-        }
     }
 
     fn note(&self, task: TaskId, known: Known) {

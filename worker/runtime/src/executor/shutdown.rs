@@ -19,7 +19,8 @@ impl RuntimeExecutor {
     pub(super) async fn shutdown(&self, task: TaskId) -> Result<Exit, ExecError> {
         let exit = self.shutdown_with(task, None, None).await?;
         self.release(task).await;
-        Ok(exit)
+        let (_, failure) = self.health.last(task);
+        Ok(Exit { interrupted: failure.or(exit.interrupted), ..exit })
     }
 
     /// Stops a container, optionally with another stop signal or grace period than its own.

@@ -385,8 +385,16 @@ async fn a_task_runs_when_it_is_healthy_and_ends_when_it_is_not() {
     };
     let session = executor.exec(task.id, down).await.expect("exec");
     assert!(!session.output.collect::<Vec<_>>().await.is_empty());
-    let exit = within(executor.wait(task.id)).await.expect("wait");
-    let health = exit.health.expect("checked");
+    let mut results = executor.health_changes();
+    let is_unhealthy =
+        |_: &u64| executor.health(task.id).is_some_and(|health| health.state == HealthState::Unhealthy);
+    tokio::select! {
+        ended = executor.wait(task.id) => panic!("the agent stops it after the withdrawal: {ended:?}"),
+        seen = within(results.wait_for(is_unhealthy)) => drop(seen.expect("the executor exists")),
+    }
+    assert!(matches!(place.containers.state("t1"), Ok(Some(State::Running(_)))));
+    let exit = within(executor.shutdown(task.id)).await.expect("shutdown");
+    let health = executor.health(task.id).expect("checked");
     assert_eq!(
         (health.state, health.exit_code, health.output.as_str()),
         (HealthState::Unhealthy, Some(3), "not yet")

@@ -10,7 +10,8 @@
 //! container after an [`AssignmentChange::Remove`], or when a complete set lacks the task. Nodes therefore keep the
 //! same history as the store. ORPHANED tasks are in no set: a node that returns after so long deletes them.
 //!
-//! A change of status alone causes no message: the agent has reported it itself.
+//! A change of status alone causes no message: the agent has reported it itself. The exception is `unhealthy_since`, which tells
+//! the node that the task is withdrawn.
 //!
 //! Secrets and configs are sent to a node with the first task that needs them, and removed when the last such task has
 //! ended.
@@ -28,6 +29,7 @@ use swarm_types::task::placement::Constraint;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::template::task as template;
+use swarm_types::time::Timestamp;
 use swarm_types::volume;
 
 use super::writer_order::WriterOrder;
@@ -145,7 +147,8 @@ impl Assignments {
             stream.need(task);
             if kept_back(&task.id) {
                 kept.push(task.clone());
-                let running = Task { desired_state: TaskState::Running, ..Task::clone(task) };
+                let mut running = Task { desired_state: TaskState::Running, ..Task::clone(task) };
+                running.status.unhealthy_since = Timestamp::ZERO;
                 changes.push(AssignmentChange::Update(as_sent(view, level, Arc::new(running))));
             } else {
                 let task = stream.writers.as_sent(task.clone());
@@ -378,7 +381,11 @@ fn with_generations(view: &View, level: Option<u32>, mut task: Arc<Task>) -> Arc
 
 /// True if something has changed that the agent acts on.
 fn concerns_agent(old: &Task, new: &Task) -> bool {
-    old.desired_state != new.desired_state || old.start_after != new.start_after || old.spec != new.spec
+    let turns_unhealthy = new.is_live() && new.status.unhealthy_since > old.status.unhealthy_since;
+    turns_unhealthy
+        || old.desired_state != new.desired_state
+        || old.start_after != new.start_after
+        || old.spec != new.spec
 }
 
 #[cfg(test)]
@@ -389,7 +396,6 @@ mod tests {
     use swarm_types::node::Node;
     use swarm_types::service::Service;
     use swarm_types::testing;
-    use swarm_types::time::Timestamp;
     use swarm_types::volume::Volume;
 
     use super::*;

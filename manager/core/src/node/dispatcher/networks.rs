@@ -85,7 +85,7 @@ impl Networks {
     pub fn new(view: &View, now: Timestamp) -> Networks {
         let (topology, certificates) = (Topology::restore(view), certificate::for_nodes(view));
         let mut networks = Networks { topology, certificates, ..Networks::default() };
-        let stopping = view.tasks().filter(|task| withdrawal::is_stopping(task));
+        let stopping = view.tasks().filter(|task| task.is_stopping());
         let exposed: Vec<_> = stopping.filter(|task| networks.is_exposed(task)).collect();
         for task in exposed {
             let waiting = networks.waiting_for(view, &task.id, &TopologyChange::default());

@@ -11,7 +11,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_types::container::health::HealthState;
 use swarm_types::container::user_namespace::USERNS_LEVEL;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::task::reason::TaskReason;
@@ -110,7 +109,7 @@ impl Statuses {
 pub fn with_times(known: &TaskStatus, reported: TaskStatus, now: Timestamp) -> TaskStatus {
     let first_time = |stored: Timestamp, holds: bool| if stored.is_zero() && holds { now } else { stored };
     let is_confirmation = known.is_provisional() && !reported.is_provisional();
-    let is_unhealthy = reported.health().is_some_and(|health| health.state == HealthState::Unhealthy);
+    let is_unhealthy = reported.is_unhealthy();
     TaskStatus {
         applied_at: now,
         running_since: first_time(known.running_since, reported.state == TaskState::Running),

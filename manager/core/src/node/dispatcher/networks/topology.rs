@@ -13,8 +13,6 @@ use swarm_types::cluster::Cluster;
 use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_types::network::set::{NetworkChange, NetworkPart, ServiceEndpoint, TaskEndpoint};
 use swarm_types::node::Role;
-use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 
 use super::domains::Domains;
 use super::part::{is_placed, peer};
@@ -312,8 +310,7 @@ impl Topology {
             });
             put_endpoint(net, network, *id, endpoint, delta);
         }
-        let is_stopping = |task: &Arc<Task>| !task.is_wanted() && task.status.state == TaskState::Running;
-        if served && task.is_some_and(is_stopping) && !self.is_served(id) {
+        if served && task.is_some_and(|task| task.is_stopping()) && !self.is_served(id) {
             delta.withdrawn.insert(*id);
         }
     }

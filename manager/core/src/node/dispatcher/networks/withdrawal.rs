@@ -1,5 +1,5 @@
 //! Withdrawal: a task that receives connections is removed from the rules of all nodes before its own node is requested
-//! to stop it.
+//! to stop it. The node of an unhealthy task waits for the same message.
 //!
 //! Reads:   acknowledgements of nodes.
 //! Writes:  nothing in the store.
@@ -14,7 +14,6 @@ use swarm_types::defaults;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::node::NodeState;
 use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::store::View;
@@ -60,11 +59,6 @@ pub(super) struct Withdrawals {
     queue: BTreeSet<(Timestamp, TaskId)>,
 }
 
-/// True if the task runs and is requested to stop.
-pub(super) fn is_stopping(task: &Task) -> bool {
-    !task.is_wanted() && task.status.state == TaskState::Running
-}
-
 /// True if the node is in state Ready.
 pub(super) fn is_ready(view: &View, node: &NodeId) -> bool {
     view.node(node).is_some_and(|node| node.status.state == NodeState::Ready)
@@ -102,7 +96,7 @@ impl Withdrawals {
         for id in tasks {
             match view.task(id) {
                 None => drop(self.remove(id)),
-                Some(task) => self.change(*id, |held| held.ended |= !is_stopping(task)),
+                Some(task) => self.change(*id, |held| held.ended |= !task.is_stopping()),
             }
         }
         for node in nodes.iter().filter(|node| !is_ready(view, node)) {

@@ -1,7 +1,7 @@
 use super::*;
 use crate::store::Draft;
 use proptest::prelude::*;
-use swarm_types::container::health::HealthStatus;
+use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::task::ContainerStatus;
 
